@@ -145,7 +145,7 @@ final class DeadLetterPublisher {
             guard exchange.utf8.count <= 255, keys[0].count <= 255 else { return noteIncomplete(id) }
             let way = route(letter, keys, to: exchange, vhost: record.vhost)
             if known.takers.isEmpty {
-                guard isSure || !way.queues.isEmpty && source.unsure == 0 else { return publishWhenSure(id) }
+                guard isSure || !way.queues.isEmpty && source.unsure.isEmpty else { return publishWhenSure(id) }
                 if source.mayMove(topology: broker.node.topology.generation) { return noteIncomplete(id) }
                 if way.queues.isEmpty, case .string("at-least-once")? = arguments["dead-letter-strategy"] {
                     return noteIncomplete(id)
@@ -189,17 +189,23 @@ final class DeadLetterPublisher {
     private func publishWhenSure(_ letter: Letter) {
         guard let source = source(letter.session, at: letter.group) else { return }
         source.letters[letter.number]?.open += 1
-        source.unsure += 1
+        source.unsure.append(letter.number)
+        if source.unsure.count == 1 { makeSure(of: source) }
+    }
+
+    /// One question at a time, for the letters that came before it: the answers to several may overtake each other.
+    private func makeSure(of source: DeadLetterSource) {
+        let (group, session, asked) = (source.handle.group, source.session, source.unsure)
         broker.confirmMetadata { [self] isCurrent in
-            guard let source = self.source(letter.session, at: letter.group) else { return }
-            source.unsure -= 1
-            if isCurrent {
-                publish(letter, of: source, isSure: true)
-            } else {
-                source.isWayUnknown = true
-                noteIncomplete(letter)
+            guard let source = self.source(session, at: group) else { return }
+            if !isCurrent { source.isWayUnknown = true }
+            for number in asked where sources[group] === source {
+                let letter = Letter(group: group, session: session, number: number)
+                if isCurrent { publish(letter, of: source, isSure: true) } else { noteIncomplete(letter) }
+                answered(letter)
             }
-            answered(letter)
+            source.unsure.removeFirst(asked.count)
+            if !source.unsure.isEmpty { makeSure(of: source) }
         }
     }
 
@@ -298,30 +304,20 @@ final class DeadLetterPublisher {
 
     // MARK: Time
 
-    /// Tries again what not all queues took, and ends what is not used. What none took goes back to its queue, which
-    /// sends it again.
+    /// Tries again what not all queues took, and ends what is not used. The letters stay here meanwhile: given back to
+    /// their queue, they would come again behind later ones that are on their way.
     func tick(now: Instant) {
         guard now - lastRetry >= DeadLetterPublisher.retry, !sources.isEmpty || !targets.isEmpty else { return }
         lastRetry = now
         for source in sources.values.sorted(by: { $0.handle.group < $1.handle.group }) {
-            let unfinished = source.unfinished
-            source.unfinished.removeAll()
-            for number in unfinished {
+            let group = source.handle.group
+            for number in source.takeRetries() where sources[group] === source {
                 source.letters[number]?.open = 1
                 source.letters[number]?.isIncomplete = false
-                let letter = Letter(group: source.handle.group, session: source.session, number: number)
+                let letter = Letter(group: group, session: source.session, number: number)
                 publish(letter, of: source)
                 answered(letter)
             }
-            // Each goes before all that wait: the first one last. Those that are being looked up go with them, or they
-            // would overtake them on a way that has just opened.
-            for number in source.unsure > 0 ? [] : source.takeStuck() {
-                source.letters[number] = nil
-                source.handle.client.return(
-                    source.session, consumer: DeadLetterSource.consumer, number...number, .unused)
-                source.lastUse = now
-            }
-            source.handle.markDirty()
             let isIdle = source.letters.isEmpty && now - source.lastUse >= PublishTarget.idleLimit
             if isIdle { end(source) }
         }

@@ -23,8 +23,8 @@ final class DeadLetterSource {
     private var stuckSince: UInt64 = 0
     /// Nobody could say whether some of them have a way.
     var isWayUnknown = false
-    /// Letters of which it is not sure yet whether they have a way.
-    var unsure = 0
+    /// Letters of which it is not sure yet whether they have a way, in their order.
+    var unsure: [UInt64] = []
     /// Letters that only some of their queues have taken.
     var unfinished: [UInt64] = []
     /// Traced letters that are not settled, with their numbers: of those that are tried again nothing more is said.
@@ -62,13 +62,17 @@ final class DeadLetterSource {
         stuck.append(number)
     }
 
-    /// The letters to be tried again, the last first.
-    func takeStuck() -> [UInt64] {
-        defer {
+    /// The letters to be tried again, in their order. Those without a taker wait for those that are being looked up,
+    /// which would overtake them on a way that has just opened.
+    func takeRetries() -> [UInt64] {
+        var numbers = unfinished
+        unfinished.removeAll()
+        if unsure.isEmpty {
+            numbers += stuck
             stuck.removeAll()
             isWayUnknown = false
         }
-        return stuck.sorted(by: >)
+        return numbers.sorted()
     }
 
     /// Whether letters that wait may have a way by now: others must not overtake them.

@@ -400,7 +400,11 @@ final class FakeNode: BrokerNode {
 
     /// Answers whether the copy of the topology is as new as any.
     var isCurrent: () -> Bool = { true }
-    func confirmMetadata(_ completion: @escaping (Bool) -> Void) { completion(isCurrent()) }
+    /// Unless nil, those who ask wait here for the test's answer.
+    var heldQuestions: [(Bool) -> Void]?
+    func confirmMetadata(_ completion: @escaping (Bool) -> Void) {
+        if heldQuestions == nil { completion(isCurrent()) } else { heldQuestions?.append(completion) }
+    }
 
     func setNeedsFlush() { wantsFlush = true }
 

@@ -1,0 +1,69 @@
+import AMQP
+import Broker
+import Primitives
+import QuorumQueue
+import Testing
+import Topology
+
+/// Dead letters that wait for a way.
+@Suite struct DeadLetterTests {
+    private let cluster = FakeCluster()
+    private let client: TestClient
+
+    /// The letters of `q` go to the exchange `x`, to which `dead` is not bound yet.
+    init() {
+        cluster.change(.raiseFeatureLevel(.newest))
+        client = TestClient.open(cluster)
+        let arguments: FieldTable = [
+            "x-dead-letter-exchange": "x", "x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish",
+        ]
+        client.send(.exchangeDeclare(ExchangeDeclare(exchange: "x", durable: true)))
+        client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true, arguments: arguments)))
+        client.send(.queueDeclare(QueueDeclare(queue: "dead", durable: true)))
+        cluster.configure("q") { $0.hasDeadLetterExchange = true }
+        if let group = cluster.group("q") { cluster[1].broker.publishDeadLetters(of: group) }
+        cluster.run()
+    }
+
+    private func reject(_ numbers: ClosedRange<UInt64>) {
+        for number in numbers {
+            client.publish("\(number)", key: "q")
+            client.send(.basicGet(BasicGet(queue: "q")))
+            client.send(.basicReject(BasicReject(deliveryTag: number, requeue: false)))
+        }
+        cluster.run()
+    }
+
+    private func bind() { client.send(.queueBind(QueueBind(queue: "dead", exchange: "x", routingKey: "q"))) }
+
+    private func arrived() -> [String] {
+        _ = client.hear()
+        client.send(.basicConsume(BasicConsume(queue: "dead", consumerTag: "c", noAck: true)))
+        return client.hear().compactMap { $0.hasPrefix("deliver") ? String($0.dropLast().suffix(1)) : nil }
+    }
+
+    @Test func thoseOnTheirWayDoNotOvertakeThoseThatAreTriedAgain() throws {
+        reject(1...3)
+        client.publish("4", key: "q")
+        client.send(.basicGet(BasicGet(queue: "q")))
+        let queue = try #require(cluster.queue("q"))
+        queue.isCold = true
+        client.send(.basicReject(BasicReject(deliveryTag: 4, requeue: false)))
+        cluster.tick(1_100)
+        queue.isCold = false
+        cluster.run()
+        bind()
+        cluster.tick(1_100)
+        #expect(arrived() == ["1", "2", "3", "4"])
+    }
+
+    @Test func theyKeepTheirOrderWhateverTheOrderOfAnswersAboutTheMetadata() {
+        cluster[1].heldQuestions = []
+        reject(1...3)
+        bind()
+        while let answer = cluster[1].heldQuestions?.popLast() { answer(true) }
+        cluster[1].heldQuestions = nil
+        cluster.tick(1_100)
+        #expect(arrived() == ["1", "2", "3"])
+    }
+}
