@@ -140,10 +140,26 @@ extension ClientChannel {
     ) {
         broker.counts(of: record) { [self] answer in
             guard isCurrent(token) else { return }
-            if answer == .queueGone { return ifGone() }
-            finish(token) { () throws(AMQPError) in
-                self.sendDeclareOk(declare, record, answer.counts ?? .empty)
+            switch answer {
+            case .queueGone: ifGone()
+            case .timeout: answerWithoutCounts(declare, record, token: token, ifGone: ifGone)
+            case .counts(let counts):
+                finish(token) { () throws(AMQPError) in self.sendDeclareOk(declare, record, counts) }
             }
+        }
+    }
+
+    /// The queue is silent. It may have been deleted unknown to this node, and what the client publishes next would be
+    /// confirmed as unrouted; a lease is renewed by the queue's leader alone.
+    private func answerWithoutCounts(
+        _ declare: QueueDeclare, _ record: QueueRecord, token: UInt64, ifGone: @escaping () -> Void
+    ) {
+        broker.confirmMetadata { [self] isKnown in
+            guard isCurrent(token) else { return }
+            guard isKnown, let queue = topology.queue(group: record.group),
+                topology.effectiveArguments(of: queue)["expires"] == nil
+            else { return answer(declare, record, token: token, ifGone: ifGone) }
+            finish(token) { () throws(AMQPError) in self.sendDeclareOk(declare, record, .empty) }
         }
     }
 

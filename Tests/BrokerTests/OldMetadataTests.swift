@@ -138,4 +138,43 @@ import Topology
         #expect(client.hear() == ["declare-ok q 0 0"])
         #expect(cluster[1].topology.queue("q", vhost: "/")?.members == [NodeID(1), NodeID(2), NodeID(3)])
     }
+
+    /// Its queue was deleted, and the node hears nobody.
+    @Test func aDeclarationIsNotAnsweredByAnOldCopy() {
+        let cluster = FakeCluster(nodes: 2)
+        let client = TestClient.open(cluster, node: 2)
+        client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
+        #expect(client.hear() == ["declare-ok q 0 0"])
+        let old = cluster[2].topology
+        cluster.change(.deleteQueue(vhost: "/", name: "q", expected: nil))
+        let new = cluster[2].topology
+        cluster[2].topology = old
+        cluster[2].isCurrent = { false }
+        client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
+        cluster.tick(5_000)
+        #expect(client.hear() == [])
+        cluster[2].isCurrent = {
+            cluster[2].topology = new
+            return true
+        }
+        cluster.tick(2_200)
+        #expect(client.hear() == ["declare-ok q 0 0"])
+        client.publish("one", key: "q")
+        #expect(cluster.queue("q")?.machine.messagesReady == 1)
+    }
+
+    @Test func aLeaseIsRenewedByTheQueuesLeader() throws {
+        let cluster = FakeCluster(nodes: 2)
+        let client = TestClient.open(cluster)
+        let declare = Method.queueDeclare(QueueDeclare(queue: "q", durable: true, arguments: ["x-expires": 60_000]))
+        client.send(declare)
+        #expect(client.hear() == ["declare-ok q 0 0"])
+        let group = try #require(cluster.group("q"))
+        cluster.depose(group)
+        client.send(declare)
+        cluster.tick(5_000)
+        #expect(client.hear() == [])
+        cluster.elect(NodeID(2), group)
+        #expect(client.hear() == ["declare-ok q 0 0"])
+    }
 }
