@@ -296,7 +296,8 @@ public final class BrokerLoop {
                 idle.append(handle)
             }
         }
-        for handle in idle { forget(handle) }
+        // What waited behind the counts of another queue may have begun to use it.
+        for handle in idle where handle.client.isIdle { forget(handle) }
         deadLetters.tick(now: now)
         notices.tick(now: now)
         guard isHalfSecond else { return }

@@ -428,4 +428,19 @@ import Topology
                 "channel.close 406 PRECONDITION_FAILED - message size 100001 is larger than configured max size 100000"
             ])
     }
+
+    /// Two declarations give up on their counts in one tick, and a publish to the first queue waits behind the second.
+    @Test func aPublishBehindADeclarationWithoutCountsIsStored() throws {
+        let cluster = FakeCluster(nodes: 2)
+        let clients = ["a": TestClient.open(cluster), "b": TestClient.open(cluster)].sorted { $0.key < $1.key }
+        for (queue, client) in clients { client.send(.queueDeclare(QueueDeclare(queue: queue, durable: true))) }
+        let groups = try clients.map { try #require(cluster.group($0.key)) }
+        for group in groups { cluster.depose(group) }
+        for (queue, client) in clients { client.send(.queueDeclare(QueueDeclare(queue: queue, durable: true))) }
+        clients[1].value.publish("one", key: "a")
+        cluster.tick(2_500)
+        for group in groups { cluster.elect(NodeID(2), group) }
+        cluster.tick(500)
+        #expect(cluster.queue("a")?.machine.messagesReady == 1)
+    }
 }
