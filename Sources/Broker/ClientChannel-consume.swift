@@ -230,7 +230,7 @@ extension ClientChannel {
         guard source.state == .attaching else { return }
         source.state = .active
         source.attached?()
-        if source.state == .active && !mayRead(source) { cancel(source) }
+        if !hasEnded && source.state == .active && !mayRead(source) { cancel(source) }
     }
 
     private func refused(_ source: DeliverySource, _ token: UInt64, _ reason: ConsumerRefusal) {
