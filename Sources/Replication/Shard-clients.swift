@@ -158,8 +158,11 @@ extension Shard {
 
     /// Whether the last words of a node's gateways, which may open or resume sessions, are not applied yet.
     private func mayBeOpening(_ gateway: NodeID, _ replica: Replica) -> Bool {
-        (!replica.pending.isEmpty || replica.applied < replica.raft.lastIndex)
-            && replica.port?.hasHeard(gateway) ?? false
+        hasUnapplied(replica) && replica.port?.hasHeard(gateway) ?? false
+    }
+
+    private func hasUnapplied(_ replica: Replica) -> Bool {
+        !replica.pending.isEmpty || replica.applied < replica.raft.lastIndex
     }
 
     /// A gateway's node is not heard any more: its sessions get no deliveries, and are closed after a while.
@@ -168,7 +171,8 @@ extension Shard {
         guard let machine = replica.queue else { return }
         let isOpening = mayBeOpening(gateway, replica)
         guard isOpening || machine.gatewayNodes.contains(where: { $0.node == gateway }) else { return }
-        if isOpening || !machine.suspendedNodes.contains(gateway) {
+        // What is not applied yet may be this leader's own word that the node is back.
+        if hasUnapplied(replica) || !machine.suspendedNodes.contains(gateway) {
             proposeOwn(replica) { $0.gatewayDown(gateway) }
         }
         let patience = disconnectedTimeout(replica, of: gateway)

@@ -158,6 +158,28 @@ import Topology
         #expect(nodes[2].machine(of: queue.group)?.suspendedNodes == [])
     }
 
+    /// The leader's word that it is back comes into the queue when it has gone again.
+    @Test func aNodeThatComesAndGoesWithinACommitIsSuspended() throws {
+        let (nodes, queue, _) = try attaching()
+        nodes.cut(NodeID(1))
+        for node in [NodeID(2), NodeID(3)] { nodes.release(node) }
+        nodes.advance(milliseconds: 100)
+        // A leader in a later term has heard nothing of its gateways.
+        nodes.cut(NodeID(2))
+        nodes.heal(NodeID(2))
+        nodes.cut(NodeID(1))
+        nodes.advance(milliseconds: 2_000)
+        let leader = try #require(nodes[2].leader(of: queue.group).node).rawValue
+        #expect(nodes[leader].machine(of: queue.group)?.suspendedNodes == [NodeID(1)])
+        nodes.stalled = [NodeID(2), NodeID(3)]
+        nodes[leader].nodeUp(NodeID(1), Incarnation(1), now: nodes.now)
+        nodes.settle()
+        nodes[leader].nodeSuspected(NodeID(1), now: nodes.now)
+        for node in [NodeID(2), NodeID(3)] { nodes.release(node) }
+        nodes.advance(milliseconds: 100)
+        #expect(nodes[leader].machine(of: queue.group)?.suspendedNodes == [NodeID(1)])
+    }
+
     /// A vote that is not on disk is not given.
     @Test func noLeaderIsElectedWithoutDisks() {
         let nodes = ToyNodes()
