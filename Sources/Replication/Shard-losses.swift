@@ -43,12 +43,19 @@ extension Shard {
 
     /// This start goes by an older copy of its data directory, as an operator wants it: whoever was not put back, or
     /// less far, has more, and leads.
-    public func startsOnAcceptedCopy() { isOnAcceptedCopy = true }
+    public func startsOnAcceptedCopy() {
+        isOnAcceptedCopy = true
+        // A group that is alone here may have got other members since.
+        late.formUnion(groups.filter { replicas[$0]?.isVolatile == false })
+    }
+
+    /// Whether a replica is still as old as the accepted copy. Once it has caught up it elects like any other.
+    private func isAsAccepted(_ replica: Replica) -> Bool { isOnAcceptedCopy && late.contains(replica.group) }
 
     /// All that are left have to be heard first. A queue waits besides for current metadata that know of the losses:
     /// they may have let this node go, and then its copy must not go on by itself.
     func mayGoOnAfterLosses(_ replica: Replica) -> Bool {
-        guard !replica.losses.isEmpty || isOnAcceptedCopy else { return true }
+        guard !replica.losses.isEmpty || isAsAccepted(replica) else { return true }
         guard knowsAllSurvivors(replica) else { return false }
         guard replica.group != .topology else { return true }
         return isMetadataCurrent && replica.losses.allSatisfy { clusterStore(of: $0.node) != $0.store }
@@ -104,7 +111,7 @@ extension Shard {
 
     /// Whether everybody who is left was heard, and none of them could lead by a longer log.
     func knowsAllSurvivors(_ replica: Replica) -> Bool {
-        guard hasOpenLosses(replica) || isOnAcceptedCopy else { return true }
+        guard hasOpenLosses(replica) || isAsAccepted(replica) else { return true }
         let unheard = unheardSurvivors(of: replica)
         guard unheard.isEmpty else {
             if awaitedSurvivors != unheard { output.events.append(.awaitsSurvivors(unheard)) }

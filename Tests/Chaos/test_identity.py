@@ -265,6 +265,12 @@ def test_most_nodes_that_were_put_back_wait_for_an_operator(alone):
     run("Cluster/node", 3, "start", "--no-wait")
     leader("q")
     wait_for(lambda: count(1, "q") == stored, what="all messages")
+    # From now on they are a majority like any other.
+    run("Cluster/up")
+    wait_for(lambda: exchange(3, "health/checks/node-is-quorum-critical")[0] == 200, what="two whole copies")
+    run("Cluster/node", 3, "kill")
+    wait_for(lambda: run("Cluster/leader", "q", check=False).stdout[:1] in ("1", "2"), what="a leader without node 3")
+    publish(1, "q", 10)
 
 
 def test_a_directory_belongs_to_its_number(alone):
