@@ -84,7 +84,8 @@ public struct Formation: Sendable {
 
     /// What follows from the reports so far.
     public var decision: Decision {
-        for peer in configured {
+        // Members that have joined since the configuration was written know the cluster as well as any.
+        for peer in reports.keys.sorted() {
             guard let (_, report) = reports[peer], !report.isEmpty else { continue }
             let isFounder = report.members.contains { $0.node == node && $0.store == store }
             return isFounder ? .found(report.members) : .join(report.members)

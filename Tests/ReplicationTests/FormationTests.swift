@@ -110,6 +110,13 @@ import Testing
         #expect(report(&formation, 2, members: FormationTests.all) == .found(FormationTests.all))
     }
 
+    /// Those that it names may have left the cluster since.
+    @Test func aMemberThatIsNotConfiguredTellsOfTheCluster() {
+        var formation = formation()
+        let founders = [FormationTests.member(1, 77), FormationTests.member(2), FormationTests.member(3)]
+        #expect(report(&formation, 4, members: founders) == .join(founders))
+    }
+
     /// A report is replaced by a newer one: a peer that was asked before it founded says more later.
     @Test func theNewestReportCounts() {
         var formation = formation()
