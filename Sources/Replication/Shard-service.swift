@@ -62,6 +62,8 @@ extension Shard {
         guard let copy = queue.copy(on: node), !copy.isLeaving else { return false }
         // Queues, changes of their members and data directories are numbered by one counter.
         let birth = GroupID(max(queue.id, copy.since))
+        // One that is back has not what was confirmed while another had its place.
+        if topology.stores(of: node).dropFirst().contains(where: { $0.since >= birth.rawValue }) { return true }
         return topology.store(of: node, at: birth).map { $0 != store } ?? false
     }
 

@@ -142,6 +142,31 @@ def test_what_a_discarded_copy_has_counts_for_nobody(alone):
     publisher.stop()
 
 
+def test_a_disk_that_is_back_is_ready_when_its_copies_vote(alone):
+    """One queue has gone on without it, while another still counted on it."""
+    def readiness():
+        try:
+            return exchange(2, "health/checks/ready-to-serve-clients")[1].decode()
+        except OSError:
+            return ""
+
+    declare(1, "q")
+    declare(1, "big")
+    publish(1, "big", 200, size=1_000_000)
+    run("Cluster/node", 2, "stop")
+    away = directory(2) + ".away"
+    shutil.move(directory(2), away)
+    run("Cluster/node", 2, "start", "--no-wait")
+    wait_for(lambda: re.search('[12] of 2|"ok"', readiness()), seconds=60, what="the first queue on the empty disk")
+    run("Cluster/node", 2, "kill")
+    shutil.rmtree(directory(2))
+    shutil.move(away, directory(2))
+    publish(1, "q", 200, size=1_000_000)
+    run("Cluster/node", 2, "start", "--no-wait")
+    wait_for(lambda: '"ok"' in readiness(), seconds=60, what="a node that is ready")
+    assert members("q", 1)[2] == "voter"
+
+
 @pytest.mark.parametrize("others", ["run", "restart"])
 def test_a_directory_that_was_put_back_is_noticed(alone, others):
     declare(1, "q")
