@@ -174,7 +174,8 @@ struct HealthChecks {
         var verdict = HealthVerdict(
             "There are quorum queues that would lose their quorum if the target node is shut down"
                 + (nodes.missingLinks.isEmpty ? "" : " (not linked: \(nodes.missingLinks.joined(separator: ", ")))")
-                + (nodes.lateNodes.isEmpty ? "" : " (not up to date: \(nodes.lateNodes.joined(separator: ", ")))"))
+                + (nodes.lateNodes.isEmpty ? "" : " (not up to date: \(nodes.lateNodes.joined(separator: ", ")))")
+                + (nodes.silentNodes.isEmpty ? "" : " (no answer: \(nodes.silentNodes.joined(separator: ", ")))"))
         verdict.queues = endangered
         return verdict
     }

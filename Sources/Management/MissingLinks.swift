@@ -1,4 +1,4 @@
-import Primitives
+package import Primitives
 
 // Nodes that run and do not reach each other. Heartbeats have ways of their own: a node can be heard and take part in
 // nothing, for a wrong address or a certificate that others do not know.
@@ -20,15 +20,16 @@ extension [NodeStatus] {
     }
 
     /// The nodes that lack a link, each with those that it lacks. Who has copies without a vote, or without what others
-    /// have confirmed, is taken for one that reaches nobody: which groups could do without is not known here.
-    var apart: [NodeID: Set<NodeID>] {
+    /// have confirmed, is taken for one that reaches nobody: which groups could do without is not known here. So is who
+    /// does not say.
+    package var apart: [NodeID: Set<NodeID>] {
         var apart: [NodeID: Set<NodeID>] = [:]
         for node in self {
             guard let id = node.id, let missing = node.not_linked, !missing.isEmpty else { continue }
             apart[NodeID(id)] = Set(filter { missing.contains($0.name) }.compactMap { $0.id.map { NodeID($0) } })
         }
         let nodes = compactMap { $0.id.map { NodeID($0) } }
-        for doubtful in self where doubtful.voteless_copies ?? 0 > 0 || doubtful.late_copies ?? 0 > 0 {
+        for doubtful in self where doubtful.isSilent || doubtful.voteless_copies ?? 0 > 0 || doubtful.isLate {
             guard let id = doubtful.id.map({ NodeID($0) }) else { continue }
             for other in nodes where other != id {
                 apart[other, default: []].insert(id)
@@ -46,5 +47,13 @@ extension [NodeStatus] {
     }
 
     /// Nodes with copies that lack what others have confirmed.
-    var lateNodes: [String] { filter { $0.late_copies ?? 0 > 0 }.map(\.name) }
+    var lateNodes: [String] { filter(\.isLate).map(\.name) }
+
+    /// Nodes that run and have not said how they are.
+    var silentNodes: [String] { filter(\.isSilent).map(\.name) }
+}
+
+extension NodeStatus {
+    fileprivate var isLate: Bool { late_copies ?? 0 > 0 }
+    fileprivate var isSilent: Bool { running && cluster_links == nil }
 }

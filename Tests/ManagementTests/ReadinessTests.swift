@@ -61,6 +61,14 @@ import Testing
         #expect(try missing(node("b", linkedWith: nil), node("c", linkedWith: nil)) == [[], []])
     }
 
+    @Test func whoDoesNotAnswerIsNotCountedOn() throws {
+        var nodes = [try node("a", linkedWith: ["b"]), try node("b", linkedWith: ["a"])]
+        for place in nodes.indices { nodes[place].id = UInt16(place + 1) }
+        #expect(nodes.apart.isEmpty)
+        nodes[1].cluster_links = nil
+        #expect(nodes.apart == [NodeID(1): [NodeID(2)], NodeID(2): [NodeID(1)]])
+    }
+
     // MARK: What a node says of itself
 
     @Test func understandsNodesOfAnEarlierRelease() throws {
