@@ -233,6 +233,16 @@ extension Shard {
         output.events.append(.wentBack(node: peer, store: store))
     }
 
+    /// A process has less than it had itself: its machine was put back together with its memory.
+    public func rewound(_ process: PeerIdentity) {
+        guard topology.isEnabled(.returningStores) || storeMemory.isRemembering else { return }
+        storeMemory.forgot(process)
+        guard let peer = peers[process.node], peer.isLinked, !peer.isOverruled, peer.process == process.incarnation
+        else { return }
+        peers[process.node]?.isOverruled = true
+        output.events.append(.wentBack(node: process.node, store: process.store))
+    }
+
     /// This node's own data directory is an older copy of itself, and nobody knows whether the others are a majority:
     /// until the process ends, nothing that it says counts.
     public func holdBack(now: Instant) {

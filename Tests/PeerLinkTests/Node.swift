@@ -3,10 +3,17 @@ import NIOCore
 import NIOPosix
 import PeerLink
 import Primitives
+import Synchronization
 
 /// A node on loopback: links, their loop and what they reported.
 struct Node {
+    /// What its heartbeats call durable.
+    final class Log: Sendable {
+        let frame = Mutex<UInt64>(42)
+    }
+
     let identity: PeerIdentity
+    let log = Log()
     let recorder = Recorder()
     let loop: any EventLoop
     let links: NIOLoopBound<PeerLinks>
@@ -36,11 +43,11 @@ struct Node {
     {
         self.identity = identity
         self.loop = loop
-        let recorder = recorder
+        let (recorder, log) = (recorder, log)
         (links, port) = try await loop.submit {
             var logger = Logger(label: "test")
             logger.logLevel = .critical
-            let sources = HeartbeatSources(digest: { UInt64($0.rawValue) + 100 }, frame: { 42 })
+            let sources = HeartbeatSources(digest: { UInt64($0.rawValue) + 100 }, frame: { log.frame.withLock { $0 } })
             let links = PeerLinks(configuration: configuration, eventLoop: loop, sources: sources, logger: logger)
             links.delegate = recorder
             links.bootstrap = Bytes("hello from \(identity.node)")

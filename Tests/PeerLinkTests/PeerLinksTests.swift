@@ -83,6 +83,22 @@ import Testing
         }
     }
 
+    @Test("a process whose frame falls is known for it")
+    func rewinding() async throws {
+        try await withGroup { group in
+            let (first, second) = try await pair(group)
+            let process = second.identity
+            second.log.frame.withLock { $0 = 43 }
+            while try await first.run({ $0.frames(of: process.store).last?.frame }) != 43 { await Task.yield() }
+            #expect(try await !first.run { $0.isRewound(process) })
+            second.log.frame.withLock { $0 = 42 }
+            while try await first.run({ $0.lastHeartbeat(of: process.node)?.frame }) != 42 { await Task.yield() }
+            #expect(try await first.run { $0.isRewound(process) })
+            try await first.stop()
+            try await second.stop()
+        }
+    }
+
     @Test("a process that dies is noticed by the end of its connection, and its successor by the incarnation")
     func death() async throws {
         try await withGroup { group in

@@ -70,6 +70,17 @@ import Topology
         #expect(nodes[1].verdict(on: next, found: StoreMark(incarnation: Incarnation(1), frame: 49)) == .isOlder)
     }
 
+    @Test func aProcessThatWasPutBackWithItsMemoryIsToBeginAnew() {
+        let nodes = StoreTests.founded()
+        let process = PeerIdentity(node: NodeID(2), store: ToyNodes.store(NodeID(2)), incarnation: Incarnation(1))
+        let found = StoreMark(incarnation: Incarnation(0), frame: 0)
+        #expect(nodes[1].verdict(on: process, found: found) == .welcome)
+        for _ in 1...2 { nodes[1].rewound(process) }
+        nodes.settle()
+        #expect(nodes.events[NodeID(1)]?.count { if case .wentBack = $0 { true } else { false } } == 1)
+        #expect(nodes[1].verdict(on: process, found: found) == .isReplaceable)
+    }
+
     /// By its number nobody can tell what it has: it starts anew with a higher one.
     @Test func aProcessBehindALaterOneOfItsDirectoryIsOutrun() {
         let nodes = StoreTests.founded()

@@ -87,6 +87,8 @@ public final class HeartbeatService: Sendable {
         var unknownNames: Set<String> = []
         /// The highest frame heard of the last processes on each store, whatever became of them; ascending.
         var frames: [StoreID: [ProcessFrame]] = [:]
+        /// The process on each store whose frame has fallen: its machine was put back together with its memory.
+        var rewound: [StoreID: Incarnation] = [:]
         /// Nodes to dial without waiting for the back-off.
         var kicked: [NodeID] = []
         var isStopping = false
@@ -263,6 +265,11 @@ public final class HeartbeatService: Sendable {
 
     /// What the last processes on a store said to be durable in its log, as far as they were heard; ascending.
     public func frames(of store: StoreID) -> [ProcessFrame] { withShared { $0.frames[store] ?? [] } }
+
+    /// Whether a process has called less of its log durable than it had before.
+    public func isRewound(_ process: PeerIdentity) -> Bool {
+        withShared { $0.rewound[process.store] == process.incarnation }
+    }
 
     /// Time since the node's last sign of life.
     public func silence(of node: NodeID) -> Interval {

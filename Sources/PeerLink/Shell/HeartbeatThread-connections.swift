@@ -206,6 +206,11 @@ extension HeartbeatThread {
             service.withShared { shared in
                 if let frame = heartbeat.frame {
                     let heard = ProcessFrame(incarnation: heartbeat.incarnation, frame: frame)
+                    // Heartbeats come in their order: by one connection at a time, and never again by an older one.
+                    if let last = shared.frames[store]?.last, last.incarnation == heard.incarnation, frame < last.frame
+                    {
+                        shared.rewound[store] = heard.incarnation
+                    }
                     ProcessFrame.note(heard, among: &shared.frames[store, default: []])
                 }
                 shared.liveness.heartbeat(heartbeat, now: now, into: &shared.verdicts)

@@ -210,6 +210,9 @@ public final class PeerLinks {
     /// What the last processes on a store said to be durable in its log, as far as they were heard; ascending.
     public func frames(of store: StoreID) -> [ProcessFrame] { heartbeats.frames(of: store) }
 
+    /// Whether a process has called less of its log durable than it had before.
+    public func isRewound(_ process: PeerIdentity) -> Bool { heartbeats.isRewound(process) }
+
     /// The state of all peers, ascending by node.
     public func snapshot() -> [PeerStatus] {
         peers.map { peer in

@@ -20,6 +20,7 @@ extension ReplicationNode: PeerLinksDelegate {
         hearFrames(of: peer.identity)
         let level = FeatureLevel(bits: peer.features)
         if peer.found == nil && level >= ClusterFeature.returningStores.level { shard.accepted(peer.identity) }
+        if links?.isRewound(peer.identity) ?? false { shard.rewound(peer.identity) }
         let older = "the data directory of node \(node.rawValue) is an older copy of itself"
         switch shard.verdict(on: peer.identity, found: peer.found) {
         case .welcome: return nil
@@ -259,6 +260,7 @@ extension ReplicationNode: PeerLinksDelegate {
     /// Compares what the peers' heartbeats say they lead with what is believed here.
     func receiveDigests() {
         for peer in shard.peerNodes {
+            if let linked = links?.linkedPeer(peer), links?.isRewound(linked) ?? false { shard.rewound(linked) }
             guard case .up = links?.liveness(of: peer), let heartbeat = links?.lastHeartbeat(of: peer) else { continue }
             if let linked = links?.linkedPeer(peer), linked.incarnation == heartbeat.incarnation,
                 let frame = heartbeat.frame
