@@ -152,6 +152,7 @@ struct Server: Service {
         var result = NodeConfiguration(
             node: own.id, directory: configuration.dataDirectory, listen: own.peerAddress, peers: endpoints,
             secrets: try configuration.peerSecrets())
+        result.mayHaveJoiners = endpoints.isEmpty && configuration.hasPeerSecret
         result.shard = configuration.shard
         result.scrub.interval = configuration.scrubInterval
         result.scrub.rate = configuration.scrubRate

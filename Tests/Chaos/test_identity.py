@@ -13,7 +13,7 @@ import pytest
 from conftest import CLUSTER, NODES, ask, connect, exchange, run, wait_for
 from test_chaos import PERSISTENT, Publisher, leader
 from test_disks import log_of
-from test_members import members
+from test_members import members, warren
 from test_recover import recover
 from test_rejoin import after, directory
 
@@ -326,3 +326,24 @@ def test_a_new_machine_whose_clock_is_behind_gets_in(alone):
     after(2, offset, "node 2 has all of its")
     wait_for(lambda: leader("q") is not None, what="a leader")
     assert count(2, "q") == 10
+
+
+def test_the_first_node_of_a_grown_cluster_founds_no_second_one(alone):
+    """Its file still names itself alone, and its disk is lost."""
+    run("Cluster/up", "--fresh", "--nodes", 1)
+    file = CLUSTER / "node-1" / "warren.conf"
+    single = file.read_text()
+    declare(1, "q")
+    publish(1, "q", 20)
+    run("Cluster/up", "--nodes", 3)
+    assert "nodes.3" in file.read_text()
+    after(1, 0, "the configuration names none")
+    for node in (2, 3):
+        warren("queue", "grow", node, node=1)
+    wait_for(lambda: exchange(1, "health/checks/node-is-quorum-critical")[0] == 200
+             and list(members("q", 1).values()) == ["voter"] * 3, what="three whole copies")
+    run("Cluster/node", 1, "kill")
+    shutil.rmtree(directory(1))
+    file.write_text(single)
+    run("Cluster/node", 1, "start")
+    assert count(1, "q") == 20

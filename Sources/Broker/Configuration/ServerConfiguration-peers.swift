@@ -32,6 +32,9 @@ extension ServerConfiguration {
         return (first + furtherSecrets.sorted { $0.key < $1.key }.map(\.value)).filter { !$0.isEmpty }
     }
 
+    /// Whether a secret is named, without which no other node gets in.
+    public var hasPeerSecret: Bool { secret != nil || secretFile != nil || !furtherSecrets.isEmpty }
+
     /// Whether the nodes speak TLS with each other: when anything is said about it.
     public var encryptsPeers: Bool { peerTLS != TLSOptions(mutual: peerTLS.section) }
 
@@ -40,7 +43,7 @@ extension ServerConfiguration {
     /// - Throws: when that would go over a network in plain text and nobody allowed it.
     public func checkPeerEncryption() throws(ConfigurationError) {
         let own = try ownNode()
-        let hasPeers = nodes.count > 1 || secret != nil || secretFile != nil || !furtherSecrets.isEmpty
+        let hasPeers = nodes.count > 1 || hasPeerSecret
         guard hasPeers && !own.address.isLoopback && !allowsUnencryptedPeers && !encryptsPeers else { return }
         throw ConfigurationError(
             "\(own.name) would speak to its peers at \(own.address) without encryption: set "

@@ -14,6 +14,9 @@ public struct NodeConfiguration: Sendable {
     public var peers: [PeerEndpoint]
     /// What peers prove to each other: the first is used, all are accepted.
     public var secrets: [PeerSecret]
+    /// Others may have joined a node that has no `peers`: on an empty store it listens for them before it founds a
+    /// cluster of its own.
+    public var mayHaveJoiners = false
     /// For what the nodes send to each other; nil for plain text.
     public var encryption: PeerEncryption?
     /// Timing and bounds of the replicas.

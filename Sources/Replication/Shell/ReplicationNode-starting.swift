@@ -248,9 +248,14 @@ extension ReplicationNode {
         return ClusterID(high: high.next(), low: low.next())
     }
 
+    /// How long members take to find a node that does not know of them: some of their pauses between dials.
+    private static let joinersPatience = Interval.seconds(2)
+
     func act(on decision: Formation.Decision) {
         switch decision {
         case .wait: break
+        case .found where configuration.mayHaveJoiners && Instant.now - startedAt < ReplicationNode.joinersPatience:
+            break
         case .found(let members):
             logger.info("founding the cluster", metadata: ["members": "\(members.map(\.node))"])
             join(members)

@@ -84,6 +84,7 @@ public final class ReplicationNode {
     /// When this start of the node began.
     public let startedAt = Instant.now
     private var isWaitingTold = false
+    private var areJoinersTold = false
     /// As the data directory has them.
     private var knownStores: [StoreID: ProcessFrame]
     private var nextKnownStores = Instant.zero
@@ -290,6 +291,7 @@ public final class ReplicationNode {
 
     private func ticked() {
         delegate?.tick(now: .now)
+        if configuration.mayHaveJoiners { watchJoiners() }
         if !isWaitingTold, let formation, Instant.now - startedAt >= ReplicationNode.formationPatience {
             isWaitingTold = true
             logger.notice("the cluster is not founded yet: \(formation.waitingFor)")
@@ -300,6 +302,19 @@ public final class ReplicationNode {
         noteKnownStores()
         endAcceptance()
         setNeedsFlush()
+    }
+
+    /// A node that is configured to be alone founds its cluster when nobody has come, and warns when somebody has.
+    private func watchJoiners() {
+        if let formation { return act(on: formation.decision) }
+        guard !areJoinersTold, !shard.peerNodes.isEmpty else { return }
+        areJoinersTold = true
+        logger.warning(
+            """
+            the cluster has other nodes, and the configuration names none: add them to \
+            cluster_formation.classic_config.nodes, or this node founds a second cluster when it starts without its \
+            data while they are down
+            """)
     }
 
     /// The metadata know this start on a data directory that an operator has accepted: the next one is like any other.
