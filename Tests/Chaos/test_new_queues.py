@@ -1,0 +1,72 @@
+"""Queues that are declared through one node and published to at once through another have what was confirmed.
+
+WARREN_NEW_QUEUES says how many there are (200), WARREN_LONGEST_CUT how many seconds a cut may last (2).
+"""
+import os
+import random
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pika
+import pytest
+from conftest import NODES, connect, run
+from test_chaos import PERSISTENT
+from test_disks import needs_root
+
+QUEUES = int(os.environ.get("WARREN_NEW_QUEUES", "200"))
+LONGEST_CUT = int(os.environ.get("WARREN_LONGEST_CUT", "2"))
+CLIENTS = 4
+
+
+def declare_and_publish(client):
+    """The queues whose message was confirmed. A node that is cut off may refuse either step."""
+    confirmed, channels = [], []
+    for number in range(client, QUEUES, CLIENTS):
+        if not channels:
+            channels = [connect(node, heartbeat=0).channel() for node in (1, 2 + client % 2)]
+            channels[1].confirm_delivery()
+        try:
+            channels[0].queue_declare(f"new-{number}", durable=True)
+            channels[1].basic_publish("", f"new-{number}", b"x", PERSISTENT)
+            confirmed.append(f"new-{number}")
+        except pika.exceptions.NackError:
+            pass
+        except (pika.exceptions.ChannelClosedByBroker, pika.exceptions.ConnectionClosedByBroker):
+            close(channels)
+    close(channels)
+    return confirmed
+
+
+def close(channels):
+    while channels:
+        connection = channels.pop().connection
+        if connection.is_open:
+            connection.close()
+
+
+def cut_pairs(done):
+    """One pair after the other, with a second between them; how many."""
+    chance, cuts = random.Random(1), 0
+    while not cuts or not done.wait(1):
+        node, other = chance.sample(NODES, 2)
+        run("Chaos/partition", node, "--from", other, "--for", chance.randint(1, LONGEST_CUT))
+        cuts += 1
+    return cuts
+
+
+@pytest.mark.parametrize("links", ["whole", pytest.param("cut", marks=needs_root)])
+def test_what_is_confirmed_is_there(alone, links):
+    done = threading.Event()
+    with ThreadPoolExecutor(CLIENTS + 1) as pool:
+        cuts = pool.submit(cut_pairs, done) if links == "cut" else None
+        try:
+            confirmed = [queue for part in pool.map(declare_and_publish, range(CLIENTS)) for queue in part]
+        finally:
+            done.set()
+    run("Cluster/up")
+    with connect(1) as connection:
+        channel = connection.channel()
+        missing = [queue for queue in confirmed if not channel.queue_declare(queue, passive=True).method.message_count]
+    print(f"{len(confirmed)} of {QUEUES} confirmed, {len(missing)} not there, {cuts.result() if cuts else 0} cuts")
+    assert not missing
+    assert confirmed if cuts else len(confirmed) == QUEUES
