@@ -202,6 +202,25 @@ def test_a_directory_that_was_put_back_is_noticed(alone, others):
     publish(3, "q", 10)
 
 
+def test_a_witness_that_was_stopped_notices_an_older_copy(alone):
+    """It stops right after it has heard the node get on; the only other one that knows stays down."""
+    declare(1, "q")
+    run("Cluster/node", 1, "stop")
+    copy = directory(1) + ".copy"
+    shutil.copytree(directory(1), copy)
+    run("Cluster/node", 1, "start")
+    publish(1, "q", 300)
+    for node in (3, 1, 2):
+        run("Cluster/node", node, "stop")
+    await_new_number(1)
+    shutil.rmtree(directory(1))
+    shutil.move(copy, directory(1))
+    offset = len(log_of(1))
+    for node in (3, 1):
+        run("Cluster/node", node, "start", "--no-wait")
+    after(1, offset, "is an older copy of itself", seconds=20)
+
+
 @pytest.mark.parametrize("mistake", ["start", "clock"])
 def test_an_older_copy_does_not_lead_before_the_others_are_there(alone, mistake):
     """All nodes lose power. One comes back on an older copy, and first meets one that had been away and has started

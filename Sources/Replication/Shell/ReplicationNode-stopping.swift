@@ -55,7 +55,9 @@ extension ReplicationNode {
     public func stop() -> EventLoopFuture<Void> {
         flush()
         stopTimers()
-        return links?.shutdown() ?? eventLoop.makeSucceededVoidFuture()
+        // The next start may be the only witness of how far another node had come.
+        let noted = noteKnownStores().recover { _ in }
+        return (links?.shutdown() ?? eventLoop.makeSucceededVoidFuture()).flatMap { noted }
     }
 
     /// What closes the store with the mark of an orderly stop. Blocks; to be run off the loop, after `stop`.

@@ -299,7 +299,7 @@ public final class ReplicationNode {
         watchMajorities()
         receiveDigests()
         applyForUnknownPeers()
-        noteKnownStores()
+        if nextKnownStores <= .now { noteKnownStores() }
         endAcceptance()
         setNeedsFlush()
     }
@@ -334,15 +334,16 @@ public final class ReplicationNode {
     }
 
     /// Leaves word of the other nodes' data directories for the next start.
-    private func noteKnownStores() {
-        guard nextKnownStores <= .now else { return }
+    /// - Returns: done when the word is on the disk, or cannot be put there.
+    @discardableResult
+    func noteKnownStores() -> EventLoopFuture<Void> {
         nextKnownStores = .now + KnownStores.interval
         hearFrames()
         let known = shard.knownStores
-        guard known != knownStores else { return }
+        guard known != knownStores else { return eventLoop.makeSucceededVoidFuture() }
         knownStores = known
         let (disk, logger) = (disk, logger)
-        snapshotThread.submit { _ in
+        return snapshotThread.runIfActive(eventLoop: eventLoop) {
             do throws(DiskFailure) {
                 try KnownStores.write(known, to: disk)
             } catch {
