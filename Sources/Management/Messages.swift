@@ -79,7 +79,10 @@ struct Messages {
             try await channel.call(.confirmSelect(ConfirmSelect()))
             let answer = try await channel.publish(publish, properties, payload)
             guard case .basicAck = answer.method else {
-                throw HTTPError(.badRequest, message: "a queue refused the message: it is full")
+                throw HTTPError(
+                    .badRequest,
+                    message: "a queue refused the message: it is full; or no queue is known for it, and the leader of "
+                        + "the cluster's metadata does not answer")
             }
             return Publication(routed: !answer.isReturned)
         }

@@ -52,7 +52,8 @@ extension Unreadiness: CustomStringConvertible {
                 + "start it"
         case .olderCopy:
             "the node's data directory is an older copy of itself, and the others are no majority without it: start "
-                + "them, or accept the copy with 'warren recover --older-copy'"
+                + "them. If they run, go on by the newest with 'warren recover --lost', or accept the copy with "
+                + "'warren recover --older-copy'"
         case .voteless(let copies):
             "\(copies) copies here have no vote, as the disk has lost a part of their logs: should this last, stop the "
                 + "node, delete its data directory and start it"
