@@ -17,8 +17,8 @@ struct Remains {
     /// The nodes whose disks are left.
     let survivors: [NodeID]
     private var copies: [GroupID: [Copy]] = [:]
-    /// Groups of which any disk has something.
-    private var groups: Set<GroupID> = []
+    /// What the disks have of each group, be it of use or not.
+    private var groups: [GroupID: [RecoveredGroup]] = [:]
     /// All that is left of the logs, whoever has it.
     private var entries: Set<Checker.EntryName> = []
 
@@ -27,7 +27,7 @@ struct Remains {
         survivors = stores.map(\.node)
         for (node, contents) in stores {
             for group in contents.groups.map(\.recovered) {
-                groups.insert(group.group)
+                groups[group.group, default: []].append(group)
                 for entry in group.retained + group.entries {
                     entries.insert(Checker.EntryName(group: group.group, index: entry.index, term: entry.term))
                 }
@@ -40,7 +40,7 @@ struct Remains {
     /// Whether some copy of the group has to go on without a majority of the members that it knows, or none is left: a
     /// member that had not begun one begins with nothing.
     func isBroken(_ group: GroupID) -> Bool {
-        copies[group]?.contains { $0.losses.prospect != .goesOn } ?? !groups.contains(group)
+        copies[group]?.contains { $0.losses.prospect != .goesOn } ?? (groups[group] == nil)
     }
 
     func has(_ name: Checker.EntryName) -> Bool { entries.contains(name) }
@@ -60,9 +60,14 @@ struct Remains {
             ? heard == longest.losses.survivors.count : heard > longest.losses.members.count / 2
     }
 
-    /// How many of the committed entries the longest copy has.
+    /// How many of the committed entries the longest copy has. Where none could lead, the others still start with what
+    /// they have.
     func count(of committed: [Checker.Committed], in group: GroupID) -> Int {
-        guard let found = longest(of: group)?.found else { return 0 }
+        let logs = longest(of: group).map { [$0.found] } ?? groups[group] ?? []
+        return logs.map { count(of: committed, in: $0) }.max() ?? 0
+    }
+
+    private func count(of committed: [Checker.Committed], in found: RecoveredGroup) -> Int {
         var count = min(Int(found.snapshot?.index.rawValue ?? 0), committed.count)
         for entry in found.usableEntries {
             guard count < committed.count, committed[count].term == entry.term else { break }
