@@ -74,13 +74,15 @@ extension Shard {
 
     /// The groups that would be without a majority if this node stopped, ascending. Of the other voters those count
     /// that are heard and linked, on the data directories that they are known with: one that is merely heard takes no
-    /// part in anything.
+    /// part in anything. A group needs all while a change of its members is not committed.
     ///
     /// - Parameter apart: nodes with whom a node is not linked, by that node, both ways: whoever leads then has to
     ///   reach a majority.
     public func groupsThatNeedThisNode(apart: [NodeID: Set<NodeID>]) -> [GroupID] {
         groups.filter { group in
             guard let replica = replicas[group], !replica.isVolatile else { return false }
+            // The others may still go by the members of before.
+            guard replica.raft.configurationIndex <= replica.raft.commit else { return true }
             let voters = replica.raft.configuration.voters
             guard voters.contains(node) else { return false }
             let others = voters.filter { $0 != node && isUp($0) && isReachable($0, of: replica) }
