@@ -354,7 +354,8 @@ extension Simulation {
         let shard = Shard(
             node: other, peers: nodes.filter { $0 != other }, recovered: recovered, configuration: plan.shard,
             seed: random.next(), now: now)
-        if shard.storeOwner != node {
+        // A copy that was put back may be from before the disk was taken in.
+        if shard.storeOwner != node && (shard.storeOwner != nil || !strays.putBack.contains(store)) {
             let owner = shard.storeOwner.map { "\($0)'s" } ?? "nobody's"
             fail("store owner", "\(node) may start as \(other): its disk is said to be \(owner)")
         }
