@@ -1,7 +1,8 @@
 package import Primitives
 
 /// What the clocks of a node and of the others that are heard say together: the one in the middle counts, and of two
-/// the earlier. So a clock that is wrong does not end the lives of messages, as long as most are right.
+/// the earlier. So a clock that is wrong does not end the lives of messages, as long as most are right. The node's
+/// own clock counts while it agrees with the middle one.
 package struct ClusterClock {
     /// What a heartbeat says of its sender's clock.
     private struct Reading {
@@ -27,6 +28,11 @@ package struct ClusterClock {
     /// Milliseconds that a heartbeat may be on its way. The quickest says best what the clock says, and as both clocks
     /// run alike, only one that was set back says less.
     private static let latency: Int64 = 100
+
+    /// Milliseconds that a node's own clock may be ahead of the middle one, and count. The others seem behind by the age
+    /// of their heartbeats, most of all after a start: a time that lagged with them would leap when quicker ones come,
+    /// and end lives early.
+    package static let agreement: Int64 = 1_000
 
     /// Nothing is known.
     package init() {}
@@ -71,10 +77,11 @@ package struct ClusterClock {
         isKnown = true
     }
 
-    /// Milliseconds that this node's clock is ahead of what counts; negative when it is behind.
+    /// Milliseconds that this node's clock is ahead of the middle one; negative when it is behind.
     package var error: Int64 { isKnown ? own - middle : 0 }
 
     package subscript(now: Instant) -> WallTime {
-        WallTime(milliseconds: UInt64(max(0, Int64(now.nanoseconds / 1_000_000) + middle)))
+        let lead = 0...ClusterClock.agreement ~= error ? own : middle
+        return WallTime(milliseconds: UInt64(max(0, Int64(now.nanoseconds / 1_000_000) + lead)))
     }
 }

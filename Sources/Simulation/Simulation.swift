@@ -114,7 +114,7 @@ public final class Simulation {
 
     /// The latest time that an entry can have.
     var latestTime: WallTime {
-        let time = Simulation.epoch + now.nanoseconds / 1_000_000
+        let time = Simulation.epoch + now.nanoseconds / 1_000_000 + UInt64(ClusterClock.agreement)
         return WallTime(milliseconds: soundSkew == .max ? .max : time + soundSkew + 50)
     }
 

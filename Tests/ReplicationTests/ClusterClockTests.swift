@@ -62,6 +62,33 @@ import Testing
         #expect(clock[start] == ClusterClockTests.wall(-5_000))
     }
 
+    /// Heartbeats are old when they are read, the first ones most: where all clocks are right, no life is cut short by
+    /// a time that lags and then catches up.
+    @Test(arguments: [[10, 0], [18, 7, 1], [0, 400, 3], [1_000, 0]] as [[Int64]], [1, 2])
+    func lateHeartbeatsDoNotHoldBackARightClock(ages: [Int64], heard: UInt16) {
+        let start = ClusterClockTests.start
+        var clock = ClusterClock()
+        clock.size = 3
+        clock.note(ClusterClockTests.right, at: start)
+        for (sequence, age) in ages.enumerated() {
+            for node in 1...heard {
+                clock.note(ClusterClockTests.wall(-age), of: NodeID(node + 1), sequence: UInt64(sequence), at: start)
+                #expect(clock[start] == ClusterClockTests.right)
+            }
+        }
+    }
+
+    /// No heartbeat arrives before it is sent, and its age explains a second at most.
+    @Test(arguments: [-1_001, -20, 1_001] as [Int64])
+    func aClockThatIsKnownToBeWrongDoesNotCount(lead: Int64) {
+        let start = ClusterClockTests.start
+        var clock = ClusterClock()
+        clock.size = 3
+        clock.note(ClusterClockTests.wall(lead), at: start)
+        for node in [NodeID(2), NodeID(3)] { clock.note(ClusterClockTests.right, of: node, sequence: 1, at: start) }
+        #expect(clock[start] == ClusterClockTests.right && clock.error == lead)
+    }
+
     /// Who hears nobody has no say, and goes on as it was.
     @Test func aMajorityIsNeeded() {
         let start = ClusterClockTests.start

@@ -153,7 +153,9 @@ public final class ReplicationNode {
         for _ in 0..<ReplicationNode.passLimit {
             needsFlush = false
             delegate?.flush(now: .now)
-            perform(shard.flush(now: .now, wall: .now))
+            // First, so that an interruption between the two readings cannot put the groups' times ahead for good.
+            let wall = WallTime.now
+            perform(shard.flush(now: .now, wall: wall))
             if !needsFlush { break }
         }
         followPeers()
