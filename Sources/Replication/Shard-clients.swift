@@ -168,9 +168,7 @@ extension Shard {
     /// A gateway's node is not heard any more: its sessions get no deliveries, and are closed after a while.
     func gatewayLost(_ replica: Replica, _ gateway: NodeID) {
         replica.port?.linkReset(gateway)
-        guard let machine = replica.queue else { return }
-        let isOpening = mayBeOpening(gateway, replica)
-        guard isOpening || machine.gatewayNodes.contains(where: { $0.node == gateway }) else { return }
+        guard let machine = replica.queue, mayHaveSession(gateway, replica) else { return }
         // What is not applied yet may be this leader's own word that the node is back.
         if hasUnapplied(replica) || !machine.suspendedNodes.contains(gateway) {
             proposeOwn(replica) { $0.gatewayDown(gateway) }
@@ -182,11 +180,14 @@ extension Shard {
     /// The process of a node has ended: the queues led here need not wait for its sessions.
     func expireSessions(of gateway: NodeID) {
         for group in groups {
-            guard let replica = replicas[group], replica.isServing, let machine = replica.queue,
-                mayBeOpening(gateway, replica) || machine.gatewayNodes.contains(where: { $0.node == gateway })
-            else { continue }
+            guard let replica = replicas[group], replica.isServing, mayHaveSession(gateway, replica) else { continue }
             expiries.insert(SessionExpiry(group: group, node: gateway), at: now)
         }
+    }
+
+    private func mayHaveSession(_ gateway: NodeID, _ replica: Replica) -> Bool {
+        guard let machine = replica.queue else { return false }
+        return mayBeOpening(gateway, replica) || machine.gatewayNodes.contains { $0.node == gateway }
     }
 
     /// How long consumers of a node that is not heard keep what they hold.

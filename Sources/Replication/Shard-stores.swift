@@ -183,11 +183,12 @@ extension Shard {
     /// A peer's heartbeat said how far its log is durable.
     public func heard(_ identity: PeerIdentity, frame: UInt64) { storeMemory.heard(identity, frame: frame) }
 
+    /// Whether the cluster looks after data directories. The metadata of a start may not be far enough yet to say so.
+    private var watchesStores: Bool { topology.isEnabled(.returningStores) || storeMemory.isRemembering }
+
     /// What the next start of this node should know of other data directories; nothing before the cluster looks after
     /// them. A start that has no metadata yet passes on what it was told.
-    package var knownStores: [StoreID: ProcessFrame] {
-        topology.isEnabled(.returningStores) || storeMemory.isRemembering ? storeMemory.known : [:]
-    }
+    package var knownStores: [StoreID: ProcessFrame] { watchesStores ? storeMemory.known : [:] }
 
     /// Takes over what an earlier start knew.
     package func remember(_ stores: [StoreID: ProcessFrame]) { storeMemory.remember(stores) }
@@ -201,8 +202,7 @@ extension Shard {
     /// Looks at a node before it is linked.
     /// - Parameter found: what it found in its data directory when it started; nil for an older release.
     public func verdict(on identity: PeerIdentity, found: StoreMark?) -> StoreVerdict {
-        // The metadata of a start may not be as far yet.
-        guard topology.isEnabled(.returningStores) || storeMemory.isRemembering else { return .welcome }
+        guard watchesStores else { return .welcome }
         if let known = storeMemory.reach(of: identity.store)?.incarnation, known > identity.incarnation {
             return .isOutrun(by: known)
         }
@@ -235,7 +235,7 @@ extension Shard {
 
     /// A process has less than it had itself: its machine was put back together with its memory.
     public func rewound(_ process: PeerIdentity) {
-        guard topology.isEnabled(.returningStores) || storeMemory.isRemembering else { return }
+        guard watchesStores else { return }
         storeMemory.forgot(process)
         guard let peer = peers[process.node], peer.isLinked, !peer.isOverruled, peer.process == process.incarnation
         else { return }

@@ -260,11 +260,10 @@ extension ReplicationNode: PeerLinksDelegate {
     /// Compares what the peers' heartbeats say they lead with what is believed here.
     func receiveDigests() {
         for peer in shard.peerNodes {
-            if let linked = links?.linkedPeer(peer), links?.isRewound(linked) ?? false { shard.rewound(linked) }
+            let linked = links?.linkedPeer(peer)
+            if let linked, links?.isRewound(linked) ?? false { shard.rewound(linked) }
             guard case .up = links?.liveness(of: peer), let heartbeat = links?.lastHeartbeat(of: peer) else { continue }
-            if let linked = links?.linkedPeer(peer), linked.incarnation == heartbeat.incarnation,
-                let frame = heartbeat.frame
-            {
+            if let linked, linked.incarnation == heartbeat.incarnation, let frame = heartbeat.frame {
                 shard.heard(linked, frame: frame)
             }
             shard.received(heartbeat.wall, sequence: heartbeat.sequence, from: peer, now: .now)
