@@ -29,9 +29,9 @@ package struct ClusterClock {
     /// run alike, only one that was set back says less.
     private static let latency: Int64 = 100
 
-    /// Milliseconds that a node's own clock may be ahead of the middle one, and count. The others seem behind by the age
-    /// of their heartbeats, most of all after a start: a time that lagged with them would leap when quicker ones come,
-    /// and end lives early.
+    /// Milliseconds that a node's own clock may be ahead of the middle one, and count. The others seem behind by the
+    /// age of their heartbeats, most of all after a start: a time that lagged with them would leap when quicker ones
+    /// come, and end lives early.
     package static let agreement: Int64 = 1_000
 
     /// Nothing is known.
