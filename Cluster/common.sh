@@ -170,7 +170,7 @@ build_packages() {
 
 # install_packages [EXTRA...]: installs what is missing, says which; names the exact command where it cannot.
 install_packages() {
-    command -v swift >/dev/null || die "no Swift toolchain on the PATH: install Swift 6 from https://swift.org/install"
+    command -v swift >/dev/null || die "no Swift toolchain on the PATH: install Swift 6.2 or newer from https://swift.org/install"
     command -v dpkg-query >/dev/null || return 0
     local package missing=()
     for package in $(build_packages) "$@"; do
