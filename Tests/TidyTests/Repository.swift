@@ -6,11 +6,13 @@ struct SourceFile {
     var module: String
     /// Path from the repository's root.
     var path: String
+    var text: String
     var lines: [Substring]
 
     init(module: String, path: String, text: String) {
         self.module = module
         self.path = path
+        self.text = text
         var lines = text.split(separator: "\n", omittingEmptySubsequences: false)
         if lines.last?.isEmpty == true { lines.removeLast() }
         self.lines = lines
@@ -70,6 +72,19 @@ struct Repository {
             }
         }
         return files.sorted { $0.path < $1.path }
+    }
+
+    /// The README and all Markdown files of the targets.
+    func pages() throws -> [Page] {
+        let names = try FileManager.default.subpathsOfDirectory(atPath: root.appendingPathComponent("Sources").path)
+        return try (["README.md"] + names.filter { $0.hasSuffix(".md") }.sorted().map { "Sources/\($0)" }).map { path in
+            guard let text = text(of: path) else { throw CocoaError(.fileReadUnknown) }
+            return Page(path: path, text: text)
+        }
+    }
+
+    func exists(_ path: String) -> Bool {
+        FileManager.default.fileExists(atPath: root.appendingPathComponent(path).path)
     }
 
     func text(of path: String) -> String? {

@@ -72,4 +72,110 @@ import Testing
         let text = "let a = 1\n// FIX" + "ME later"
         #expect(Rules.promises(file("Sources/Raft/X.swift", text)).map(\.line) == [2])
     }
+
+    @Test func whatIsStored() {
+        let text = ##"""
+            import struct Glibc.timespec
+            final class Outer<Key: Hashable, Value>: Base where Key: Sendable, Value: Sendable {
+                let a: Dictionary<Int, (Int) -> Int>
+                private(set) var b = 0, c = [1, 2]
+                var d, e: Int
+                let (f, g) = (1, 2)
+                var h = 0 { didSet { let local = 1 } }
+                var i: Int { willSet {} }
+                lazy var j: Int = { 1 }()
+                let k = "} var quoted = \("{" + f(")")) \" }", l = #"\(" }"#
+                var `class`: Thing = .init()
+                // var commented = 0 }
+                var computed: Int { a < b ? 1 : 0 }
+                var both: Int { get { 1 } set {} }
+                static let shared = 1
+                static private(set) var counted = 1
+                class var inherited: Int { 1 }
+                func f() { var local = 0 }
+                struct Inner { var x = 0 }
+                weak var m: Outer?
+            }
+            extension Outer.Inner { actor Deep { let y: Int } }
+            """##
+        let types = Declarations(file("Sources/Raft/X.swift", text)).types
+        #expect(types.map(\.name) == ["Outer.Inner", "Outer", "Outer.Inner.Deep"])
+        #expect(
+            types.map { $0.storedProperties.sorted().joined(separator: " ") } == [
+                "x", "a b c class d e f g h i j k l m", "y",
+            ])
+    }
+
+    @Test func largeTypes() {
+        func reasons(_ count: Int, larger: [String: Int] = [:]) -> [String] {
+            let text = "struct Big {\n" + (0..<count).map { "    var p\($0) = 0\n" }.joined() + "}"
+            let types = Declarations(file("Sources/Raft/X.swift", text)).types
+            return Rules.storedProperties(types, larger: larger).map(\.reason)
+        }
+        #expect(reasons(30) == [])
+        #expect(reasons(31) == ["Big has 31 stored properties, at most 30"])
+        #expect(reasons(40, larger: ["Big": 40]) == [])
+        #expect(reasons(31, larger: ["Big": 40]) == [])
+        #expect(reasons(41, larger: ["Big": 40]) == ["Big has 41 stored properties, at most 40"])
+        #expect(reasons(30, larger: ["Big": 40]) == ["Big is small or gone: take it out of the table"])
+        #expect(reasons(1, larger: ["Gone": 40]) == ["Gone is small or gone: take it out of the table"])
+    }
+
+    private var targets: LinkTargets {
+        let core = """
+            public struct Core {
+                public init?(seed: Int, at place: Int = min(1, 2)) {}
+                func propose<T>(_ entry: Pair<T, T>, into ready: inout Ready, then: (_ a: Int, _ b: Int) -> Void) {}
+                subscript(index: Int, or other: Int) -> Int { 0 }
+                var term: Int { 0 }
+            }
+            extension Core { enum Role { case leader, follower(Int, of: Node) } }
+            """
+        let pages = [
+            Page(path: "Sources/Raft/Raft.docc/Raft.md", text: "# Raft\n## Own"),
+            Page(path: "Sources/Raft/Raft.docc/Members.md", text: "## Who's in, `now`\n```\n# Code\n```"),
+            Page(path: "Sources/AMQP/AMQP.docc/Frames.md", text: ""),
+        ]
+        let sources = [file("Sources/Raft/X.swift", core), file("Sources/AMQP/X.swift", "struct Frame {}")]
+        return LinkTargets(
+            pages: pages, symbols: Set(sources.flatMap { Declarations($0).symbols } + ["Raft", "AMQP"]),
+            exists: { path in path == "Tests/run" || pages.contains { $0.path == path } })
+    }
+
+    @Test(arguments: [
+        "[a](Gone.md)", "[a](Members.md#gone)", "[a](Members.md#code)", "[a](#gone)", "[a](../../../../Tests/run)",
+        "<doc:Gone>", "<doc:Frames>", "<doc:Members#Gone>", "[a](doc:Gone)", "``Gone``", "``Frame``", "``term``",
+        "``Core/gone``", "``Core/propose(_:into:)``", "``Core/propose(entry:into:then:)``", "``Core/term()``",
+        "``Core/Role/follower(of:)``", "`code` and ` ``` ` before ``Gone``", "- a list\n    goes on with ``Gone``",
+    ])
+    func brokenLinks(_ text: String) {
+        #expect(Rules.links(Page(path: "Sources/Raft/Raft.docc/Raft.md", text: text), to: targets).count == 1)
+    }
+
+    @Test(arguments: [
+        "[a](Members.md#whos-in-now)", "[a](#own)", "[a](../../AMQP/AMQP.docc/Frames.md)", "[a](../../../Tests/run)",
+        "[a](https://swift.org)", "<doc:Members>", "<doc:Members#Whos-in-now>", "``AMQP``", "``AMQP/Frame``",
+        "``Core/init(seed:at:)``", "``Core/propose(_:into:then:)``", "``Core/subscript(_:or:)``",
+        "``Core/Role/leader``",
+        "``Core/Role/follower(_:of:)``", "``Core/term-swift.property``",
+    ])
+    func soundLinks(_ text: String) {
+        let page = Page(path: "Sources/Raft/Raft.docc/Raft.md", text: text)
+        #expect(page.links.count == 1)
+        #expect(Rules.links(page, to: targets) == [])
+    }
+
+    @Test func codeHasNoLinks() {
+        let text = "`[a](b)` and `<doc:C>`\n\n    [a](b)\n    ``D``\n```swift\nlist[0](e)\n```"
+        #expect(Page(path: "README.md", text: text).links.isEmpty)
+    }
+
+    @Test func linksInComments() {
+        let text = "/// ``term`` and ``Role/leader``\nlet a = \"``Gone``\"\n    /// ``propose(_:)``"
+        let page = Page(commentsOf: file("Sources/Raft/Y.swift", text))
+        #expect(
+            Rules.links(page, to: targets).map(\.description) == [
+                "Sources/Raft/Y.swift:3: there is no propose(_:), but Raft/Core/propose(_:into:then:)"
+            ])
+    }
 }

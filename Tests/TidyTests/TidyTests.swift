@@ -2,9 +2,17 @@ import Testing
 
 /// The rules hold for the whole repository.
 @Suite struct TidyTests {
+    /// Read once for all rules.
+    private static let files = Result {
+        ["Sources": try Repository.this.files(in: "Sources"), "Tests": try Repository.this.files(in: "Tests")]
+    }
+    private static let declarations = Result { try files.get().mapValues { $0.map(Declarations.init) } }
+
+    private func files(in folder: String) throws -> [SourceFile] { try TidyTests.files.get()[folder] ?? [] }
+
     private func check(_ folders: [String], _ rule: (SourceFile) -> [Finding]) throws {
         for folder in folders {
-            let files = try Repository.this.files(in: folder)
+            let files = try files(in: folder)
             #expect(files.count > 10, "no sources in \(folder)")
             for finding in files.flatMap(rule) { Issue.record("\(finding)") }
         }
@@ -18,10 +26,27 @@ import Testing
     @Test func nothingIsPromised() throws { try check(["Sources", "Tests"], Rules.promises) }
 
     @Test func listedFilesAreLarge() throws {
-        let files = try Repository.this.files(in: "Sources") + Repository.this.files(in: "Tests")
+        let files = try files(in: "Sources") + files(in: "Tests")
         for path in Rules.largerFiles.keys.sorted() {
             let size = files.first { $0.path == path }?.lines.count ?? 0
             #expect(size > Rules.sizeLimit, "\(path) is small or gone: take it out of the table")
+        }
+    }
+
+    @Test func typesAreSmall() throws {
+        let types = try TidyTests.declarations.get().values.joined().flatMap(\.types)
+        #expect(types.count > 100, "no types were found")
+        for finding in Rules.storedProperties(types, larger: Rules.largerTypes) { Issue.record("\(finding)") }
+    }
+
+    @Test func linksLeadSomewhere() throws {
+        let pages = try Repository.this.pages()
+        #expect(pages.flatMap(\.links).count > 100, "no links were found")
+        let declared = try TidyTests.declarations.get()["Sources"]?.flatMap(\.symbols) ?? []
+        let symbols = try Set(declared + Repository.this.targets(in: "Sources"))
+        let targets = LinkTargets(pages: pages, symbols: symbols, exists: Repository.this.exists)
+        for page in try pages + files(in: "Sources").map(Page.init(commentsOf:)) {
+            for finding in Rules.links(page, to: targets) { Issue.record("\(finding)") }
         }
     }
 
