@@ -1,4 +1,5 @@
 # A package for Debian and what comes of it. Sourced by Cluster/package.
+# shellcheck shell=bash disable=SC2154 # Cluster/package sets contents, binary and release.
 
 # library_packages EXECUTABLE: the packages with the libraries that it needs, and their versions.
 library_packages() {

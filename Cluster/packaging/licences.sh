@@ -1,4 +1,5 @@
 # The licences and notices of what is linked into the executable. Sourced by Cluster/package.
+# shellcheck shell=bash disable=SC2154 # Cluster/package sets scratch.
 
 # licence_files SOURCES: of the Swift packages whose sources are there, of Swift's runtime, and of the libraries.
 licence_files() {

@@ -113,7 +113,7 @@ def publish_during(cluster, victim, fault, end):
     def wait_for_confirms(what):
         counts = [len(client.gaps) for client in clients]
         wait_for(
-            lambda: all(len(client.gaps) > count + 20 for client, count in zip(clients, counts)),
+            lambda: all(len(client.gaps) > count + 20 for client, count in zip(clients, counts, strict=True)),
             what=f"confirms {what}")
 
     wait_for_confirms("before the fault")

@@ -1,5 +1,5 @@
-"""Operators who ask the probes and nothing else: `warren check ready` of the node just started, `warren check quorum` of
-the next one. Where both say ok, a node can end without harm."""
+"""Operators who ask the probes and nothing else: `warren check ready` of the node just started, `warren check quorum`
+of the next one. Where both say ok, a node can end without harm."""
 import itertools
 import os
 import re
@@ -25,8 +25,8 @@ SMALL = [f"small-{number}" for number in range(20)]
 
 
 class Traveller(threading.Thread):
-    """Publishes with confirms to all queues in turn, at another node whenever one is gone. Each connection has a mark of
-    its own."""
+    """Publishes with confirms to all queues in turn, at another node whenever one is gone. Each connection has a mark
+    of its own."""
 
     def __init__(self, queues):
         super().__init__(daemon=True)

@@ -164,7 +164,8 @@ def test_the_console_behind_a_proxy_that_gives_the_node_another_name(tmp_path, b
 
 EVENTS = """
 const [done] = arguments
-const at = (milliseconds, observer, event, more) => ({ microseconds: 1e15 + milliseconds * 1000, observer, event, ...more })
+const at = (milliseconds, observer, event, more) =>
+  ({ microseconds: 1e15 + milliseconds * 1000, observer, event, ...more })
 const led = (milliseconds, observer, group, term) => [
   at(milliseconds, observer, "elected", { group, term }), at(milliseconds + 2, observer, "committed", { group, term })]
 import(location.origin + "/console/events.js").then(module => done(module.failovers([

@@ -1,5 +1,5 @@
-"""What was confirmed, or answered, is so: between a client's frame and the queues nothing gets lost, doubled or ignored,
-while all nodes and links are well."""
+"""What was confirmed, or answered, is so: between a client's frame and the queues nothing gets lost, doubled or
+ignored, while all nodes and links are well."""
 import struct
 import time
 
@@ -414,7 +414,8 @@ def test_a_close_behind_an_error_is_answered(connect, name):
     wire = open_channel(2)
     wire.send(
         method(1, 60, 40, b"\0\0" + short(name.encode()) + short(b"") + b"\0"),
-        frame(2, 1, struct.pack(">HHQH", 60, 0, 0, 0)), method(1, 20, 40, struct.pack(">H", 200) + short(b"") + b"\0" * 4))
+        frame(2, 1, struct.pack(">HHQH", 60, 0, 0, 0)),
+        method(1, 20, 40, struct.pack(">H", 200) + short(b"") + b"\0" * 4))
     assert [struct.unpack(">HH", wire.frame()[2][:4]) for _ in range(2)] == [(20, 40), (20, 41)]
     # Its number is free again.
     wire.send(method(1, 20, 10, short(b"")))

@@ -141,7 +141,8 @@ def test_patterns_are_pcres_and_end(ann, management):
     operators.put(f"queues/%2F/{ann.name}-{'a' * 60}2", {})
     assert ann.ask("GET", search + urllib.parse.quote("^([a-z_-]+-?)+$"))[0] == 200
     deep = "[" * 1_400 + "a" + "]" * 1_400
-    assert operators.ask("PUT", f"policies/%2F/{ann.name}", {"pattern": deep, "definition": {"max-length": 9}})[0] in (201, 400)
+    policy = {"pattern": deep, "definition": {"max-length": 9}}
+    assert operators.ask("PUT", f"policies/%2F/{ann.name}", policy)[0] in (201, 400)
     operators.delete(f"policies/%2F/{ann.name}")
     for queue in (f"{ann.name}.Dlq", f"{ann.name}-{'a' * 60}2"):
         operators.delete(f"queues/%2F/{queue}")
