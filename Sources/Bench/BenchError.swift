@@ -1,5 +1,5 @@
 /// Why a measurement could not be made. It says nothing about the broker's answers: those are in the reports.
-public enum BenchError: Error, Hashable, Sendable {
+package enum BenchError: Error, Hashable, Sendable {
     /// An option with a value it does not take.
     case invalidOption(String)
     /// Something this version does not do yet.
@@ -18,7 +18,7 @@ public enum BenchError: Error, Hashable, Sendable {
 
 extension BenchError: CustomStringConvertible {
     /// One line.
-    public var description: String {
+    package var description: String {
         switch self {
         case .invalidOption(let why), .unavailable(let why), .setupFailed(let why), .commandFailed(let why),
             .faultFailed(let why), .leaderMoved(let why), .fileFailed(let why):

@@ -1,20 +1,20 @@
 import AMQPClient
 
 /// Where a node takes AMQP clients, and as whom to connect.
-public struct BrokerAddress: Hashable, Sendable {
+package struct BrokerAddress: Hashable, Sendable {
     /// Name or address.
-    public var host: String
+    package var host: String
     /// TCP port.
-    public var port: Int
+    package var port: Int
     /// User for SASL PLAIN.
-    public var user: String
+    package var user: String
     /// Password for SASL PLAIN.
-    public var password: String
+    package var password: String
     /// Virtual host.
-    public var virtualHost: String
+    package var virtualHost: String
 
     /// An address; all but the host have RabbitMQ's defaults.
-    public init(
+    package init(
         host: String, port: Int = 5672, user: String = "guest", password: String = "guest", virtualHost: String = "/"
     ) {
         self.host = host
@@ -28,7 +28,7 @@ public struct BrokerAddress: Hashable, Sendable {
     /// An empty virtual host is `/`, as most clients take it.
     ///
     /// - Throws: `invalidOption`.
-    public init(parsing text: String) throws(BenchError) {
+    package init(parsing text: String) throws(BenchError) {
         self.init(host: "")
         var rest = text[...]
         if let scheme = rest.firstRange(of: "://") {
@@ -66,7 +66,7 @@ public struct BrokerAddress: Hashable, Sendable {
     /// Reads addresses with commas between them, at least one.
     ///
     /// - Throws: `invalidOption`.
-    public static func list(parsing text: String) throws(BenchError) -> [BrokerAddress] {
+    package static func list(parsing text: String) throws(BenchError) -> [BrokerAddress] {
         var addresses: [BrokerAddress] = []
         for part in text.split(separator: ",") { addresses.append(try BrokerAddress(parsing: String(part))) }
         guard !addresses.isEmpty else { throw .invalidOption("no address") }
@@ -100,5 +100,5 @@ public struct BrokerAddress: Hashable, Sendable {
 
 extension BrokerAddress: CustomStringConvertible {
     /// `host:port`.
-    public var description: String { "\(host):\(port)" }
+    package var description: String { "\(host):\(port)" }
 }

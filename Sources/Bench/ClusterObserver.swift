@@ -1,7 +1,7 @@
 /// What a node tells of who is alive and who leads.
-public struct BrokerEvent: Hashable, Sendable {
+package struct BrokerEvent: Hashable, Sendable {
     /// What happened.
-    public enum Kind: Hashable, Sendable {
+    package enum Kind: Hashable, Sendable {
         /// The node of this name is given up, for this reason.
         case suspected(node: String, reason: String)
         /// The node that tells it asks for votes for the queue.
@@ -15,32 +15,32 @@ public struct BrokerEvent: Hashable, Sendable {
     }
 
     /// Microseconds since 1970.
-    public var microseconds: UInt64
+    package var microseconds: UInt64
     /// What happened.
-    public var kind: Kind
+    package var kind: Kind
 
     /// An event at a time.
-    public init(microseconds: UInt64, kind: Kind) {
+    package init(microseconds: UInt64, kind: Kind) {
         self.microseconds = microseconds
         self.kind = kind
     }
 }
 
 /// A node's answer.
-public struct NodeEvents: Sendable {
+package struct NodeEvents: Sendable {
     /// The node's name, as the events have it.
-    public var node: String
+    package var node: String
     /// The number of its last event.
-    public var lastSequence: UInt64
+    package var lastSequence: UInt64
     /// Queues with a replica there that have lost their leader and know no other yet.
-    public var leaderless: Int
+    package var leaderless: Int
     /// Nothing that was asked for is missing: not even the oldest of it was forgotten.
-    public var isComplete: Bool
+    package var isComplete: Bool
     /// Oldest first.
-    public var events: [BrokerEvent]
+    package var events: [BrokerEvent]
 
     /// Collects the parts.
-    public init(node: String, lastSequence: UInt64, leaderless: Int, isComplete: Bool, events: [BrokerEvent]) {
+    package init(node: String, lastSequence: UInt64, leaderless: Int, isComplete: Bool, events: [BrokerEvent]) {
         self.node = node
         self.lastSequence = lastSequence
         self.leaderless = leaderless
@@ -50,7 +50,7 @@ public struct NodeEvents: Sendable {
 }
 
 /// Looks into the cluster, for what clients cannot see. The probe does without on brokers that tell nothing.
-public protocol ClusterObserver: Sendable {
+package protocol ClusterObserver: Sendable {
     /// A node's events behind the one of this number; `.max` for none of them.
     ///
     /// - Parameter node: its number, from 1.

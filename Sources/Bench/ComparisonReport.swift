@@ -1,7 +1,7 @@
 import Primitives
 
 /// What one load showed, with each broker.
-public struct ComparisonRow: Sendable {
+package struct ComparisonRow: Sendable {
     let scenario: LoadScenario
     /// By broker, then by run; none is empty.
     let reports: [[LoadReport]]
@@ -67,16 +67,16 @@ public struct ComparisonRow: Sendable {
 }
 
 /// Loads and their figures: medians over the runs and, with two brokers, the first one's as multiples of the second's.
-public struct ComparisonReport: Sendable {
+package struct ComparisonReport: Sendable {
     let rows: [ComparisonRow]
 
     package init(rows: [ComparisonRow]) { self.rows = rows }
 
     /// No load was lost, duplicated or reordered anywhere.
-    public var isClean: Bool { rows.allSatisfy { $0.reports.allSatisfy { $0.allSatisfy(\.isClean) } } }
+    package var isClean: Bool { rows.allSatisfy { $0.reports.allSatisfy { $0.allSatisfy(\.isClean) } } }
 
     /// A Markdown table.
-    public var text: String {
+    package var text: String {
         let figures = ComparisonRow.Figure.all.filter { figure in rows.contains { $0.median(figure, of: 0) != nil } }
         var lines = ["| load | broker | " + figures.map(\.title).joined(separator: " | ") + " |"]
         lines.append("|---|---|" + String(repeating: "---|", count: figures.count))
@@ -97,7 +97,7 @@ public struct ComparisonReport: Sendable {
     }
 
     /// All of it, the single runs included, as a JSON document on one line.
-    public var json: String {
+    package var json: String {
         let document: JSONValue = [
             ("ok", .bool(isClean)),
             (
@@ -130,7 +130,7 @@ public struct ComparisonReport: Sendable {
     }
 
     /// The rates as bars, one pair for each load.
-    public var svg: String {
+    package var svg: String {
         let figure = ComparisonRow.Figure.all[0]
         let (left, width, step) = (330, 820, 22)
         let most = rows.flatMap { row in row.reports.indices.compactMap { row.median(figure, of: $0) } }.max() ?? 1

@@ -1,52 +1,52 @@
 import Primitives
 
 /// An earlier run, as its JSON report has it, to compare with.
-public struct FailoverBaseline: Decodable, Sendable {
+package struct FailoverBaseline: Decodable, Sendable {
     /// Percentiles of a row, in milliseconds.
-    public struct Figures: Decodable, Sendable {
+    package struct Figures: Decodable, Sendable {
         /// Trials behind them.
-        public var n: Int
+        package var n: Int
         /// Half of the trials took at most this.
-        public var p50: Double
+        package var p50: Double
         /// 99 % of them.
-        public var p99: Double
+        package var p99: Double
     }
 
     /// The rows that are compared.
-    public struct Summary: Decodable, Sendable {
+    package struct Summary: Decodable, Sendable {
         /// Of what clients saw; nil when no trial recovered.
-        public var unavailability_ms: Figures?
+        package var unavailability_ms: Figures?
         /// Of the time until all queues were led; nil without observer.
-        public var all_led_ms: Figures?
+        package var all_led_ms: Figures?
     }
 
     /// As `--fault` had it.
-    public var fault: String
+    package var fault: String
     /// As `--clients` had it.
-    public var clients: String
+    package var clients: String
     /// Milliseconds between messages.
-    public var interval_ms: Double
+    package var interval_ms: Double
     /// Octets of a body.
-    public var size: Int
+    package var size: Int
     /// Queues besides the one that was measured.
-    public var idle_queues: Int
+    package var idle_queues: Int
     /// The rows.
-    public var summary: Summary
+    package var summary: Summary
 }
 
 /// Two runs side by side.
-public struct FailoverComparison: Sendable {
+package struct FailoverComparison: Sendable {
     /// What may be slower without being a regression: a part of the earlier figure, and a floor for what is so short
     /// that the machine's noise is a large part of it. The 99th percentile, of few trials the worst of them, may move
     /// twice as much, on a floor four times as high.
-    public struct Tolerance: Hashable, Sendable {
+    package struct Tolerance: Hashable, Sendable {
         /// Percent of the earlier figure.
-        public var percent: Double
+        package var percent: Double
         /// Milliseconds.
-        public var floor: Double
+        package var floor: Double
 
         /// A tolerance for the median.
-        public init(percent: Double = 25, floor: Double = 5) {
+        package init(percent: Double = 25, floor: Double = 5) {
             self.percent = percent
             self.floor = floor
         }
@@ -73,7 +73,7 @@ public struct FailoverComparison: Sendable {
     private let tolerance: Tolerance
 
     /// - Throws: `invalidOption` when the runs measured different things, or one of them nothing.
-    public init(
+    package init(
         _ report: FailoverReport, with baseline: FailoverBaseline, tolerance: Tolerance
     ) throws(BenchError) {
         self.tolerance = tolerance
@@ -112,10 +112,10 @@ public struct FailoverComparison: Sendable {
     }
 
     /// No figure is beyond its limit.
-    public var isFine: Bool { !lines.contains(where: \.isWorse) }
+    package var isFine: Bool { !lines.contains(where: \.isWorse) }
 
     /// The tolerance, and a line for each figure.
-    public var text: String {
+    package var text: String {
         let head =
             "compared with the baseline; tolerance p50 \(tolerance.percent.fixed(0)) % + "
             + "\(tolerance.floor.fixed(0)) ms, p99 \((tolerance.percent * 2).fixed(0)) % + "

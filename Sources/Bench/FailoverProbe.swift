@@ -4,7 +4,7 @@ import Primitives
 /// Measures failover as clients see it: traffic at a fixed rate, a fault on the node that leads the queue, the time
 /// until new messages are confirmed and delivered again, and a reconciliation of everything confirmed with everything
 /// delivered.
-public struct FailoverProbe: Sendable {
+package struct FailoverProbe: Sendable {
     private let options: FailoverOptions
     private let progress: @Sendable (String) -> Void
 
@@ -12,7 +12,7 @@ public struct FailoverProbe: Sendable {
     ///
     /// - Parameter progress: gets one line per trial when it ends.
     /// - Throws: as `FailoverOptions.validate`.
-    public init(
+    package init(
         options: FailoverOptions, progress: @escaping @Sendable (String) -> Void = { _ in }
     ) throws(BenchError) {
         try options.validate()
@@ -24,7 +24,7 @@ public struct FailoverProbe: Sendable {
     /// queues are deleted before this returns.
     ///
     /// - Throws: `BenchError` when a trial cannot be made, `CancellationError`. The broker's faults are in the report.
-    public func run() async throws -> FailoverReport { try await withEventLoop { try await run(on: $0) } }
+    package func run() async throws -> FailoverReport { try await withEventLoop { try await run(on: $0) } }
 
     private func run(on eventLoop: any EventLoop) async throws -> FailoverReport {
         let run = UInt32.random(in: 0...UInt32.max)

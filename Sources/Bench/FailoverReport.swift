@@ -1,19 +1,19 @@
 import Primitives
 
 /// What a run of the failover probe showed.
-public struct FailoverReport: Sendable {
+package struct FailoverReport: Sendable {
     /// What was asked for.
-    public let options: FailoverOptions
+    package let options: FailoverOptions
     /// The trials that were made.
-    public var trials: [FailoverTrialReport] = []
+    package var trials: [FailoverTrialReport] = []
 
     package init(options: FailoverOptions) { self.options = options }
 
     /// Every trial was: the exit status hangs on it.
-    public var isClean: Bool { trials.count == options.trials && trials.allSatisfy(\.isClean) }
+    package var isClean: Bool { trials.count == options.trials && trials.allSatisfy(\.isClean) }
 
     /// The counts of all trials.
-    public var integrity: Integrity { trials.reduce(Integrity()) { $0 + $1.integrity } }
+    package var integrity: Integrity { trials.reduce(Integrity()) { $0 + $1.integrity } }
 
     var unavailability: Spread? { Spread(trials.compactMap(\.unavailability)) }
     var allLed: Spread? { Spread(trials.compactMap { $0.stages?.allLed }) }
@@ -36,7 +36,7 @@ public struct FailoverReport: Sendable {
     }
 
     /// Percentiles, a histogram for the terminal, and `lastLine`.
-    public var text: String {
+    package var text: String {
         var text = ""
         for row in rows {
             guard let spread = Spread(row.values) else { continue }
@@ -47,7 +47,7 @@ public struct FailoverReport: Sendable {
     }
 
     /// `lost 0, duplicates 0, reordered 0; unavailable median 43.1 ms, worst 60.2 ms (3 trials)`.
-    public var lastLine: String {
+    package var lastLine: String {
         var text = integrity.verdict
         if let spread = unavailability {
             text += "; unavailable median \(spread.median.text) ms, worst \(spread.maximum.text) ms"
@@ -59,7 +59,7 @@ public struct FailoverReport: Sendable {
     }
 
     /// All of it as a JSON document on one line.
-    public var json: String {
+    package var json: String {
         let spreads = rows.map { ($0.member, Spread($0.values)?.json ?? JSONValue.null) }
         let document: JSONValue = [
             ("server", .string(trials.first?.server ?? "")), ("fault", .string(options.fault.rawValue)),
@@ -72,7 +72,7 @@ public struct FailoverReport: Sendable {
     }
 
     /// The histogram of unavailability, and below it the stages of each trial, as an SVG document.
-    public var svg: String {
+    package var svg: String {
         let chart = FailoverChart(
             title: "Unavailability of a queue whose leader is \(options.fault.participle), clients on: "
                 + options.clients.rawValue,

@@ -1,23 +1,23 @@
-public import Primitives
+package import Primitives
 
 /// The stages of a failover as the surviving nodes tell them, each as the time since the fault; nil when it was not
 /// told.
-public struct FailoverStages: Hashable, Sendable {
+package struct FailoverStages: Hashable, Sendable {
     /// A survivor gave the leader up, or was asked to take over.
-    public var noticed: Interval?
+    package var noticed: Interval?
     /// One of them led the trial's queue.
-    public var elected: Interval?
+    package var elected: Interval?
     /// It committed its first entry.
-    public var committed: Interval?
+    package var committed: Interval?
     /// Every queue that had lost its leader knew another, on every survivor.
-    public var allLed: Interval?
+    package var allLed: Interval?
     /// How many queues that were, on the survivor that missed most.
-    public var queues = 0
+    package var queues = 0
     /// Events were forgotten before they were asked for.
-    public var isIncomplete = false
+    package var isIncomplete = false
 
     /// Nothing is known.
-    public init() {}
+    package init() {}
 
     /// Puts together what the survivors tell.
     ///

@@ -1,60 +1,60 @@
-public import Primitives
+package import Primitives
 
 /// What one trial showed.
-public struct FailoverTrialReport: Sendable {
+package struct FailoverTrialReport: Sendable {
     /// From 1.
-    public var number: Int
+    package var number: Int
     /// The trial's queue.
-    public var queue: String
+    package var queue: String
     /// Product and version of the broker, as it gives them.
-    public var server = ""
+    package var server = ""
     /// What the node that led the queue got.
-    public var fault = FailoverFault.kill
+    package var fault = FailoverFault.kill
     /// Its number.
-    public var leader = 0
+    package var leader = 0
     /// Its process.
-    public var process: Int32 = 0
+    package var process: Int32 = 0
     /// From the fault until a send after it was confirmed; nil for never.
-    public var firstConfirm: Interval?
+    package var firstConfirm: Interval?
     /// From the fault until a message sent after it was delivered; nil for never.
-    public var firstDelivery: Interval?
+    package var firstDelivery: Interval?
     /// The longest time without a confirm or without a delivery that began between the fault and the new leader's first
     /// commit, what precedes the first new one included; nil when the service did not come back.
-    public var unavailability: Interval?
+    package var unavailability: Interval?
     /// What the surviving nodes tell of the failover; nil without an observer.
-    public var stages: FailoverStages?
+    package var stages: FailoverStages?
     /// From the leader's first commit until clients had their confirms and deliveries; nil when that is not known.
-    public var clients: Interval?
+    package var clients: Interval?
     /// The longest time without a confirm that ended between the fault and the node's return.
-    public var longestConfirmGap = Interval.zero
+    package var longestConfirmGap = Interval.zero
     /// The longest time without a delivery that ended between the fault and the node's return.
-    public var longestDeliveryGap = Interval.zero
+    package var longestDeliveryGap = Interval.zero
     /// The longest time without a confirm while the node came back and after.
-    public var confirmGapAfterRestart = Interval.zero
+    package var confirmGapAfterRestart = Interval.zero
     /// The longest time without a delivery while the node came back and after.
-    public var deliveryGapAfterRestart = Interval.zero
+    package var deliveryGapAfterRestart = Interval.zero
     /// The longest time without a confirm in the steady traffic before the fault.
-    public var confirmGapBefore = Interval.zero
+    package var confirmGapBefore = Interval.zero
     /// From due to confirmed, before the fault.
-    public var latenciesBefore = LatencySummary()
+    package var latenciesBefore = LatencySummary()
     /// The longest time from due to confirmed, over the whole trial.
-    public var worstConfirm = Interval.zero
+    package var worstConfirm = Interval.zero
     /// How long the node took to serve again.
-    public var restart = Interval.zero
+    package var restart = Interval.zero
     /// The counts.
-    public var integrity = Integrity()
+    package var integrity = Integrity()
     /// Messages the broker refused; they were sent again.
-    public var nacks: UInt64 = 0
+    package var nacks: UInt64 = 0
     /// Confirms that repeated an earlier one.
-    public var repeatedConfirms: UInt64 = 0
+    package var repeatedConfirms: UInt64 = 0
     /// Connections of the publisher after its first.
-    public var publisherReconnects = 0
+    package var publisherReconnects = 0
     /// Connections of the consumer after its first.
-    public var consumerReconnects = 0
+    package var consumerReconnects = 0
     /// Why the clients lost their connections, the last reason of each.
-    public var losses: [String] = []
+    package var losses: [String] = []
     /// What else went wrong.
-    public var problems: [String] = []
+    package var problems: [String] = []
 
     package init(number: Int, queue: String) {
         self.number = number
@@ -83,12 +83,12 @@ public struct FailoverTrialReport: Sendable {
     }
 
     /// Nothing was lost, invented or reordered, everything was confirmed, and service came back.
-    public var isClean: Bool {
+    package var isClean: Bool {
         integrity.isClean && integrity.unconfirmed == 0 && unavailability != nil && problems.isEmpty
     }
 
     /// One line.
-    public var text: String {
+    package var text: String {
         func after(_ interval: Interval?) -> String { interval.map(\.text) ?? "never" }
         let told = stages?.text ?? ""
         var text = """

@@ -1,5 +1,5 @@
 import Histogram
-public import Primitives
+package import Primitives
 
 /// Latencies in a histogram of three significant digits, up to an hour.
 package struct Latencies: Sendable {
@@ -30,24 +30,24 @@ package struct Latencies: Sendable {
 }
 
 /// Percentiles of latencies.
-public struct LatencySummary: Hashable, Sendable {
+package struct LatencySummary: Hashable, Sendable {
     /// How many were measured; the rest is zero without any.
-    public var count: UInt64 = 0
+    package var count: UInt64 = 0
     /// The average.
-    public var mean = Interval.zero
+    package var mean = Interval.zero
     /// Half are at most this.
-    public var p50 = Interval.zero
+    package var p50 = Interval.zero
     /// 90 % are at most this.
-    public var p90 = Interval.zero
+    package var p90 = Interval.zero
     /// 99 % are at most this.
-    public var p99 = Interval.zero
+    package var p99 = Interval.zero
     /// 99.9 % are at most this.
-    public var p999 = Interval.zero
+    package var p999 = Interval.zero
     /// The longest.
-    public var maximum = Interval.zero
+    package var maximum = Interval.zero
 
     /// Of nothing.
-    public init() {}
+    package init() {}
 
     /// One line.
     var text: String {
@@ -67,9 +67,9 @@ public struct LatencySummary: Hashable, Sendable {
 
 extension Interval {
     /// In milliseconds.
-    public var inMilliseconds: Double { Double(nanoseconds) / 1e6 }
+    package var inMilliseconds: Double { Double(nanoseconds) / 1e6 }
     /// In seconds.
-    public var inSeconds: Double { Double(nanoseconds) / 1e9 }
+    package var inSeconds: Double { Double(nanoseconds) / 1e9 }
 
     /// That many seconds, none below zero.
     package init(inSeconds seconds: Double) { self.init(nanoseconds: UInt64(max(0, min(seconds, 1e9)) * 1e9)) }

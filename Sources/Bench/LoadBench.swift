@@ -5,13 +5,13 @@ import Primitives
 
 /// Drives a broker with publishers and consumers and measures rates, latencies and the server's CPU. All publishers
 /// share one event loop, all consumers another.
-public struct LoadBench: Sendable {
+package struct LoadBench: Sendable {
     private let options: LoadOptions
 
     /// A load.
     ///
     /// - Throws: as `LoadOptions.validate`.
-    public init(options: LoadOptions) throws(BenchError) {
+    package init(options: LoadOptions) throws(BenchError) {
         try options.validate()
         self.options = options
     }
@@ -19,7 +19,7 @@ public struct LoadBench: Sendable {
     /// Runs it once. The queues are deleted before this returns, also when the task is cancelled.
     ///
     /// - Throws: `BenchError` when it cannot be prepared, `CancellationError`. What the load showed is in the report.
-    public func run() async throws -> LoadReport {
+    package func run() async throws -> LoadReport {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 2)
         let run = LoadRun(options: options, publisherLoop: group.next(), consumerLoop: group.next())
         let result: Result<LoadReport, any Error>

@@ -1,12 +1,12 @@
 /// A broker that is measured beside another.
-public struct ComparedBroker: Sendable {
+package struct ComparedBroker: Sendable {
     /// Its nodes' AMQP addresses.
-    public let addresses: [BrokerAddress]
+    package let addresses: [BrokerAddress]
     /// Its processes.
-    public let processes: [Int32]
+    package let processes: [Int32]
 
     /// A broker; without processes nothing is said of CPU and memory.
-    public init(addresses: [BrokerAddress], processes: [Int32] = []) {
+    package init(addresses: [BrokerAddress], processes: [Int32] = []) {
         self.addresses = addresses
         self.processes = processes
     }
@@ -14,7 +14,7 @@ public struct ComparedBroker: Sendable {
 
 /// Runs loads several times against one broker, or against two in turn, so that whatever else the machine does
 /// meanwhile meets both.
-public struct LoadComparison: Sendable {
+package struct LoadComparison: Sendable {
     private let brokers: [ComparedBroker]
     private let scenarios: [LoadScenario]
     private let runs: Int
@@ -24,7 +24,7 @@ public struct LoadComparison: Sendable {
     ///   - other: what ratios refer to.
     ///   - seconds: how long each load is measured; nil leaves it to the scenario.
     /// - Throws: as `LoadOptions.validate`.
-    public init(
+    package init(
         _ broker: ComparedBroker, with other: ComparedBroker? = nil, scenarios: [LoadScenario], runs: Int,
         seconds: Double? = nil
     ) throws(BenchError) {
@@ -46,7 +46,7 @@ public struct LoadComparison: Sendable {
     ///
     /// - Parameter progress: is told of each run.
     /// - Throws: as `LoadBench.run`.
-    public func run(progress: @Sendable (LoadReport) -> Void) async throws -> ComparisonReport {
+    package func run(progress: @Sendable (LoadReport) -> Void) async throws -> ComparisonReport {
         var rows: [ComparisonRow] = []
         for scenario in scenarios {
             var reports = brokers.map { _ in [LoadReport]() }

@@ -1,66 +1,66 @@
-public import Primitives
+package import Primitives
 
 /// What a load showed.
-public struct LoadReport: Sendable {
+package struct LoadReport: Sendable {
     /// What was asked for.
-    public let options: LoadOptions
+    package let options: LoadOptions
     /// Product and version of the broker, as it gives them.
-    public var server = ""
+    package var server = ""
     /// The measured time.
-    public var measured = Interval.zero
+    package var measured = Interval.zero
     /// Published per second of it.
-    public var publishRate = 0.0
+    package var publishRate = 0.0
     /// Confirmed per second of it.
-    public var confirmRate = 0.0
+    package var confirmRate = 0.0
     /// Delivered per second of it.
-    public var deliverRate = 0.0
+    package var deliverRate = 0.0
     /// Of a backlog: delivered and acknowledged per second, once it was complete.
-    public var drainRate: Double?
+    package var drainRate: Double?
     /// Of queues declared one by one: milliseconds for each.
-    public var declareMilliseconds: Double?
+    package var declareMilliseconds: Double?
     /// Octets that each of them takes in a server process; nil without processes.
-    public var residentBytesPerQueue: Double?
+    package var residentBytesPerQueue: Double?
     /// Octets resident in the server processes before the run's first message; nil without processes.
-    public var idleResidentBytes: UInt64?
+    package var idleResidentBytes: UInt64?
     /// Confirmed in each of its seconds; published, without confirms.
-    public var confirmedPerSecond: [UInt64] = []
+    package var confirmedPerSecond: [UInt64] = []
     /// Delivered in each of its seconds.
-    public var deliveredPerSecond: [UInt64] = []
+    package var deliveredPerSecond: [UInt64] = []
     /// From sent (with a rate: from due) to confirmed.
-    public var confirmLatency = LatencySummary()
+    package var confirmLatency = LatencySummary()
     /// From sent (with a rate: from due) to delivered.
-    public var deliveryLatency = LatencySummary()
+    package var deliveryLatency = LatencySummary()
     /// The longest time without a confirm.
-    public var longestConfirmGap = Interval.zero
+    package var longestConfirmGap = Interval.zero
     /// The longest time without a delivery.
-    public var longestDeliveryGap = Interval.zero
+    package var longestDeliveryGap = Interval.zero
     /// How late, at most, this program wrote a due message: above the latencies it measures, they are its own.
-    public var worstLag = Interval.zero
+    package var worstLag = Interval.zero
     /// User and system seconds of the server processes, from the end of the warm-up until all was consumed; nil
     /// without processes.
-    public var serverCPUSeconds: Double?
+    package var serverCPUSeconds: Double?
     /// The same per million messages confirmed (published, without confirms) in that time.
-    public var serverCPUPerMillion: Double?
+    package var serverCPUPerMillion: Double?
     /// Octets resident in the server processes at the end; with a backlog, when it was complete.
-    public var serverResidentBytes: UInt64?
+    package var serverResidentBytes: UInt64?
     /// User and system seconds of this program in that time.
-    public var clientCPUSeconds = 0.0
+    package var clientCPUSeconds = 0.0
     /// The counts, warm-up included. Losses are judged only with consumers.
-    public var integrity = Integrity()
+    package var integrity = Integrity()
     /// Messages the broker refused.
-    public var nacked: UInt64 = 0
+    package var nacked: UInt64 = 0
     /// How often it sent `connection.blocked`.
-    public var blockedCount = 0
+    package var blockedCount = 0
     /// Why the run ended early.
-    public var failure: String?
+    package var failure: String?
 
     package init(options: LoadOptions) { self.options = options }
 
     /// Nothing was lost, invented, reordered or left unconfirmed, and nothing broke.
-    public var isClean: Bool { failure == nil && integrity.isClean && integrity.unconfirmed == nacked }
+    package var isClean: Bool { failure == nil && integrity.isClean && integrity.unconfirmed == nacked }
 
     /// A few lines.
-    public var text: String {
+    package var text: String {
         var lines: [String] = []
         lines.append(options.summary + (server.isEmpty ? "" : ", \(server)"))
         if let declareMilliseconds {
@@ -94,7 +94,7 @@ public struct LoadReport: Sendable {
     }
 
     /// All of it as a JSON document on one line.
-    public var json: String { document.text }
+    package var json: String { document.text }
 
     var document: JSONValue {
         func optional(_ value: Double?) -> JSONValue { value.map { .number($0) } ?? .null }

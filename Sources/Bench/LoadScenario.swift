@@ -1,9 +1,9 @@
 /// A load with a name.
-public struct LoadScenario: Sendable {
+package struct LoadScenario: Sendable {
     /// One word.
-    public let name: String
+    package let name: String
     /// What it is, in a table.
-    public let title: String
+    package let title: String
     private let change: @Sendable (inout LoadOptions) -> Void
 
     init(_ name: String, _ title: String, _ change: @escaping @Sendable (inout LoadOptions) -> Void) {
@@ -13,7 +13,7 @@ public struct LoadScenario: Sendable {
     }
 
     /// The load as these options say, and no other.
-    public init(_ options: LoadOptions) {
+    package init(_ options: LoadOptions) {
         self.init("load", options.summary) {
             let (addresses, processes) = ($0.addresses, $0.processes)
             $0 = options
@@ -32,11 +32,11 @@ public struct LoadScenario: Sendable {
     }
 
     /// The names of the suite's loads.
-    public static var names: String { suite.map(\.name).joined(separator: ", ") }
+    package static var names: String { suite.map(\.name).joined(separator: ", ") }
 
     /// One queue and many, small and large windows and bodies, clients elsewhere than the leader, an open loop, a
     /// backlog, declarations.
-    public static let suite = [
+    package static let suite = [
         LoadScenario("w1000", "1 queue, 1 publisher, 1 consumer, 1 KiB, window 1,000") { $0.confirmWindow = 1_000 },
         LoadScenario("w100", "the same, window 100") { $0.confirmWindow = 100 },
         LoadScenario("followers", "window 100, clients on followers") {

@@ -5,11 +5,11 @@
 #endif
 
 /// Writes reports.
-public enum ReportFile {
+package enum ReportFile {
     /// Replaces the file at `path` by `text`.
     ///
     /// - Throws: `fileFailed`.
-    public static func write(_ text: String, to path: String) throws(BenchError) {
+    package static func write(_ text: String, to path: String) throws(BenchError) {
         guard let file = fopen(path, "we") else { throw .fileFailed("\(path): \(errorText(errno))") }
         let bytes = Array(text.utf8)
         let isWritten = fwrite(bytes, 1, bytes.count, file) == bytes.count

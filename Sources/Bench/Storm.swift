@@ -4,7 +4,7 @@ import Primitives
 /// Faults of all kinds on a cluster under load, and a judgement on every message, in the manner of Jepsen's total
 /// queue: publishers with confirms and consumers with manual acks on all nodes, which reconnect and send again as real
 /// clients do; then everything is healed, restarted and drained. Metadata are made and unmade meanwhile.
-public struct Storm: Sendable {
+package struct Storm: Sendable {
     private let options: StormOptions
     private let progress: @Sendable (String) -> Void
 
@@ -12,7 +12,7 @@ public struct Storm: Sendable {
     ///
     /// - Parameter progress: gets one line per fault when it begins, and one per round when it is over.
     /// - Throws: as `StormOptions.validate`.
-    public init(options: StormOptions, progress: @escaping @Sendable (String) -> Void = { _ in }) throws(BenchError) {
+    package init(options: StormOptions, progress: @escaping @Sendable (String) -> Void = { _ in }) throws(BenchError) {
         try options.validate()
         self.options = options
         self.progress = progress
@@ -22,7 +22,7 @@ public struct Storm: Sendable {
     /// before this returns.
     ///
     /// - Throws: `BenchError` when the storm cannot be made, `CancellationError`. What the broker did is in the report.
-    public func run() async throws -> StormReport { try await withEventLoop { try await run(on: $0) } }
+    package func run() async throws -> StormReport { try await withEventLoop { try await run(on: $0) } }
 
     private func run(on eventLoop: any EventLoop) async throws -> StormReport {
         let run = UInt32.random(in: 0...UInt32.max)

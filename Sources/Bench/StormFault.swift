@@ -1,7 +1,7 @@
 package import Primitives
 
 /// The kinds of faults that a storm makes.
-public enum StormFaultKind: String, CaseIterable, Sendable {
+package enum StormFaultKind: String, CaseIterable, Sendable {
     /// `kill -9` of a node, later its start.
     case kill
     /// All nodes at once.
@@ -28,14 +28,6 @@ public enum StormFaultKind: String, CaseIterable, Sendable {
     case corrupt
     /// A client loses its connection.
     case disconnect
-
-    /// Packet filter and mounts are for root only.
-    public var needsRoot: Bool {
-        switch self {
-        case .kill, .killAll, .stop, .pause, .corrupt, .disconnect: false
-        case .cutNode, .cutPair, .cutOneWay, .ring, .fillDisk, .slowDisk, .stallDisk: true
-        }
-    }
 
     /// It needs a node's data on a file system of its own.
     var needsOwnDisk: Bool { self == .fillDisk || self == .slowDisk || self == .stallDisk }

@@ -1,36 +1,36 @@
 /// What a storm does: faults drawn from a seed, made by the repository's scripts, under load.
-public struct StormOptions: Sendable {
+package struct StormOptions: Sendable {
     /// The nodes' AMQP addresses in the order of their numbers: the first is node 1's.
-    public var addresses: [BrokerAddress]
+    package var addresses: [BrokerAddress]
     /// The directory that holds `Cluster/` and `Chaos/`.
-    public var scripts: String
+    package var scripts: String
     /// How long faults are made.
-    public var seconds = 60.0
+    package var seconds = 60.0
     /// What the faults are drawn from.
-    public var seed: UInt64 = 1
+    package var seed: UInt64 = 1
     /// Those that are made; a ring only in clusters of four and five nodes.
-    public var faults = StormFaultKind.allCases
+    package var faults = StormFaultKind.allCases
     /// Declared for the run and deleted after it; 1 to 1,000.
-    public var queues = 4
+    package var queues = 4
     /// Each has a queue of its own besides, with a publisher and consumers.
-    public var features: [StormFeature] = []
+    package var features: [StormFeature] = []
     /// Pieces of metadata that are made and unmade meanwhile: virtual hosts, policies and bindings in turn. Up to 100.
-    public var metadata = 6
+    package var metadata = 6
     /// For virtual hosts and policies; without it all are bindings.
-    public var management: StormManagement?
+    package var management: StormManagement?
     /// Each with a connection, to queue after queue; at least one a queue, to 1,000.
-    public var publishers = 6
+    package var publishers = 6
     /// Each with a connection, to queue after queue; at least one a queue, to 1,000.
-    public var consumers = 6
+    package var consumers = 6
     /// Messages a second of all publishers together.
-    public var rate = 2_000.0
+    package var rate = 2_000.0
     /// Unconfirmed messages of a publisher.
-    public var window = 500
+    package var window = 500
     /// At the end: how long nothing may come before what is missing is taken for lost, in seconds.
-    public var drainTimeout = 30.0
+    package var drainTimeout = 30.0
 
     /// The required options; the rest are properties.
-    public init(addresses: [BrokerAddress], scripts: String) {
+    package init(addresses: [BrokerAddress], scripts: String) {
         self.addresses = addresses
         self.scripts = scripts
     }
@@ -38,7 +38,7 @@ public struct StormOptions: Sendable {
     /// Checks the options.
     ///
     /// - Throws: `invalidOption`.
-    public func validate() throws(BenchError) {
+    package func validate() throws(BenchError) {
         guard addresses.count >= 3 else { throw .invalidOption("a storm takes three nodes or more") }
         guard !scripts.isEmpty else { throw .invalidOption("the directory of the scripts is missing") }
         guard seconds > 0 && seconds <= 604_800 else { throw .invalidOption("for: above 0, up to 604800 s") }

@@ -1,57 +1,57 @@
-public import Primitives
+package import Primitives
 
 /// What a storm showed.
-public struct StormReport: Sendable {
+package struct StormReport: Sendable {
     /// What was asked for.
-    public let options: StormOptions
+    package let options: StormOptions
     /// How long faults were made.
-    public var seconds = 0.0
+    package var seconds = 0.0
     /// Stretches of one or two faults at a time.
-    public var rounds = 0
+    package var rounds = 0
     /// How many of each kind were made.
-    public var faults: [StormFaultKind: Int] = [:]
+    package var faults: [StormFaultKind: Int] = [:]
     /// Messages that publishers sent, each counted once.
-    public var messages: UInt64 = 0
+    package var messages: UInt64 = 0
     /// The counts. A message sent again on another connection counts as another one here, except in `resent`.
-    public var integrity = Integrity()
+    package var integrity = Integrity()
     /// Deliveries with the redelivered flag.
-    public var redeliveries: UInt64 = 0
+    package var redeliveries: UInt64 = 0
     /// Deliveries that consumers gave back on purpose.
-    public var returned: UInt64 = 0
+    package var returned: UInt64 = 0
     /// Sends that the broker refused; they were sent again.
-    public var nacks: UInt64 = 0
+    package var nacks: UInt64 = 0
     /// Deliveries of messages whose ack had been taken over.
-    public var undone: UInt64 = 0
+    package var undone: UInt64 = 0
     /// What broke the rule of a queue that has one.
-    public var breaches: UInt64 = 0
+    package var breaches: UInt64 = 0
     /// Dead letters by reason.
-    public var letters: [String: UInt64] = [:]
+    package var letters: [String: UInt64] = [:]
     /// How often the length of a queue that has a limit was looked at.
-    public var measurements: UInt64 = 0
+    package var measurements: UInt64 = 0
     /// How often nodes were asked to make or unmake a piece of metadata.
-    public var metadataSteps: UInt64 = 0
+    package var metadataSteps: UInt64 = 0
     /// Those that got no answer, or another than yes.
-    public var metadataUnanswered: UInt64 = 0
+    package var metadataUnanswered: UInt64 = 0
     /// States of metadata that nobody had asked for last. What was lost with them counts as lost.
-    public var metadataCameBack: UInt64 = 0
+    package var metadataCameBack: UInt64 = 0
     /// Deliveries beyond a consumer's prefetch.
-    public var excess: UInt64 = 0
+    package var excess: UInt64 = 0
     /// Confirms that repeated an earlier one.
-    public var repeatedConfirms: UInt64 = 0
+    package var repeatedConfirms: UInt64 = 0
     /// Messages that stand in the queues at the end.
-    public var left: UInt64 = 0
+    package var left: UInt64 = 0
     /// Connections that clients lost.
-    public var connectionsLost = 0
+    package var connectionsLost = 0
     /// The longest time a queue was without a confirm.
-    public var longestOutage = Interval.zero
+    package var longestOutage = Interval.zero
     /// The queue's number.
-    public var longestOutageQueue = 0
+    package var longestOutageQueue = 0
     /// When it began.
-    public var longestOutageAt = Interval.zero
+    package var longestOutageAt = Interval.zero
     /// The first messages that violate a promise, one line each.
-    public var notes: [String] = []
+    package var notes: [String] = []
     /// What else went wrong: nodes that ended by themselves, scripts that failed, breaches of protocol.
-    public var problems: [String] = []
+    package var problems: [String] = []
 
     package init(options: StormOptions) { self.options = options }
 
@@ -66,16 +66,16 @@ public struct StormReport: Sendable {
     }
 
     /// How many faults were made.
-    public var faultCount: Int { faults.values.reduce(0, +) }
+    package var faultCount: Int { faults.values.reduce(0, +) }
 
     /// The broker kept its promises, and the storm was what it should be: the exit status hangs on it.
-    public var isClean: Bool {
+    package var isClean: Bool {
         integrity.isClean && integrity.unconfirmed == 0 && integrity.foreign == 0 && undone == 0 && excess == 0
             && repeatedConfirms == 0 && breaches == 0 && metadataCameBack == 0 && left == 0 && problems.isEmpty
     }
 
     /// Some lines, the verdict last.
-    public var text: String {
+    package var text: String {
         let kinds = StormFaultKind.allCases.compactMap { kind in faults[kind].map { "\(kind.rawValue) \($0)" } }
         var lines = [
             "\(faultCount) faults in \(seconds.fixed(1)) s, seed \(options.seed): " + kinds.joined(separator: ", "),
@@ -107,7 +107,7 @@ public struct StormReport: Sendable {
     }
 
     /// `lost 0, unexplained duplicates 0, order violations 0, acks undone 0`, and what else is wrong.
-    public var verdict: String {
+    package var verdict: String {
         var text = """
             lost \(integrity.lost), unexplained duplicates \(integrity.duplicatesUnexplained), order violations \
             \(integrity.reordered), acks undone \(undone)
@@ -126,7 +126,7 @@ public struct StormReport: Sendable {
     }
 
     /// All of it as a JSON document on one line.
-    public var json: String {
+    package var json: String {
         let kinds = StormFaultKind.allCases.map { ($0.rawValue, JSONValue.integer(UInt64(faults[$0] ?? 0))) }
         let document: JSONValue = [
             ("ok", .bool(isClean)), ("seed", .integer(options.seed)), ("seconds", .number(seconds)),

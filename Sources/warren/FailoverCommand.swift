@@ -1,5 +1,5 @@
-public import ArgumentParser
-public import Bench
+import ArgumentParser
+package import Bench
 import Foundation
 import Management
 import Primitives

@@ -1,7 +1,7 @@
 import AMQP
 
 /// What a queue of a storm may be asked for beyond what all queues do; each comes with a `StormRule` that judges it.
-public enum StormFeature: String, CaseIterable, Sendable {
+package enum StormFeature: String, CaseIterable, Sendable {
     /// Messages expire, and become dead letters.
     case timeToLive = "ttl"
     /// Messages have priorities.
