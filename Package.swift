@@ -93,7 +93,7 @@ let package = Package(
                 "AMQP", "CRelease", "LogStore", "PeerLink", "Primitives", "QueueClient", "QuorumQueue", "Replication",
                 "Topology", nioCore, nioPosix, nioSSL, logging,
             ]),
-        module("AMQPClient", ["AMQP", "Primitives", nioCore, nioPosix]),
+        module("AMQPClient", ["AMQP", "Primitives", nioCore, nioPosix, nioSSL]),
         module("Bench", ["AMQP", "AMQPClient", "Primitives", nioCore, nioPosix, histogram]),
         module("ConsoleFiles", [], resources: [.embedInCode("Files")]),
         module(
@@ -106,7 +106,8 @@ let package = Package(
         .executableTarget(
             name: "warren",
             dependencies: [
-                "Bench", "Broker", "CPlatform", "LogStore", "Management", "PeerLink", "Primitives", "QuorumQueue",
+                "AMQPClient", "Bench", "Broker", "CPlatform", "LogStore", "Management", "PeerLink", "Primitives",
+                "QuorumQueue",
                 "Replication",
                 "Simulation", "Topology", argumentParser, nioCore, nioPosix, logging, lifecycle, signals,
             ], swiftSettings: settings),
@@ -127,7 +128,7 @@ let package = Package(
 
         tests("AMQPTests", ["AMQP", "Primitives"]),
         tests("AMQPClientTests", ["AMQPClient", "AMQP", "Primitives", nioCore, nioPosix, nioEmbedded]),
-        tests("BenchTests", ["Bench", "Primitives"]),
+        tests("BenchTests", ["AMQPClient", "Bench", "Primitives"]),
         tests(
             "BrokerTests",
             [

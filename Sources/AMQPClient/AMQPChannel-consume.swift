@@ -25,84 +25,129 @@ public struct ConsumeOptions: Hashable, Sendable {
 }
 
 extension AMQPChannel {
-    /// Starts a consumer; on the loop. Its tag comes back.
+    /// Starts a consumer whose messages are read with `for try await`. Call ``qos(prefetchCount:global:)`` first:
+    /// nothing else bounds how many gather in memory, and with `noAck` nothing does.
     ///
-    /// - Parameters:
-    ///   - deliver: each message in place; may ack and publish.
-    ///   - cancelled: the server ended the consumer, as when the queue is deleted.
     /// - Throws: any `ClientError`.
-    public func consume(
-        _ queue: String, options: ConsumeOptions = ConsumeOptions(), deliver: @escaping (Delivery) -> Void,
-        cancelled: @escaping () -> Void = {}, completion: @escaping (Result<String, ClientError>) -> Void
-    ) {
-        do throws(ClientError) {
-            try checkNames(queue, options.consumerTag)
-        } catch {
-            completion(.failure(error))
-            return
+    public func messages(
+        from queue: String, options: ConsumeOptions = ConsumeOptions()
+    ) async throws(ClientError) -> Messages {
+        try check(queue: queue, options.consumerTag)
+        let (stream, feed) = AsyncStream.makeStream(of: Result<Message, ClientError>.self)
+        let tag: String = try await perform { done in
+            self.subscribe(queue, options, completion: done) {
+                feed.yield(.success(Message($0)))
+            } ended: { error in
+                if error != .closed { feed.yield(.failure(error)) }
+                feed.finish()
+            }
         }
-        consumersMade += 1
-        let tag = options.consumerTag.isEmpty ? "ctag\(number).\(consumersMade)" : options.consumerTag
-        // Deliveries may follow the answer in the same read: the consumer is there before it is asked for.
-        consumers.append(Consumer(tag: Bytes(tag), deliver: deliver, cancelled: cancelled))
-        let consume = BasicConsume(
-            queue: queue, consumerTag: tag, noAck: options.noAck, exclusive: options.exclusive,
-            arguments: options.arguments)
-        call(.basicConsume(consume), expecting: BasicConsumeOk.id) { result, _ in
-            if case .failure = result { _ = self.removeConsumer(tag) }
-            completion(result.map { _ in tag })
-        }
+        feed.onTermination = { if case .cancelled = $0 { self.eventLoop.execute { self.cancel(tag) { _ in } } } }
+        return Messages(stream: stream)
     }
 
-    /// Starts a consumer; its callbacks come on the loop. Its tag comes back.
+    /// Starts a consumer whose callbacks come on the loop, without a copy or a task for a message. Its tag comes back.
     ///
+    /// - Parameters:
+    ///   - deliver: each message in place; may ack and publish, must not block.
+    ///   - cancelled: the server ended the consumer, as when the queue is deleted.
     /// - Throws: any `ClientError`.
     public func consume(
         _ queue: String, options: ConsumeOptions = ConsumeOptions(),
         deliver: @escaping @Sendable (Delivery) -> Void, cancelled: @escaping @Sendable () -> Void = {}
     ) async throws(ClientError) -> String {
-        let result = await withCheckedContinuation { continuation in
-            connection.eventLoop.execute {
-                self.consume(queue, options: options, deliver: deliver, cancelled: cancelled) {
-                    continuation.resume(returning: $0)
-                }
-            }
+        try check(queue: queue, options.consumerTag)
+        return try await perform {
+            self.consume(queue, options: options, deliver: deliver, cancelled: cancelled, completion: $0)
         }
-        return try result.get()
     }
 
-    /// Ends a consumer; nothing is delivered to it afterwards.
+    /// The same on the loop, with names of at most 255 octets.
+    package func consume(
+        _ queue: String, options: ConsumeOptions = ConsumeOptions(), deliver: @escaping (Delivery) -> Void,
+        cancelled: @escaping () -> Void = {}, completion: @escaping Completion<String>
+    ) {
+        subscribe(queue, options, completion: completion, deliver: deliver) {
+            if $0 == .consumerCancelled { cancelled() }
+        }
+    }
+
+    private func subscribe(
+        _ queue: String, _ options: ConsumeOptions, completion: @escaping Completion<String>,
+        deliver: @escaping (Delivery) -> Void, ended: @escaping (ClientError) -> Void
+    ) {
+        consumersMade += 1
+        let tag = options.consumerTag.isEmpty ? "ctag\(number).\(consumersMade)" : options.consumerTag
+        // The server would close the whole connection.
+        guard consumer(tag) == nil else { return completion(.failure(.invalid("the consumer tag is taken"))) }
+        let request = BasicConsume(
+            queue: queue, consumerTag: tag, noAck: options.noAck, exclusive: options.exclusive,
+            arguments: options.arguments)
+        // Deliveries may follow the answer in the same read: the consumer is there before it is asked for.
+        let added = Consumer(request, deliver: deliver, ended: ended)
+        consumers.append(added)
+        call(.basicConsume(request), expecting: BasicConsumeOk.id) { result in
+            added.prefetch = self.prefetch
+            if case .failure = result { self.consumers.removeAll { $0 === added } }
+            completion(result.map { tag })
+        }
+    }
+
+    /// Ends a consumer; nothing is delivered to it afterwards. What it holds stays unacknowledged.
     ///
-    /// - Throws: any `ClientError`.
+    /// - Throws: any `ClientError`; the consumer has ended all the same.
     public func cancel(_ consumerTag: String) async throws(ClientError) {
         try checkNames(consumerTag)
-        _ = try await call(.basicCancel(BasicCancel(consumerTag: consumerTag)), expecting: BasicCancelOk.id)
-        await connection.onLoop { _ in _ = self.removeConsumer(consumerTag) }
+        try await eventLoop.outcome { self.cancel(consumerTag, $0) }.get()
+    }
+
+    private func cancel(_ tag: String, _ completion: @escaping Completion<Void>) {
+        let done: Completion<Void> = { result in
+            if let consumer = self.consumer(tag) { self.remove(consumer, .closed) }
+            completion(result)
+        }
+        guard !isInterrupted else { return done(.success(())) }
+        call(.basicCancel(BasicCancel(consumerTag: tag)), expecting: BasicCancelOk.id, then: done)
+    }
+
+    func consumer(_ tag: String) -> Consumer? {
+        let wanted = Bytes(tag)
+        return consumers.first { $0.tag == wanted }
+    }
+
+    func remove(_ consumer: Consumer, _ reason: ClientError) {
+        consumers.removeAll { $0 === consumer }
+        owner?.consumerEnded(of: consumer.request.queue)
+        consumer.ended(reason)
     }
 
     /// Fetches one message, or nil from an empty queue.
     ///
     /// - Throws: any `ClientError`.
     public func get(_ queue: String, noAck: Bool = false) async throws(ClientError) -> Message? {
-        try checkNames(queue)
-        let result = await withCheckedContinuation {
-            (continuation: CheckedContinuation<Result<Message?, ClientError>, Never>) in
-            connection.eventLoop.execute {
-                let get = Method.basicGet(BasicGet(queue: queue, noAck: noAck))
-                self.call(get, expecting: BasicGetOk.id, or: BasicGetEmpty.id) { result, message in
-                    continuation.resume(returning: result.map { _ in message })
-                }
+        try check(queue: queue)
+        return try await perform { done in
+            let get = Method.basicGet(BasicGet(queue: queue, noAck: noAck))
+            self.call(get, expecting: BasicGetOk.id, or: BasicGetEmpty.id) { result, message in
+                done(result.map { _ in message })
             }
         }
-        return try result.get()
     }
 
     /// Limits unacknowledged deliveries: of each new consumer, or with `global` of the channel. 0 is no limit.
     ///
     /// - Throws: any `ClientError`.
     public func qos(prefetchCount: UInt16, global: Bool = false) async throws(ClientError) {
-        _ = try await call(
-            .basicQos(BasicQos(prefetchCount: prefetchCount, global: global)), expecting: BasicQosOk.id)
+        try await perform { self.qos(prefetchCount: prefetchCount, global: global, completion: $0) }
+    }
+
+    package func qos(prefetchCount: UInt16, global: Bool = false, completion: @escaping Completion<Void>) {
+        call(.basicQos(BasicQos(prefetchCount: prefetchCount, global: global)), expecting: BasicQosOk.id) { result in
+            if case .success = result {
+                if global { self.sharedPrefetch = prefetchCount } else { self.prefetch = prefetchCount }
+            }
+            completion(result)
+        }
     }
 
     /// Asks for the redelivery of everything unacknowledged.
@@ -115,18 +160,11 @@ extension AMQPChannel {
     /// Turns on publisher confirms; sequence numbers start at 1.
     ///
     /// - Throws: any `ClientError`.
-    public func confirmSelect() async throws(ClientError) {
-        let result = await withCheckedContinuation { continuation in
-            connection.eventLoop.execute { self.confirmSelect { continuation.resume(returning: $0) } }
-        }
-        try result.get()
-    }
+    public func confirmSelect() async throws(ClientError) { try await perform { self.confirmSelect($0) } }
 
-    /// Turns on publisher confirms; on the loop.
-    public func confirmSelect(_ completion: @escaping (Result<Void, ClientError>) -> Void) {
-        call(.confirmSelect(ConfirmSelect()), expecting: ConfirmSelectOk.id) { result, _ in
-            if case .success = result, self.confirms == nil { self.confirms = ConfirmWindow() }
-            completion(result.map { _ in })
-        }
+    package func confirmSelect(_ completion: @escaping Completion<Void>) {
+        // The server counts from the method on, not from its answer.
+        if isOpen && confirms == nil { confirms = ConfirmWindow() }
+        call(.confirmSelect(ConfirmSelect()), expecting: ConfirmSelectOk.id, then: completion)
     }
 }

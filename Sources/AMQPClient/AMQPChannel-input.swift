@@ -69,7 +69,8 @@ extension AMQPChannel {
         else { return }
         consumer.deliver(
             Delivery(
-                deliveryTag: arguments.deliveryTag, redelivered: arguments.redelivered, exchange: arguments.exchange,
+                deliveryTag: noteDelivery(arguments.deliveryTag), redelivered: arguments.redelivered,
+                exchange: arguments.exchange,
                 routingKey: arguments.routingKey, properties: properties, body: body))
     }
 
@@ -103,7 +104,7 @@ extension AMQPChannel {
             onReturn?(returned, try message(0, redelivered: false))
         default:
             let got = try BasicGetOk(payload: method)
-            try answer(.basicGetOk(got), try message(got.deliveryTag, redelivered: got.redelivered))
+            try answer(.basicGetOk(got), try message(noteDelivery(got.deliveryTag), redelivered: got.redelivered))
         }
     }
 
@@ -122,7 +123,7 @@ extension AMQPChannel {
             if !cancel.noWait {
                 connection.send(.basicCancelOk(BasicCancelOk(consumerTag: cancel.consumerTag)), channel: number)
             }
-            removeConsumer(cancel.consumerTag)?.cancelled()
+            if let consumer = consumer(cancel.consumerTag) { remove(consumer, .consumerCancelled) }
         default: try answer(method, nil)
         }
     }
@@ -132,6 +133,7 @@ extension AMQPChannel {
             throw AMQPError(.commandInvalid, "\(method.name) answers no call", method: method.id, scope: .connection)
         }
         calls.popFirst()
+        owner?.declarations.record(call.method)
         call.completion(.success(method), message)
     }
 
@@ -140,11 +142,5 @@ extension AMQPChannel {
             connection.channels[Int(number)] = nil
         }
         end(error)
-    }
-
-    func removeConsumer(_ tag: String) -> Consumer? {
-        let wanted = Bytes(tag)
-        guard let index = consumers.firstIndex(where: { $0.tag == wanted }) else { return nil }
-        return consumers.remove(at: index)
     }
 }

@@ -10,6 +10,9 @@ extension AMQPChannel {
         arguments: FieldTable = FieldTable()
     ) async throws(ClientError) -> QueueDeclareOk {
         try checkNames(name)
+        // A name of the server's cannot be declared again.
+        let isOurs = name.isEmpty && !passive && owner != nil
+        let name = isOurs ? "client.gen-\(String(UInt128.random(in: 0 ... .max), radix: 36))" : name
         let answer = try await call(
             .queueDeclare(
                 QueueDeclare(
@@ -26,7 +29,7 @@ extension AMQPChannel {
     public func deleteQueue(
         _ name: String, ifUnused: Bool = false, ifEmpty: Bool = false
     ) async throws(ClientError) -> UInt32 {
-        try checkNames(name)
+        try check(queue: name)
         let answer = try await call(
             .queueDelete(QueueDelete(queue: name, ifUnused: ifUnused, ifEmpty: ifEmpty)), expecting: QueueDeleteOk.id)
         guard case .queueDeleteOk(let deleted) = answer else { throw .unexpected(answer) }
@@ -38,7 +41,7 @@ extension AMQPChannel {
     /// - Throws: any `ClientError`.
     @discardableResult
     public func purgeQueue(_ name: String) async throws(ClientError) -> UInt32 {
-        try checkNames(name)
+        try check(queue: name)
         let answer = try await call(.queuePurge(QueuePurge(queue: name)), expecting: QueuePurgeOk.id)
         guard case .queuePurgeOk(let purged) = answer else { throw .unexpected(answer) }
         return purged.messageCount
@@ -50,7 +53,7 @@ extension AMQPChannel {
     public func bindQueue(
         _ queue: String, exchange: String, routingKey: String = "", arguments: FieldTable = FieldTable()
     ) async throws(ClientError) {
-        try checkNames(queue, exchange, routingKey)
+        try check(queue: queue, exchange, routingKey)
         _ = try await call(
             .queueBind(QueueBind(queue: queue, exchange: exchange, routingKey: routingKey, arguments: arguments)),
             expecting: QueueBindOk.id)
@@ -62,7 +65,7 @@ extension AMQPChannel {
     public func unbindQueue(
         _ queue: String, exchange: String, routingKey: String = "", arguments: FieldTable = FieldTable()
     ) async throws(ClientError) {
-        try checkNames(queue, exchange, routingKey)
+        try check(queue: queue, exchange, routingKey)
         _ = try await call(
             .queueUnbind(QueueUnbind(queue: queue, exchange: exchange, routingKey: routingKey, arguments: arguments)),
             expecting: QueueUnbindOk.id)
@@ -116,6 +119,12 @@ extension AMQPChannel {
             .exchangeUnbind(
                 ExchangeUnbind(destination: destination, source: source, routingKey: routingKey, arguments: arguments)),
             expecting: ExchangeUnbindOk.id)
+    }
+
+    /// To a server no name means the queue declared last on the channel, which a new connection does not know.
+    func check(queue: String, _ others: String...) throws(ClientError) {
+        guard owner == nil || !queue.isEmpty else { throw .invalid("a channel that recovers needs the queue's name") }
+        for name in others + [queue] { try checkNames(name) }
     }
 }
 

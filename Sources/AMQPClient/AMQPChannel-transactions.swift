@@ -3,17 +3,24 @@ import AMQP
 // What is published, acked and given back between two commits happens together or not at all.
 extension AMQPChannel {
     /// Everything from here on belongs to a transaction.
-    public func txSelect(_ completion: @escaping (Result<Void, ClientError>) -> Void) {
-        call(.txSelect(TxSelect()), expecting: TxSelectOk.id) { result, _ in completion(result.map { _ in }) }
+    ///
+    /// - Throws: any `ClientError`; `invalid` on a channel that recovers, where half a transaction could be committed.
+    public func txSelect() async throws(ClientError) {
+        guard owner == nil else { throw .invalid("a channel that recovers has no transactions") }
+        _ = try await call(.txSelect(TxSelect()), expecting: TxSelectOk.id)
     }
 
     /// Makes the transaction happen; the next one begins.
-    public func txCommit(_ completion: @escaping (Result<Void, ClientError>) -> Void) {
-        call(.txCommit(TxCommit()), expecting: TxCommitOk.id) { result, _ in completion(result.map { _ in }) }
+    ///
+    /// - Throws: any `ClientError`.
+    public func txCommit() async throws(ClientError) {
+        _ = try await call(.txCommit(TxCommit()), expecting: TxCommitOk.id)
     }
 
     /// Gives the transaction up: what it acked is unacknowledged as before.
-    public func txRollback(_ completion: @escaping (Result<Void, ClientError>) -> Void) {
-        call(.txRollback(TxRollback()), expecting: TxRollbackOk.id) { result, _ in completion(result.map { _ in }) }
+    ///
+    /// - Throws: any `ClientError`.
+    public func txRollback() async throws(ClientError) {
+        _ = try await call(.txRollback(TxRollback()), expecting: TxRollbackOk.id)
     }
 }

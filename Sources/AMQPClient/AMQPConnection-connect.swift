@@ -1,73 +1,56 @@
 public import NIOCore
 import NIOPosix
+import NIOSSL
 
 extension AMQPConnection {
     /// Takes over a channel that is about to become active.
     package func attach(to channel: any Channel) throws {
-        try channel.pipeline.syncOperations.addHandler(ConnectionHandler(self))
+        let pipeline = channel.pipeline.syncOperations
+        if let tls = settings.tls { try pipeline.addHandler(tls.handler(for: settings.host)) }
+        try pipeline.addHandler(ConnectionHandler(self))
     }
 
-    /// Connects, negotiates and opens the virtual host; `completion` comes on `eventLoop`.
-    ///
-    /// - Throws: `connectFailed`, `refused`, `timedOut`, `connectionLost` or `protocolViolation`.
-    public static func connect(
-        _ settings: ClientSettings, on eventLoop: any EventLoop,
-        completion: @escaping @Sendable (Result<AMQPConnection, ClientError>) -> Void
-    ) {
-        eventLoop.execute {
-            let connection = AMQPConnection(settings: settings, eventLoop: eventLoop)
-            connection.openCompletion = completion
-            ClientBootstrap(group: eventLoop)
-                .connectTimeout(.milliseconds(settings.connectTimeoutMilliseconds))
-                .channelOption(.tcpOption(.tcp_nodelay), value: 1)
-                .channelOption(
-                    .recvAllocator,
-                    value: AdaptiveRecvByteBufferAllocator(minimum: 4096, initial: 16384, maximum: 262_144)
-                )
-                .channelOption(.writeBufferWaterMark, value: .init(low: 256 << 10, high: 1 << 20))
-                .channelInitializer { channel in
-                    channel.eventLoop.makeCompletedFuture {
-                        try connection.attach(to: channel)
-                    }
-                }
-                .connect(host: settings.host, port: settings.port)
-                .whenFailure { error in connection.end(.connectFailed("\(error)")) }
-        }
+    /// Connects, negotiates and opens the virtual host; on the loop.
+    func open(_ completion: @escaping Completion<AMQPConnection>) {
+        openCompletion = completion
+        ClientBootstrap(group: eventLoop)
+            .connectTimeout(.milliseconds(settings.connectTimeoutMilliseconds))
+            .channelOption(.tcpOption(.tcp_nodelay), value: 1)
+            .channelOption(
+                .recvAllocator, value: AdaptiveRecvByteBufferAllocator(minimum: 4096, initial: 16384, maximum: 262_144)
+            )
+            .channelOption(.writeBufferWaterMark, value: .init(low: 256 << 10, high: 1 << 20))
+            .channelInitializer { channel in channel.eventLoop.makeCompletedFuture { try self.attach(to: channel) } }
+            .connect(host: settings.host, port: settings.port)
+            .whenFailure { error in self.end(.connectFailed("\(error)")) }
     }
 
     /// Connects, negotiates and opens the virtual host.
     ///
-    /// - Throws: as the other form.
+    /// - Parameter eventLoop: one of NIO's shared loops unless told. It must run until ``close()`` has returned.
+    /// - Throws: `invalid`, `connectFailed`, `tlsFailed`, `refused`, `timedOut`, `connectionLost`, `protocolViolation`.
     public static func connect(
-        _ settings: ClientSettings, on eventLoop: any EventLoop
+        _ settings: ClientSettings, on eventLoop: (any EventLoop)? = nil
     ) async throws(ClientError) -> AMQPConnection {
-        let result = await withCheckedContinuation { continuation in
-            connect(settings, on: eventLoop) { continuation.resume(returning: $0) }
-        }
-        return try result.get()
+        try settings.check()
+        let loop = eventLoop ?? MultiThreadedEventLoopGroup.singleton.next()
+        return try await loop.outcome { AMQPConnection(settings: settings, eventLoop: loop).open($0) }.get()
     }
 
     /// Opens a channel.
     ///
-    /// - Throws: any `ClientError`.
+    /// - Throws: any `ClientError`; `invalid` when all numbers are taken.
     public func openChannel() async throws(ClientError) -> AMQPChannel {
-        let result = await withCheckedContinuation { continuation in
-            eventLoop.execute { self.openChannel { continuation.resume(returning: $0) } }
-        }
-        return try result.get()
+        try await eventLoop.outcome { self.openChannel($0) }.get()
     }
 
-    /// Closes in order and waits until the socket is closed too.
+    /// Closes in order: `connection.close`, the answer, the socket. Calls that wait fail with `closed`.
     public func close() async {
-        await withCheckedContinuation { continuation in
-            eventLoop.execute { self.close { continuation.resume() } }
-        }
+        await withCheckedContinuation { continuation in eventLoop.execute { self.close { continuation.resume() } } }
     }
 
-    /// Sets the callbacks from outside of the loop.
+    /// Runs `body` on the event loop, where properties are read and callbacks are set.
     public func onLoop<R: Sendable>(_ body: @escaping @Sendable (AMQPConnection) -> R) async -> R {
-        await withCheckedContinuation { continuation in
-            eventLoop.execute { continuation.resume(returning: body(self)) }
-        }
+        await eventLoop.value { body(self) }
     }
 }

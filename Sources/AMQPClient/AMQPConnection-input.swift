@@ -1,19 +1,18 @@
 import AMQP
 import NIOCore
+import NIOSSL
 import Primitives
 
 extension AMQPConnection {
     func socketReady(_ channel: any Channel) {
-        if case .closed = state {
-            channel.close(promise: nil)
-            return
-        }
+        // A name with several addresses may get a socket for each: the first counts.
+        guard case .connecting = state else { return channel.close(promise: nil) }
         self.channel = channel
         state = .negotiating
         output = channel.allocator.buffer(capacity: 4096)
         output.writeBytes(ProtocolHeader.octets)
         flush()
-        handshakeTimeout = eventLoop.scheduleTask(in: .milliseconds(settings.connectTimeoutMilliseconds)) {
+        timeout = eventLoop.scheduleTask(in: .milliseconds(settings.connectTimeoutMilliseconds)) {
             self.end(.timedOut("the handshake"))
         }
         housekeeping = eventLoop.scheduleRepeatedTask(
@@ -156,10 +155,8 @@ extension AMQPConnection {
         }
         guard handshake.isDone else { return }
         state = .open
-        handshakeTimeout?.cancel()
-        let completion = openCompletion
-        openCompletion = nil
-        completion?(.success(self))
+        timeout?.cancel()
+        openCompletion.take()?(.success(self))
     }
 }
 
@@ -198,12 +195,15 @@ final class ConnectionHandler: ChannelInboundHandler {
         connection.onWritabilityChanged?(context.channel.isWritable)
     }
 
-    func channelInactive(context: ChannelHandlerContext) {
-        connection.end(connection.failure ?? .connectionLost("closed by the peer"))
-    }
+    func channelInactive(context: ChannelHandlerContext) { end(.connectionLost("closed by the peer"), context) }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        connection.end(connection.failure ?? .connectionLost("\(error)"))
+        let isTLS = error is NIOSSLError || error is NIOSSLExtraError || error is BoringSSLError
+        end(isTLS && !connection.handshake.isDone ? .tlsFailed("\(error)") : .connectionLost("\(error)"), context)
         context.close(promise: nil)
+    }
+
+    private func end(_ error: ClientError, _ context: ChannelHandlerContext) {
+        if connection.channel === context.channel { connection.end(connection.failure ?? error) }
     }
 }

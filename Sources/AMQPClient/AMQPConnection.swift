@@ -2,10 +2,11 @@ public import AMQP
 public import NIOCore
 import Primitives
 
-/// One connection to a broker. It lives on its event loop.
+/// One connection to one node; when it is lost, it is over. ``RecoveringConnection`` makes one after the other.
 ///
-/// Everything that is not `async` must be called on `eventLoop`, and every callback comes there. Output gathers in one
-/// buffer and leaves in one write: at the end of the read cycle, else of the loop's tick, or with `flush()`.
+/// Public methods may be called from anywhere. Variable properties belong to `eventLoop` (see ``onLoop(_:)``), and
+/// every callback comes there. Output gathers in one buffer and leaves in one write: at the end of the read cycle, else
+/// of the loop's tick, or with `flush()`.
 public final class AMQPConnection: @unchecked Sendable {
     enum State {
         case connecting
@@ -31,10 +32,11 @@ public final class AMQPConnection: @unchecked Sendable {
     var isFlushScheduled = false
     var heartbeats = HeartbeatMonitor(heartbeatSeconds: 0)
     var housekeeping: RepeatedTask?
-    var handshakeTimeout: Scheduled<Void>?
+    /// Of the handshake, and later of the farewell.
+    var timeout: Scheduled<Void>?
     /// By number; 0 is never used.
     var channels: [AMQPChannel?] = [nil]
-    package var openCompletion: ((Result<AMQPConnection, ClientError>) -> Void)?
+    package var openCompletion: Completion<AMQPConnection>?
     var closeCompletions: [() -> Void] = []
     /// What of a half-open connection is worth telling: the reason of `connection.close` before the socket closed.
     var failure: ClientError?
@@ -64,7 +66,7 @@ public final class AMQPConnection: @unchecked Sendable {
 
     /// Writes what has gathered.
     public func flush() {
-        eventLoop.assertInEventLoop()
+        guard eventLoop.inEventLoop else { return eventLoop.execute { self.flush() } }
         guard output.readableBytes > 0, let channel else { return }
         heartbeats.sent = true
         // Whoever hears within the write that the socket takes more may gather and write more.
@@ -94,10 +96,9 @@ public final class AMQPConnection: @unchecked Sendable {
         setNeedsFlush()
     }
 
-    /// Opens a channel.
-    ///
-    /// - Throws: any `ClientError`; `invalid` when all numbers are taken.
-    public func openChannel(_ completion: @escaping (Result<AMQPChannel, ClientError>) -> Void) {
+    package func openChannel(_ completion: @escaping Completion<AMQPChannel>) { openChannel(owner: nil, completion) }
+
+    func openChannel(owner: RecoveringConnection?, _ completion: @escaping Completion<AMQPChannel>) {
         eventLoop.assertInEventLoop()
         guard case .open = state else {
             completion(.failure(endReason))
@@ -107,22 +108,22 @@ public final class AMQPConnection: @unchecked Sendable {
             completion(.failure(.invalid("no free channel number")))
             return
         }
-        let opened = AMQPChannel(connection: self, number: number)
+        let opened = AMQPChannel(connection: self, number: number, owner: owner)
         channels[Int(number)] = opened
         opened.call(.channelOpen(ChannelOpen()), expecting: ChannelOpenOk.id) { result, _ in
             completion(result.map { _ in opened })
         }
     }
 
-    private func freeNumber() -> UInt16? {
+    func freeNumber() -> UInt16? {
         if let index = channels.indices.dropFirst().first(where: { channels[$0] == nil }) { return UInt16(index) }
         guard channels.count <= Int(handshake.agreement.channelMax) else { return nil }
         channels.append(nil)
         return UInt16(channels.count - 1)
     }
 
-    /// Closes in order: `connection.close`, the answer, the socket. Calls that wait fail with `closed`.
-    public func close(_ completion: @escaping () -> Void = {}) {
+    /// No default for `completion`: at the top level of a program, `await close()` would then mean this one.
+    package func close(_ completion: @escaping () -> Void) {
         eventLoop.assertInEventLoop()
         switch state {
         case .closed: completion()
@@ -131,6 +132,7 @@ public final class AMQPConnection: @unchecked Sendable {
             closeCompletions.append(completion)
             state = .closing
             failure = .closed
+            timeout = settings.replyTimeout.map { eventLoop.scheduleTask(in: $0) { self.end(.closed) } }
             send(
                 .connectionClose(ConnectionClose(replyCode: 200, replyText: "bye", classID: 0, methodID: 0)), channel: 0
             )
@@ -142,8 +144,7 @@ public final class AMQPConnection: @unchecked Sendable {
 
     /// Drops the socket at once, as a client that dies would.
     public func abort() {
-        eventLoop.assertInEventLoop()
-        end(.closed)
+        if eventLoop.inEventLoop { end(.closed) } else { eventLoop.execute { self.end(.closed) } }
     }
 
     var endReason: ClientError { if case .closed(let error) = state { error } else { failure ?? .closed } }
@@ -159,15 +160,12 @@ public final class AMQPConnection: @unchecked Sendable {
         flush()
         state = .closed(error)
         housekeeping?.cancel()
-        handshakeTimeout?.cancel()
+        timeout?.cancel()
         let ended = channels
         channels = [nil]
-        for channel in ended { channel?.end(error) }
+        for channel in ended { channel?.connectionEnded(error) }
         channel?.close(promise: nil)
-        if let completion = openCompletion {
-            openCompletion = nil
-            completion(.failure(error))
-        }
+        openCompletion.take()?(.failure(error))
         if wasOpen { onClose?(error) }
         let waiting = closeCompletions
         closeCompletions = []

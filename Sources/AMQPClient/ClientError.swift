@@ -21,6 +21,8 @@ public struct CloseReason: Hashable, Sendable {
 public enum ClientError: Error, Hashable, Sendable {
     /// No TCP connection.
     case connectFailed(String)
+    /// A certificate or key cannot be read, or one side does not trust the other.
+    case tlsFailed(String)
     /// The server ended the handshake: wrong password, unknown virtual host, another protocol.
     case refused(CloseReason)
     /// The server closed the connection.
@@ -35,6 +37,13 @@ public enum ClientError: Error, Hashable, Sendable {
     case timedOut(String)
     /// The server sent what the protocol does not allow.
     case protocolViolation(AMQPError)
+    /// A connection that recovers was lost, for this reason, under a call: it may or may not have taken effect. The
+    /// channel can still be used.
+    indirect case interrupted(ClientError)
+    /// The server ended a consumer, as when its queue is deleted.
+    case consumerCancelled
+    /// The task was cancelled while it waited for a connection; nothing was sent.
+    case cancelled
     /// Closed by this side.
     case closed
     /// Refused before anything was sent.
@@ -46,6 +55,7 @@ extension ClientError: CustomStringConvertible {
     public var description: String {
         switch self {
         case .connectFailed(let why): "cannot connect: \(why)"
+        case .tlsFailed(let why): "TLS failed: \(why)"
         case .refused(let reason): "refused: \(reason.code) \(reason.text)"
         case .connectionClosed(let reason): "connection closed by the server: \(reason.code) \(reason.text)"
         case .channelClosed(let reason): "channel closed by the server: \(reason.code) \(reason.text)"
@@ -53,6 +63,9 @@ extension ClientError: CustomStringConvertible {
         case .heartbeatMissed: "connection lost: missed heartbeats"
         case .timedOut(let what): "no answer to \(what)"
         case .protocolViolation(let error): "protocol violation: \(error)"
+        case .interrupted(let cause): "interrupted: \(cause)"
+        case .consumerCancelled: "the server cancelled the consumer"
+        case .cancelled: "cancelled"
         case .closed: "closed"
         case .invalid(let why): why
         }

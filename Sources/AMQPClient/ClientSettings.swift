@@ -1,10 +1,11 @@
 import AMQP
+import NIOCore
 
 /// Where and as whom to connect. Defaults are RabbitMQ's for a local broker.
 public struct ClientSettings: Hashable, Sendable {
     /// Name or address.
     public var host: String
-    /// TCP port.
+    /// TCP port, 1 to 65535.
     public var port: Int
     /// User for SASL PLAIN.
     public var user: String
@@ -14,23 +15,26 @@ public struct ClientSettings: Hashable, Sendable {
     public var virtualHost: String
     /// Seconds; the lower of this and the server's counts. 0 asks for none.
     public var heartbeat: UInt16
-    /// Octets; the lower of this and the server's counts.
+    /// Octets, at least 8,192; the lower of this and the server's counts.
     public var frameMax: UInt32
     /// Time for the TCP connection, and again for the handshake, in milliseconds.
     public var connectTimeoutMilliseconds: Int64
-    /// How long an answer may take, in milliseconds, before the connection is given up; 0 for ever.
+    /// How long an answer may take, in milliseconds, before the connection is given up, and how long a call
+    /// waits for a connection that recovers; 0 for ever.
     public var replyTimeoutMilliseconds: Int64
     /// Largest body accepted from the server, in octets.
     public var maximumBodySize: UInt64
     /// Shown by the server's management (`connection_name`).
     public var name: String
+    /// Nil for plain TCP.
+    public var tls: ClientTLS?
 
     /// Settings with RabbitMQ's defaults.
     public init(
         host: String = "127.0.0.1", port: Int = 5672, user: String = "guest", password: String = "guest",
         virtualHost: String = "/", heartbeat: UInt16 = 10, frameMax: UInt32 = 131_072,
         connectTimeoutMilliseconds: Int64 = 5_000, replyTimeoutMilliseconds: Int64 = 30_000,
-        maximumBodySize: UInt64 = 128 << 20, name: String = "warren"
+        maximumBodySize: UInt64 = 128 << 20, name: String = "warren", tls: ClientTLS? = nil
     ) {
         self.host = host
         self.port = port
@@ -43,5 +47,16 @@ public struct ClientSettings: Hashable, Sendable {
         self.replyTimeoutMilliseconds = replyTimeoutMilliseconds
         self.maximumBodySize = maximumBodySize
         self.name = name
+        self.tls = tls
+    }
+
+    var replyTimeout: TimeAmount? { replyTimeoutMilliseconds > 0 ? .milliseconds(replyTimeoutMilliseconds) : nil }
+
+    func check() throws(ClientError) {
+        guard !host.isEmpty else { throw .invalid("no host") }
+        guard (1...65_535).contains(port) else { throw .invalid("a port is a number of 1 to 65535") }
+        guard frameMax >= FrameFormat.minimumMaximumSize else { throw .invalid("frames of less than 8192 octets") }
+        guard connectTimeoutMilliseconds > 0 else { throw .invalid("no time to connect") }
+        try checkNames(virtualHost)
     }
 }

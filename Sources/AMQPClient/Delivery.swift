@@ -11,7 +11,7 @@ public struct Delivery {
     public var exchange: UnsafeRawBufferPointer
     /// With which key.
     public var routingKey: UnsafeRawBufferPointer
-    /// Property flags and list, undecoded (see `PropertyScan`, `BasicProperties`).
+    /// Property flags and list, undecoded: see `BasicProperties.init(decoding:)`.
     public var properties: UnsafeRawBufferPointer
     /// The body, whole.
     public var body: UnsafeRawBufferPointer

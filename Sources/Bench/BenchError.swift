@@ -2,8 +2,6 @@
 package enum BenchError: Error, Hashable, Sendable {
     /// An option with a value it does not take.
     case invalidOption(String)
-    /// Something this version does not do yet.
-    case unavailable(String)
     /// Declaring, connecting or the other preparations failed.
     case setupFailed(String)
     /// A command given as an option failed; its output is in the text.
@@ -20,7 +18,7 @@ extension BenchError: CustomStringConvertible {
     /// One line.
     package var description: String {
         switch self {
-        case .invalidOption(let why), .unavailable(let why), .setupFailed(let why), .commandFailed(let why),
+        case .invalidOption(let why), .setupFailed(let why), .commandFailed(let why),
             .faultFailed(let why), .leaderMoved(let why), .fileFailed(let why):
             why
         }

@@ -1,3 +1,4 @@
+package import AMQPClient
 package import Primitives
 
 /// What happens to the node that leads the queue.
@@ -40,7 +41,7 @@ package enum ClientPlacement: String, CaseIterable, Sendable {
 /// What the failover probe does. Durations are in seconds.
 package struct FailoverOptions: Sendable {
     /// The nodes' AMQP addresses in the order of their numbers: the first is node 1's.
-    package var addresses: [BrokerAddress]
+    package var addresses: [ClientSettings]
     /// What happens to the leader.
     package var fault = FailoverFault.kill
     /// Where the clients are.
@@ -86,7 +87,7 @@ package struct FailoverOptions: Sendable {
     package var settle = 0.5
 
     /// The required options; the rest are properties.
-    package init(addresses: [BrokerAddress], leaderCommand: [String], restartCommand: [String]) {
+    package init(addresses: [ClientSettings], leaderCommand: [String], restartCommand: [String]) {
         self.addresses = addresses
         self.leaderCommand = leaderCommand
         self.restartCommand = restartCommand

@@ -27,21 +27,18 @@ final class FailoverPublisher: @unchecked Sendable {
         var isSettled = false
     }
 
-    static let retryDelay = TimeAmount.milliseconds(5)
+    static let retryMilliseconds: Int64 = 5
 
     private let eventLoop: any EventLoop
     private let board: TrialBoard
-    private let addresses: [ClientSettings]
     private let route: PublishRoute
     private let interval: Interval
     private let maximumUnconfirmed: UInt64
     private let patience: Interval?
     private let buffer: UnsafeMutableRawBufferPointer
+    let link: ClientLink
 
-    private var address = 0
-    /// Callbacks of connections before the present one are not heard any more.
-    private var epoch = 0
-    private var connection: AMQPConnection?
+    /// The link's, once it confirms.
     private var channel: AMQPChannel?
     /// Sends of this connection from confirm number `firstPending` on.
     private var pending = Ring<Pending>()
@@ -53,21 +50,14 @@ final class FailoverPublisher: @unchecked Sendable {
     private var lastHeard = Instant.zero
     private var isStarted = false
     private var isStopped = false
-    private var isClosed = false
-    private var hasConnected = false
 
-    /// Connections after the first.
-    private(set) var reconnects = 0
-    /// Why the last connection or attempt failed.
-    private(set) var lastError: String?
-    /// Confirms that repeated an earlier one.
-    private(set) var repeatedConfirms: UInt64 = 0
+    /// Connections on which it published.
+    private(set) var connections = 0
 
     init(
         board: TrialBoard, addresses: [ClientSettings], options: FailoverOptions, eventLoop: any EventLoop
     ) throws(ClientError) {
         self.board = board
-        self.addresses = addresses
         self.eventLoop = eventLoop
         var properties = BasicProperties()
         properties.deliveryMode = 2
@@ -76,6 +66,9 @@ final class FailoverPublisher: @unchecked Sendable {
         maximumUnconfirmed = UInt64(options.maximumUnconfirmed)
         patience = options.clients == .leader ? Interval(inSeconds: options.patience) : nil
         buffer = board.body.makeBuffer()
+        link = ClientLink(addresses: addresses, retryMilliseconds: Self.retryMilliseconds, eventLoop: eventLoop)
+        link.onOpen = { channel in channel.confirmSelect(self.link.then { self.opened(channel) }) }
+        link.onLoss = { self.channel = nil }
     }
 
     deinit { buffer.deallocate() }
@@ -83,42 +76,12 @@ final class FailoverPublisher: @unchecked Sendable {
     /// Messages can leave.
     var isReady: Bool { channel?.isOpen ?? false }
 
-    func connect() {
-        guard !isClosed else { return }
-        let attempt = epoch
-        AMQPConnection.connect(addresses[address], on: eventLoop) { result in
-            guard attempt == self.epoch && !self.isClosed else {
-                if case .success(let late) = result { late.abort() }
-                return
-            }
-            switch result {
-            case .success(let connection): self.connected(connection, attempt)
-            case .failure(let error): self.lost("\(error)", attempt)
-            }
-        }
-    }
-
-    private func connected(_ connection: AMQPConnection, _ attempt: Int) {
-        self.connection = connection
-        connection.onClose = { self.lost("\($0)", attempt) }
-        connection.onWritabilityChanged = { if $0 { self.send() } }
-        connection.openChannel { result in
-            guard case .success(let channel) = result else { return self.lost("no channel", attempt) }
-            channel.onClose = { self.lost("\($0)", attempt) }
-            channel.onConfirm = { self.confirmed($0, positive: $1, on: channel, attempt) }
-            channel.confirmSelect { result in
-                guard case .success = result else { return self.lost("no confirms", attempt) }
-                self.opened(channel, attempt)
-            }
-        }
-    }
-
-    private func opened(_ channel: AMQPChannel, _ attempt: Int) {
-        guard attempt == epoch else { return }
+    private func opened(_ channel: AMQPChannel) {
         self.channel = channel
+        channel.connection.onWritabilityChanged = { if $0 { self.send() } }
+        channel.onConfirm = { if channel === self.link.channel { self.confirmed($0, positive: $1) } }
         lastHeard = .now()
-        if hasConnected { reconnects += 1 }
-        hasConnected = true
+        connections += 1
         pending.removeAll()
         firstPending = 1
         retries.removeAll()
@@ -127,19 +90,6 @@ final class FailoverPublisher: @unchecked Sendable {
             write(sequence, to: channel)
         }
         send()
-    }
-
-    private func lost(_ why: String, _ attempt: Int) {
-        guard attempt == epoch && !isClosed else { return }
-        epoch += 1
-        lastError = why
-        address = (address + 1) % addresses.count
-        repeatedConfirms += channel?.repeatedConfirms ?? 0
-        channel = nil
-        let old = connection
-        connection = nil
-        old?.abort()
-        eventLoop.scheduleTask(in: Self.retryDelay) { self.connect() }
     }
 
     /// The first message is due now.
@@ -153,11 +103,11 @@ final class FailoverPublisher: @unchecked Sendable {
     }
 
     private func tick() {
-        guard !isClosed else { return }
+        guard !link.isClosed else { return }
         send()
         let now = Instant.now()
         if let patience, channel != nil, board.ledger.unconfirmedCount > 0, now - lastHeard > patience {
-            lost("no confirm for \(patience.text) ms", epoch)
+            link.drop("no confirm for \(patience.text) ms")
         }
         let due = dueTime(board.ledger.count)
         let next = due > now ? due : now + interval
@@ -167,7 +117,7 @@ final class FailoverPublisher: @unchecked Sendable {
     private func dueTime(_ sequence: UInt64) -> Instant { start + interval * sequence }
 
     private func send() {
-        guard isStarted, let channel, channel.isOpen, channel.connection.isWritable else { return }
+        guard isStarted, !link.isClosed, let channel, channel.isOpen, channel.connection.isWritable else { return }
         let now = Instant.now()
         while let retry = retries.first, retry.at <= now {
             retries.popFirst()
@@ -192,10 +142,7 @@ final class FailoverPublisher: @unchecked Sendable {
         pending.append(Pending(sequence: sequence, sentAt: .now()))
     }
 
-    private func confirmed(
-        _ run: ClosedRange<UInt64>, positive: Bool, on channel: AMQPChannel, _ attempt: Int
-    ) {
-        guard attempt == epoch && channel === self.channel else { return }
+    private func confirmed(_ run: ClosedRange<UInt64>, positive: Bool) {
         let now = Instant.now()
         lastHeard = now
         for number in run where number >= firstPending && number - firstPending < UInt64(pending.count) {
@@ -219,15 +166,5 @@ final class FailoverPublisher: @unchecked Sendable {
     func stop() {
         isStopped = true
         board.isFlowing = false
-    }
-
-    /// Closes the connection; nothing is sent any more.
-    func close() {
-        guard !isClosed else { return }
-        isClosed = true
-        repeatedConfirms += channel?.repeatedConfirms ?? 0
-        connection?.close()
-        connection = nil
-        channel = nil
     }
 }

@@ -122,8 +122,8 @@ final class FailoverTrial: @unchecked Sendable {
             way.removeFirst()
             consumerWay = Array(way.dropFirst()) + way.prefix(1)
         }
-        func settings(_ way: [BrokerAddress], _ name: String) -> [ClientSettings] {
-            way.map { $0.settings(name: name, connectTimeoutMilliseconds: Self.connectTimeout) }
+        func settings(_ way: [ClientSettings], _ name: String) -> [ClientSettings] {
+            way.map { $0.named(name, connectTimeoutMilliseconds: Self.connectTimeout) }
         }
         return Clients(
             publisher: try FailoverPublisher(
@@ -218,15 +218,15 @@ final class FailoverTrial: @unchecked Sendable {
     private func start(_ clients: Clients) async throws {
         let board = board
         try await eventLoop.submit {
-            clients.consumer.connect()
-            clients.publisher.connect()
+            clients.consumer.link.start()
+            clients.publisher.link.start()
         }.get()
         let ready = try await wait(on: eventLoop, seconds: 30) {
             clients.consumer.isReady && clients.publisher.isReady
         }
         guard ready else {
             let why = try await eventLoop.submit {
-                clients.publisher.lastError ?? clients.consumer.lastError ?? "no answer"
+                clients.publisher.link.lastError ?? clients.consumer.link.lastError ?? "no answer"
             }.get()
             throw BenchError.setupFailed("the clients cannot connect: \(why)")
         }
@@ -273,16 +273,16 @@ final class FailoverTrial: @unchecked Sendable {
         // Duplicates may come late.
         try await pause(seconds: 0.3)
         report.repeatedConfirms = try await eventLoop.submit {
-            clients.publisher.close()
-            clients.consumer.close()
-            return clients.publisher.repeatedConfirms
+            clients.publisher.link.close()
+            clients.consumer.link.close()
+            return clients.publisher.link.repeatedConfirms
         }.get()
         let (publisher, consumer, ledger, losses) = try await eventLoop.submit {
             (
-                clients.publisher.reconnects, clients.consumer.reconnects, board.ledger,
+                clients.publisher.connections - 1, clients.consumer.connections - 1, board.ledger,
                 [
-                    clients.publisher.lastError.map { "the publisher's: \($0)" },
-                    clients.consumer.lastError.map { "the consumer's: \($0)" },
+                    clients.publisher.link.lastError.map { "the publisher's: \($0)" },
+                    clients.consumer.link.lastError.map { "the consumer's: \($0)" },
                 ].compactMap(\.self)
             )
         }.get()
@@ -296,8 +296,8 @@ final class FailoverTrial: @unchecked Sendable {
 
     private func cleanUp(_ clients: Clients?) async {
         try? await eventLoop.submit {
-            clients?.publisher.close()
-            clients?.consumer.close()
+            clients?.publisher.link.close()
+            clients?.consumer.link.close()
         }.get()
         try? await restart()
         await deleteQueue()

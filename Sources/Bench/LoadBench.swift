@@ -125,7 +125,7 @@ private final class LoadRun: @unchecked Sendable {
         let addresses = options.consumerAddresses.isEmpty ? options.addresses : options.consumerAddresses
         for number in 0..<options.consumers {
             let connection = try await AMQPConnection.connect(
-                addresses[number % addresses.count].settings(name: "bench consumer \(number)"), on: consumerLoop)
+                addresses[number % addresses.count].named("bench consumer \(number)"), on: consumerLoop)
             let channel = try await connection.openChannel()
             if !options.noAck { try await channel.qos(prefetchCount: options.prefetch) }
             let consumer = LoadConsumer(
@@ -145,7 +145,7 @@ private final class LoadRun: @unchecked Sendable {
         let addresses = options.publisherAddresses.isEmpty ? options.addresses : options.publisherAddresses
         for number in 0..<options.publishers {
             let connection = try await AMQPConnection.connect(
-                addresses[number % addresses.count].settings(name: "bench publisher \(number)"), on: publisherLoop)
+                addresses[number % addresses.count].named("bench publisher \(number)"), on: publisherLoop)
             let channel = try await connection.openChannel()
             if options.confirmWindow > 0 { try await channel.confirmSelect() }
             publishers.append(

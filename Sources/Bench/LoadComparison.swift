@@ -1,12 +1,14 @@
+package import AMQPClient
+
 /// A broker that is measured beside another.
 package struct ComparedBroker: Sendable {
     /// Its nodes' AMQP addresses.
-    package let addresses: [BrokerAddress]
+    package let addresses: [ClientSettings]
     /// Its processes.
     package let processes: [Int32]
 
     /// A broker; without processes nothing is said of CPU and memory.
-    package init(addresses: [BrokerAddress], processes: [Int32] = []) {
+    package init(addresses: [ClientSettings], processes: [Int32] = []) {
         self.addresses = addresses
         self.processes = processes
     }

@@ -1,11 +1,13 @@
+package import AMQPClient
+
 /// A load: how many clients, what they send, for how long.
 package struct LoadOptions: Hashable, Sendable {
     /// The nodes' AMQP addresses. Queue, publisher and consumer i use the i-th, round and round.
-    package var addresses: [BrokerAddress]
+    package var addresses: [ClientSettings]
     /// Where publishers connect, if elsewhere.
-    package var publisherAddresses: [BrokerAddress] = []
+    package var publisherAddresses: [ClientSettings] = []
     /// Where consumers connect, if elsewhere.
-    package var consumerAddresses: [BrokerAddress] = []
+    package var consumerAddresses: [ClientSettings] = []
     /// Queues; 1 to 10,000. They are declared for the run and deleted after it.
     package var queues = 1
     /// The queues' `x-queue-type`; empty for none.
@@ -46,7 +48,7 @@ package struct LoadOptions: Hashable, Sendable {
     package var label = ""
 
     /// The required option; the rest are properties.
-    package init(addresses: [BrokerAddress]) { self.addresses = addresses }
+    package init(addresses: [ClientSettings]) { self.addresses = addresses }
 
     /// What the load is, in a line.
     var summary: String {

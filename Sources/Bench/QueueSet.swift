@@ -6,7 +6,7 @@ import Primitives
 /// Queues that a run declares, spread over the nodes by where they are declared, and deletes.
 struct QueueSet: Sendable {
     var names: [String]
-    let addresses: [BrokerAddress]
+    let addresses: [ClientSettings]
     /// Empty for none.
     var type = "quorum"
     /// Of some of them, by name.
@@ -39,7 +39,7 @@ struct QueueSet: Sendable {
         let common: FieldTable = type.isEmpty ? [:] : ["x-queue-type": .string(type)]
         do {
             let connection = try await AMQPConnection.connect(
-                addresses[index].settings(name: "declare"), on: eventLoop)
+                addresses[index].named("declare"), on: eventLoop)
             let channel = try await connection.openChannel()
             for position in stride(from: index, to: names.count, by: addresses.count) {
                 try Task.checkCancellation()
@@ -59,7 +59,7 @@ struct QueueSet: Sendable {
     /// - Throws: `setupFailed`.
     func messageCount(on eventLoop: any EventLoop) async throws(BenchError) -> UInt64 {
         do throws(ClientError) {
-            let connection = try await AMQPConnection.connect(addresses[0].settings(name: "count"), on: eventLoop)
+            let connection = try await AMQPConnection.connect(addresses[0].named("count"), on: eventLoop)
             let channel = try await connection.openChannel()
             var count: UInt64 = 0
             for name in names { count += UInt64(try await channel.declareQueue(name, passive: true).messageCount) }
@@ -75,7 +75,7 @@ struct QueueSet: Sendable {
         var rest = names[...]
         for address in addresses where !rest.isEmpty {
             guard
-                let connection = try? await AMQPConnection.connect(address.settings(name: "clean-up"), on: eventLoop)
+                let connection = try? await AMQPConnection.connect(address.named("clean-up"), on: eventLoop)
             else { continue }
             if let channel = try? await connection.openChannel() {
                 while let name = rest.first, (try? await channel.deleteQueue(name)) != nil { rest.removeFirst() }

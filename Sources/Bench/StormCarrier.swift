@@ -12,26 +12,27 @@ final class StormCarrier: @unchecked Sendable {
     /// One transaction in so many is rolled back, and made again.
     private static let undoneOneIn: UInt64 = 10
 
-    private let source: String
     private let first: PublishRoute
     private let again: PublishRoute
     private var random: SeededRandom
-    let link: StormLink
+    let link: ClientLink
 
     /// Deliveries for the next transaction.
     private var load: [Message] = []
     private var isUnderWay = false
 
     init(from source: String, to target: String, options: StormOptions, eventLoop: any EventLoop) throws(ClientError) {
-        self.source = source
         var properties = BasicProperties()
         properties.deliveryMode = 2
         first = try PublishRoute(routingKey: target, properties: properties)
         properties.type = Self.repeated
         again = try PublishRoute(routingKey: target, properties: properties)
         random = SeededRandom(seed: options.seed)
-        link = StormLink(addresses: options.addresses, first: 1, name: "storm carrier", eventLoop: eventLoop)
-        link.onOpen = { self.link.setPrefetch(Self.prefetch, of: $0, then: self.consume) }
+        link = ClientLink(storm: options.addresses, first: 1, name: "storm carrier", eventLoop: eventLoop)
+        link.onOpen = { channel in
+            channel.call(.txSelect(TxSelect()), expecting: TxSelectOk.id, then: self.link.then())
+            self.link.consume(source, prefetch: Self.prefetch, deliver: { self.load.append(Message($0)) })
+        }
         link.onLoss = {
             self.load = []
             self.isUnderWay = false
@@ -44,37 +45,17 @@ final class StormCarrier: @unchecked Sendable {
         (try? BasicProperties(decoding: delivery.properties))?.type == repeated
     }
 
-    private func consume(on channel: AMQPChannel, _ attempt: Int) {
-        guard link.isCurrent(attempt) else { return }
-        channel.txSelect { self.check($0, attempt) }
-        channel.consume(source) { delivery in
-            if self.link.isCurrent(attempt) { self.load.append(Message(delivery)) }
-        } cancelled: {
-            if self.link.isCurrent(attempt) { self.link.drop("the server cancelled the consumer") }
-        } completion: {
-            self.check($0.map { _ in }, attempt)
-        }
-    }
-
-    private func check(_ result: Result<Void, ClientError>, _ attempt: Int) {
-        if case .failure(let error) = result, link.isCurrent(attempt) { link.drop("\(error)") }
-    }
-
     private func carry() {
         guard !isUnderWay, !load.isEmpty, let channel = link.channel, channel.isOpen else { return }
-        let attempt = link.attempt
         let messages = load
         load = []
         isUnderWay = true
         write(messages, on: channel)
         if random.oneIn(Self.undoneOneIn) {
-            channel.txRollback { self.check($0, attempt) }
+            channel.call(.txRollback(TxRollback()), expecting: TxRollbackOk.id, then: link.then())
             write(messages, on: channel)
         }
-        channel.txCommit { result in
-            self.check(result, attempt)
-            if self.link.isCurrent(attempt) { self.isUnderWay = false }
-        }
+        channel.call(.txCommit(TxCommit()), expecting: TxCommitOk.id, then: link.then { self.isUnderWay = false })
         channel.flush()
     }
 

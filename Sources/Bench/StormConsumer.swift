@@ -17,7 +17,7 @@ final class StormConsumer: @unchecked Sendable {
     private let prefetch: UInt16
     private let acknowledgeEvery: Int
     private var random: SeededRandom
-    let link: StormLink
+    let link: ClientLink
 
     private var subscription: StormSubscription
     private var lastTag: UInt64 = 0
@@ -42,8 +42,8 @@ final class StormConsumer: @unchecked Sendable {
         random = SeededRandom(seed: options.seed &+ UInt64(number))
         subscription = StormSubscription(prefetch: prefetch)
         // Consumers begin one node further than publishers.
-        link = StormLink(
-            addresses: options.addresses, first: number + 1, name: "storm consumer \(number)", eventLoop: eventLoop)
+        link = ClientLink(
+            storm: options.addresses, first: number + 1, name: "storm consumer \(number)", eventLoop: eventLoop)
         link.onOpen = { self.opened($0) }
         link.onLoss = { self.lost() }
         link.onTick = { if !self.isNapping { self.acknowledge() } }
@@ -53,22 +53,10 @@ final class StormConsumer: @unchecked Sendable {
         subscription = StormSubscription(prefetch: prefetch)
         lastTag = 0
         unacknowledged = 0
-        link.setPrefetch(prefetch, of: channel, then: consume)
-    }
-
-    private func consume(on channel: AMQPChannel, _ attempt: Int) {
-        guard link.isCurrent(attempt) else { return }
-        channel.consume(board.queues[queue].end) { delivery in
-            guard self.link.isCurrent(attempt) else { return }
-            self.delivered(delivery, on: channel)
-        } cancelled: {
-            if self.link.isCurrent(attempt) { self.link.drop("the server cancelled the consumer") }
-        } completion: { result in
-            guard self.link.isCurrent(attempt) else { return }
-            switch result {
-            case .success: self.isReady = true
-            case .failure(let error): self.link.drop("\(error)")
-            }
+        link.consume(board.queues[queue].end, prefetch: prefetch) {
+            self.delivered($0, on: channel)
+        } started: {
+            self.isReady = true
         }
     }
 

@@ -21,7 +21,7 @@ final class StormBoard: @unchecked Sendable {
     }
 
     /// To be declared at these addresses.
-    func queueSet(_ addresses: [BrokerAddress]) -> QueueSet {
+    func queueSet(_ addresses: [ClientSettings]) -> QueueSet {
         var set = QueueSet(names: queues.map(\.name), addresses: addresses)
         for queue in queues {
             if let feature = queue.feature { set.arguments[queue.name] = feature.arguments(deadLetters: deadLetters) }
@@ -87,7 +87,7 @@ final class StormCrew: @unchecked Sendable {
         self.carriers = carriers
     }
 
-    private var links: [StormLink] {
+    private var links: [ClientLink] {
         publishers.map(\.link) + consumers.map(\.link) + carriers.map(\.link)
             + [gauge?.link, undertaker?.link].compactMap(\.self)
     }

@@ -7,7 +7,7 @@ final class StormGauge: @unchecked Sendable {
     private let board: StormBoard
     private let eventLoop: any EventLoop
     private let queues: [Int]
-    let link: StormLink
+    let link: ClientLink
 
     private var next = 0
     private var isAsking = false
@@ -18,7 +18,7 @@ final class StormGauge: @unchecked Sendable {
         self.board = board
         self.eventLoop = eventLoop
         queues = board.queues.indices.filter { board.queues[$0].feature?.hasLimit ?? false }
-        link = StormLink(addresses: options.addresses, first: 1, name: "storm gauge", eventLoop: eventLoop)
+        link = ClientLink(storm: options.addresses, first: 1, name: "storm gauge", eventLoop: eventLoop)
         link.onTick = { self.ask() }
         link.onLoss = { self.isAsking = false }
     }
@@ -26,14 +26,13 @@ final class StormGauge: @unchecked Sendable {
     private func ask() {
         guard !isAsking, let channel = link.channel, channel.isOpen, !queues.isEmpty else { return }
         isAsking = true
-        let attempt = link.attempt
         let queue = queues[next % queues.count]
         next += 1
         Task {
             // A failure ends the channel, which is heard.
             let answer = try? await channel.declareQueue(self.board.queues[queue].name, passive: true)
             self.eventLoop.execute {
-                guard self.link.isCurrent(attempt) else { return }
+                guard channel === self.link.channel else { return }
                 self.isAsking = false
                 guard let answer else { return }
                 self.measurements += 1

@@ -1,7 +1,9 @@
+package import AMQPClient
+
 /// What a storm does: faults drawn from a seed, made by the repository's scripts, under load.
 package struct StormOptions: Sendable {
     /// The nodes' AMQP addresses in the order of their numbers: the first is node 1's.
-    package var addresses: [BrokerAddress]
+    package var addresses: [ClientSettings]
     /// The directory that holds `Cluster/` and `Chaos/`.
     package var scripts: String
     /// How long faults are made.
@@ -30,7 +32,7 @@ package struct StormOptions: Sendable {
     package var drainTimeout = 30.0
 
     /// The required options; the rest are properties.
-    package init(addresses: [BrokerAddress], scripts: String) {
+    package init(addresses: [ClientSettings], scripts: String) {
         self.addresses = addresses
         self.scripts = scripts
     }

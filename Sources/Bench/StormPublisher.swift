@@ -31,7 +31,7 @@ final class StormPublisher: @unchecked Sendable {
     private let priorities: [Bytes]
     private let body: MessageBody
     private let buffer: UnsafeMutableRawBufferPointer
-    let link: StormLink
+    let link: ClientLink
 
     /// The number of the present connection in the ledger, once it sends.
     private var connection: UInt32?
@@ -68,8 +68,8 @@ final class StormPublisher: @unchecked Sendable {
         }
         body = board.bodies[number % board.bodies.count]
         buffer = body.makeBuffer()
-        link = StormLink(
-            addresses: options.addresses, first: number, name: "storm publisher \(number)", eventLoop: eventLoop)
+        link = ClientLink(
+            storm: options.addresses, first: number, name: "storm publisher \(number)", eventLoop: eventLoop)
         link.onOpen = { self.opened($0) }
         link.onLoss = { self.lost() }
         link.onTick = { self.tick() }
@@ -83,16 +83,12 @@ final class StormPublisher: @unchecked Sendable {
     var unconfirmedCount: Int { backlog.count + pending.count { !$0.isSettled } }
 
     private func opened(_ channel: AMQPChannel) {
-        let attempt = link.attempt
-        channel.onConfirm = { run, positive in
-            guard self.link.isCurrent(attempt) else { return }
-            self.confirmed(run, positive: positive)
-        }
-        channel.confirmSelect { result in
-            guard case .success = result, self.link.isCurrent(attempt) else { return }
-            self.connection = self.board.ledger.open(publisher: self.number, queue: self.queue, at: .now())
-            self.tick()
-        }
+        channel.onConfirm = { if channel === self.link.channel { self.confirmed($0, positive: $1) } }
+        channel.confirmSelect(
+            link.then {
+                self.connection = self.board.ledger.open(publisher: self.number, queue: self.queue, at: .now())
+                self.tick()
+            })
     }
 
     private func lost() {

@@ -8,24 +8,18 @@ final class StormUndertaker: @unchecked Sendable {
     private static let prefetch: UInt16 = 200
 
     private let board: StormBoard
-    let link: StormLink
+    let link: ClientLink
 
     init(board: StormBoard, options: StormOptions, eventLoop: any EventLoop) {
         self.board = board
-        link = StormLink(addresses: options.addresses, first: 0, name: "storm dead letters", eventLoop: eventLoop)
-        link.onOpen = { self.link.setPrefetch(Self.prefetch, of: $0, then: self.consume) }
+        link = ClientLink(storm: options.addresses, first: 0, name: "storm dead letters", eventLoop: eventLoop)
+        link.onOpen = { self.consume(on: $0) }
     }
 
-    private func consume(on channel: AMQPChannel, _ attempt: Int) {
-        guard link.isCurrent(attempt) else { return }
-        channel.consume(board.deadLetters) { delivery in
-            guard self.link.isCurrent(attempt) else { return }
+    private func consume(on channel: AMQPChannel) {
+        link.consume(board.deadLetters, prefetch: Self.prefetch) { delivery in
             self.bury(Message(delivery))
             channel.ack(delivery.deliveryTag)
-        } cancelled: {
-            if self.link.isCurrent(attempt) { self.link.drop("the server cancelled the consumer") }
-        } completion: { result in
-            if case .failure(let error) = result, self.link.isCurrent(attempt) { self.link.drop("\(error)") }
         }
     }
 

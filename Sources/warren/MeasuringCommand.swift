@@ -1,3 +1,4 @@
+import AMQPClient
 import ArgumentParser
 import Bench
 import Foundation
@@ -5,12 +6,12 @@ import UnixSignals
 
 /// AMQP addresses, separated by commas.
 struct AMQPAddresses: ExpressibleByArgument {
-    var addresses: [BrokerAddress]
+    var addresses: [ClientSettings]
 
-    init(addresses: [BrokerAddress]) { self.addresses = addresses }
+    init(addresses: [ClientSettings]) { self.addresses = addresses }
 
     init?(argument: String) {
-        guard let addresses = try? BrokerAddress.list(parsing: argument) else { return nil }
+        guard let addresses = try? ClientSettings.list(urls: argument) else { return nil }
         self.addresses = addresses
     }
 
@@ -18,7 +19,7 @@ struct AMQPAddresses: ExpressibleByArgument {
 
     /// The first node of a local cluster.
     static var local: AMQPAddresses {
-        AMQPAddresses(addresses: [BrokerAddress(host: "127.0.0.1", port: 5_672 + LocalCluster.portOffset)])
+        AMQPAddresses(addresses: [ClientSettings(host: "127.0.0.1", port: 5_672 + LocalCluster.portOffset)])
     }
 }
 
@@ -36,7 +37,7 @@ extension MeasuringCommand {
         } catch let error as BenchError {
             complain("\(error)")
             switch error {
-            case .invalidOption, .unavailable: throw ExitCode(EX_USAGE)
+            case .invalidOption: throw ExitCode(EX_USAGE)
             case .setupFailed: throw ExitCode(EX_UNAVAILABLE)
             case .commandFailed, .faultFailed, .leaderMoved, .fileFailed: throw ExitCode.failure
             }

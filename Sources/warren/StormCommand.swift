@@ -1,3 +1,4 @@
+import AMQPClient
 import ArgumentParser
 import Bench
 import Foundation
@@ -130,7 +131,7 @@ struct StormCommand: MeasuringCommand {
 
 extension StormManagement {
     /// - Parameter user: has the name and password of an administrator.
-    fileprivate init(_ nodes: [NodeAddress], as user: BrokerAddress) {
+    fileprivate init(_ nodes: [NodeAddress], as user: ClientSettings) {
         let clients = nodes.map {
             ManagementClient(nodes: [$0], user: user.user, password: user.password, silenceLimit: .seconds(10))
         }

@@ -78,6 +78,21 @@ import Testing
         #expect(channel.unconfirmedCount == 1)
     }
 
+    @Test func publishesAreCountedFromTheSelectOn() throws {
+        let (_, channel) = try Dialogue.open()
+        channel.confirmSelect { _ in }
+        let route = try PublishRoute(routingKey: "k")
+        #expect([1].withUnsafeBytes { channel.publish(route, body: $0) } == 1)
+    }
+
+    @Test func aBodyThatNoBufferHoldsIsNotSent() throws {
+        let (dialogue, channel) = try Dialogue.open()
+        let body = UnsafeMutableRawBufferPointer.allocate(byteCount: AMQPChannel.maximumBodySize + 1, alignment: 1)
+        defer { body.deallocate() }
+        channel.publish(try PublishRoute(routingKey: "k"), body: UnsafeRawBufferPointer(body))
+        #expect(try dialogue.heard().isEmpty)
+    }
+
     @Test func aCallbackMayPublishAndAck() throws {
         let (dialogue, channel) = try Dialogue.open()
         let route = try PublishRoute(routingKey: "echo")

@@ -56,6 +56,16 @@ import Testing
         #expect(closed && channelEnd == .closed && !dialogue.channel.isActive)
     }
 
+    @Test func aFarewellIsNotAwaitedForEver() throws {
+        let (dialogue, _) = try Dialogue.open(ClientSettings(heartbeat: 0, replyTimeoutMilliseconds: 2_000))
+        var closed = false
+        dialogue.connection.close { closed = true }
+        dialogue.loop.advanceTime(by: .milliseconds(1_999))
+        #expect(!closed)
+        dialogue.loop.advanceTime(by: .milliseconds(1))
+        #expect(closed && !dialogue.channel.isActive)
+    }
+
     @Test func lateAnswersEndTheConnection() throws {
         let (dialogue, channel) = try Dialogue.open(ClientSettings(heartbeat: 0, replyTimeoutMilliseconds: 2_000))
         var ended: ClientError?

@@ -9,9 +9,7 @@ import Testing
     @Test func publishConfirmConsumeAckOverASocket() async throws {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         let server = try await ScriptedServer(group: group)
-        // The scripted server sends no heartbeats, and the test may take long beside others.
-        let settings = ClientSettings(port: server.port, heartbeat: 0)
-        let connection = try await AMQPConnection.connect(settings, on: group.next())
+        let connection = try await AMQPConnection.connect(server.address, on: group.next())
         let channel = try await connection.openChannel()
         #expect(try await channel.declareQueue("q").queue == "q")
         try await channel.qos(prefetchCount: 100)
@@ -41,6 +39,64 @@ import Testing
         await #expect(throws: ClientError.closed) { try await connection.openChannel() }
         try await server.channel.close().get()
         try await group.shutdownGracefully()
+    }
+
+    @Test func whatDoesNotWaitMayBeCalledFromAnywhere() async throws {
+        let server = try await ScriptedServer()
+        let connection = try await AMQPConnection.connect(server.address)
+        let channel = try await connection.openChannel()
+        let route = try PublishRoute(routingKey: "q")
+        try await channel.confirmSelect()
+        await server.hear(through: ConfirmSelect.id)
+        #expect(ScriptedServer.body.withUnsafeBytes { channel.publish(route, body: $0) } == 0)
+        channel.ack(1)
+        channel.nack(2)
+        channel.reject(3, requeue: false)
+        channel.flush()
+        connection.flush()
+        let heard = await server.hear(through: BasicReject.id)
+        #expect(heard.map(\.id) == [BasicPublish.id, BasicAck.id, BasicNack.id, BasicReject.id])
+        #expect(try await channel.purgeQueue("q") == 1)
+        connection.abort()
+        await #expect(throws: ClientError.closed) { try await channel.get("q") }
+        await connection.close()
+        await server.stop()
+    }
+
+    @Test func transactionsAreBegunAndEnded() async throws {
+        let server = try await ScriptedServer()
+        let connection = try await AMQPConnection.connect(server.address)
+        let channel = try await connection.openChannel()
+        try await channel.txSelect()
+        try await channel.txRollback()
+        try await channel.txCommit()
+        let heard = await server.hear(through: TxCommit.id)
+        #expect(heard.map(\.id) == [ChannelOpen.id, TxSelect.id, TxRollback.id, TxCommit.id])
+        await connection.close()
+        await server.stop()
+    }
+
+    @Test func messagesEndWithTheirConsumer() async throws {
+        let server = try await ScriptedServer()
+        let connection = try await AMQPConnection.connect(server.address)
+        let channel = try await connection.openChannel()
+        let options = ConsumeOptions(consumerTag: "c")
+        var first = try await channel.messages(from: "q", options: options).makeAsyncIterator()
+        await #expect(throws: ClientError.invalid("the consumer tag is taken")) {
+            try await channel.messages(from: "q", options: options)
+        }
+        try await channel.cancel("c")
+        #expect(try await first.next() == nil)
+
+        var second = try await channel.messages(from: "q", options: options).makeAsyncIterator()
+        server.say(.basicCancel(BasicCancel(consumerTag: "c", noWait: true)))
+        await #expect(throws: ClientError.consumerCancelled) { try await second.next() }
+
+        await server.hear(through: BasicCancel.id)
+        _ = try await channel.messages(from: "q", options: ConsumeOptions(consumerTag: "dropped"))
+        #expect(await server.hear(through: BasicCancel.id).last == .basicCancel(BasicCancel(consumerTag: "dropped")))
+        await connection.close()
+        await server.stop()
     }
 
     @Test func refusalsOverASocket() async throws {

@@ -1,23 +1,74 @@
 import AMQP
+import AMQPClient
 import NIOCore
 import NIOPosix
 import Primitives
+import Synchronization
 
 /// A server on the loopback interface that plays a queue: one list of bodies, confirmed and delivered as they come.
 final class ScriptedServer: Sendable {
+    /// Answers in place of the server's own; nil leaves it to the server.
+    typealias Script = @Sendable (Method) -> [Method]?
+
+    /// Every body that is published has this size.
+    static let body = Bytes([UInt8](repeating: 7, count: 20_000))
+
     let channel: any Channel
     var port: Int { channel.localAddress?.port ?? 0 }
+    /// It sends no heartbeats, and a test may take long beside others.
+    var address: ClientSettings { ClientSettings(port: port, heartbeat: 0) }
+    private let heard: AsyncStream<Method>
+    private let clients: Clients
 
-    init(group: any EventLoopGroup) async throws {
+    private final class Clients: Sendable { let all = Mutex<[any Channel]>([]) }
+
+    init(
+        group: any EventLoopGroup = MultiThreadedEventLoopGroup.singleton, script: @escaping Script = { _ in nil }
+    ) async throws {
+        let (heard, ear) = AsyncStream.makeStream(of: Method.self)
+        let clients = Clients()
+        self.heard = heard
+        self.clients = clients
         channel = try await ServerBootstrap(group: group)
             .childChannelInitializer { channel in
-                channel.eventLoop.makeCompletedFuture {
-                    try channel.pipeline.syncOperations.addHandler(ScriptedSession())
+                clients.all.withLock { $0.append(channel) }
+                return channel.eventLoop.makeCompletedFuture {
+                    try channel.pipeline.syncOperations.addHandler(ScriptedSession(script: script, ear: ear))
                 }
             }
             .bind(host: "127.0.0.1", port: 0).get()
     }
+
+    /// What clients said on their channels since the last call, up to a method of this kind.
+    @discardableResult
+    func hear(through last: MethodID) async -> [Method] {
+        var methods: [Method] = []
+        for await method in heard {
+            methods.append(method)
+            if method.id == last { break }
+        }
+        return methods
+    }
+
+    /// To the newest client.
+    func say(_ method: Method, channel: UInt16 = 1) {
+        clients.all.withLock { $0.last }?.writeAndFlush(
+            ByteBuffer(bytes: encoded(method, channel: channel)), promise: nil)
+    }
+
+    /// Closes the clients' sockets without a word.
+    func cut() async {
+        for client in clients.all.withLock({ $0 }) { try? await client.close() }
+    }
+
+    func stop() async {
+        try? await channel.close()
+        await cut()
+    }
 }
+
+/// Closes a channel.
+func refusal(_ code: ReplyCode) -> Method { .channelClose(AMQPError(code, "no", scope: .channel).channelClose) }
 
 /// One client of the scripted server.
 private final class ScriptedSession: ChannelInboundHandler {
@@ -30,7 +81,13 @@ private final class ScriptedSession: ChannelInboundHandler {
     private var waiting: [[UInt8]] = []
     private var consumer: String?
     private var delivered: UInt64 = 0
-    private var unacknowledged = 0
+    private let script: ScriptedServer.Script
+    private let ear: AsyncStream<Method>.Continuation
+
+    init(script: @escaping ScriptedServer.Script, ear: AsyncStream<Method>.Continuation) {
+        self.script = script
+        self.ear = ear
+    }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         input += Array(unwrapInboundIn(data).readableBytesView)
@@ -54,50 +111,48 @@ private final class ScriptedSession: ChannelInboundHandler {
     /// Contents are taken whole: a publish whose body is not there yet waits for more input.
     private func complete(_ said: [Said?]) -> Bool {
         guard let last = said.last ?? nil, last.method.hasContent else { return true }
-        return (last.body?.count ?? -1) >= ScriptedSession.bodySize
+        return (last.body?.count ?? -1) >= ScriptedServer.body.count
     }
 
-    static let bodySize = 20_000
-
     private func answer(_ said: Said, _ context: ChannelHandlerContext) {
+        if said.channel > 0 { ear.yield(said.method) }
+        let reply = { (method: Method) in self.say(encoded(method, channel: said.channel), context) }
+        if let answers = script(said.method) { return answers.forEach(reply) }
         switch said.method {
         case .connectionStartOk(let ok):
             guard ok.response == Bytes("\0guest\0guest") else {
-                let refusal = AMQPError(.accessRefused, "no", scope: .connection)
-                say(encoded(.connectionClose(refusal.connectionClose), channel: 0), context)
-                return
+                return reply(.connectionClose(AMQPError(.accessRefused, "no", scope: .connection).connectionClose))
             }
-            say(
-                encoded(.connectionTune(ConnectionTune(channelMax: 9, frameMax: 8192, heartbeat: 60)), channel: 0),
-                context)
-        case .connectionTuneOk, .connectionCloseOk, .channelCloseOk: break
-        case .connectionOpen: say(encoded(.connectionOpenOk(ConnectionOpenOk()), channel: 0), context)
-        case .connectionClose: say(encoded(.connectionCloseOk(ConnectionCloseOk()), channel: 0), context)
-        case .channelOpen: say(encoded(.channelOpenOk(ChannelOpenOk()), channel: said.channel), context)
-        case .confirmSelect: say(encoded(.confirmSelectOk(ConfirmSelectOk()), channel: said.channel), context)
-        case .basicQos: say(encoded(.basicQosOk(BasicQosOk()), channel: said.channel), context)
+            reply(.connectionTune(ConnectionTune(channelMax: 9, frameMax: 8192, heartbeat: 60)))
+        case .connectionTuneOk, .connectionCloseOk, .channelCloseOk, .basicAck, .basicNack, .basicReject: break
+        case .connectionOpen: reply(.connectionOpenOk(ConnectionOpenOk()))
+        case .connectionClose: reply(.connectionCloseOk(ConnectionCloseOk()))
+        case .channelOpen: reply(.channelOpenOk(ChannelOpenOk()))
+        case .channelClose: reply(.channelCloseOk(ChannelCloseOk()))
+        case .confirmSelect: reply(.confirmSelectOk(ConfirmSelectOk()))
+        case .basicQos: reply(.basicQosOk(BasicQosOk()))
+        case .exchangeDeclare: reply(.exchangeDeclareOk(ExchangeDeclareOk()))
+        case .exchangeBind: reply(.exchangeBindOk(ExchangeBindOk()))
+        case .exchangeUnbind: reply(.exchangeUnbindOk(ExchangeUnbindOk()))
+        case .queueBind: reply(.queueBindOk(QueueBindOk()))
+        case .queueUnbind: reply(.queueUnbindOk(QueueUnbindOk()))
         case .queueDeclare(let declare):
-            let ok = QueueDeclareOk(
-                queue: declare.queue, messageCount: UInt32(waiting.count), consumerCount: consumer == nil ? 0 : 1)
-            say(encoded(.queueDeclareOk(ok), channel: said.channel), context)
-        case .queueDelete:
-            say(
-                encoded(.queueDeleteOk(QueueDeleteOk(messageCount: UInt32(waiting.count))), channel: said.channel),
-                context)
+            reply(.queueDeclareOk(QueueDeclareOk(queue: declare.queue, messageCount: 0, consumerCount: 0)))
+        case .queuePurge: reply(.queuePurgeOk(QueuePurgeOk(messageCount: UInt32(waiting.count))))
+        case .queueDelete: reply(.queueDeleteOk(QueueDeleteOk(messageCount: UInt32(waiting.count))))
+        case .txSelect: reply(.txSelectOk(TxSelectOk()))
+        case .txCommit: reply(.txCommitOk(TxCommitOk()))
+        case .txRollback: reply(.txRollbackOk(TxRollbackOk()))
         case .basicConsume(let consume):
             consumer = consume.consumerTag
-            say(
-                encoded(.basicConsumeOk(BasicConsumeOk(consumerTag: consume.consumerTag)), channel: said.channel),
-                context)
-        case .basicGet: say(encoded(.basicGetEmpty(BasicGetEmpty()), channel: said.channel), context)
+            reply(.basicConsumeOk(BasicConsumeOk(consumerTag: consume.consumerTag)))
+        case .basicCancel(let cancel): reply(.basicCancelOk(BasicCancelOk(consumerTag: cancel.consumerTag)))
+        case .basicGet: reply(.basicGetEmpty(BasicGetEmpty()))
         case .basicPublish:
             published += 1
             waiting.append(said.body ?? [])
-            say(encoded(.basicAck(BasicAck(deliveryTag: published)), channel: said.channel), context)
-        case .basicAck(let ack): unacknowledged = Int(delivered - ack.deliveryTag)
-        default:
-            let close = AMQPError(.notImplemented, said.method.name, method: said.method.id, scope: .channel)
-            say(encoded(.channelClose(close.channelClose), channel: said.channel), context)
+            reply(.basicAck(BasicAck(deliveryTag: published)))
+        default: reply(refusal(.notImplemented))
         }
     }
 
@@ -105,7 +160,6 @@ private final class ScriptedSession: ChannelInboundHandler {
         guard let consumer else { return }
         for body in waiting {
             delivered += 1
-            unacknowledged += 1
             let deliver = BasicDeliver(consumerTag: consumer, deliveryTag: delivered, exchange: "", routingKey: "q")
             say(encoded(.basicDeliver(deliver), body: body, channel: 1, frameMax: 8192), context)
         }

@@ -1,3 +1,4 @@
+import AMQPClient
 import Bench
 import Foundation
 import Primitives
@@ -7,7 +8,7 @@ import Testing
     /// A report of trials that took so many milliseconds each.
     private func report(_ milliseconds: [UInt64], queues: Int = 1, allLed: UInt64? = nil) -> FailoverReport {
         var options = FailoverOptions(
-            addresses: [BrokerAddress(host: "127.0.0.1"), BrokerAddress(host: "127.0.0.1", port: 5673)],
+            addresses: [ClientSettings(host: "127.0.0.1"), ClientSettings(host: "127.0.0.1", port: 5673)],
             leaderCommand: ["leader"], restartCommand: ["node"])
         options.trials = milliseconds.count
         options.idleQueues = queues - 1

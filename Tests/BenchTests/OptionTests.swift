@@ -1,28 +1,11 @@
+import AMQPClient
 import Bench
 import Testing
 
 @Suite struct OptionTests {
-    @Test func addressesAreRead() throws {
-        #expect(
-            try BrokerAddress(parsing: "amqp://me:p%40ss@host:5699/%2Fa")
-                == BrokerAddress(host: "host", port: 5699, user: "me", password: "p@ss", virtualHost: "/a"))
-        #expect(try BrokerAddress(parsing: "amqp://guest:guest@127.0.0.1:5672/") == BrokerAddress(host: "127.0.0.1"))
-        #expect(try BrokerAddress(parsing: "127.0.0.1:5673") == BrokerAddress(host: "127.0.0.1", port: 5673))
-        #expect(try BrokerAddress(parsing: "amqp://[::1]:5673") == BrokerAddress(host: "::1", port: 5673))
-        #expect(try BrokerAddress(parsing: "amqp://[::1]/v") == BrokerAddress(host: "::1", virtualHost: "v"))
-        #expect(try BrokerAddress.list(parsing: "a:1,amqp://b").map(\.description) == ["a:1", "b:5672"])
-    }
-
-    @Test(arguments: ["", "amqp://", "http://a", "a:0", "a:70000", "a:x", "amqp://a/%2", "amqp://a/%zz", ":5672"])
-    func badAddressesAreRefused(_ text: String) {
-        #expect(throws: BenchError.self) { try BrokerAddress(parsing: text) }
-    }
-
-    @Test func noAddressIsRefused() { #expect(throws: BenchError.self) { try BrokerAddress.list(parsing: ",") } }
-
     @Test func faultsAreChecked() throws {
         var options = FailoverOptions(
-            addresses: [BrokerAddress(host: "a"), BrokerAddress(host: "b")], leaderCommand: ["l"],
+            addresses: [ClientSettings(host: "a"), ClientSettings(host: "b")], leaderCommand: ["l"],
             restartCommand: ["r"])
         try options.validate()
         // What no signal makes takes a command.
@@ -48,7 +31,7 @@ import Testing
     }
 
     @Test func loadsAreChecked() throws {
-        let options = LoadOptions(addresses: [BrokerAddress(host: "a")])
+        let options = LoadOptions(addresses: [ClientSettings(host: "a")])
         try options.validate()
         let breaks: [(inout LoadOptions) -> Void] = [
             { $0.addresses = [] }, { $0.queues = 0 }, { $0.publishers = 0 }, { $0.consumers = -1 },

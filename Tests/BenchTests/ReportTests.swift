@@ -1,3 +1,4 @@
+import AMQPClient
 import Bench
 import Primitives
 import Testing
@@ -5,7 +6,7 @@ import Testing
 @Suite struct ReportTests {
     private var options: FailoverOptions {
         var options = FailoverOptions(
-            addresses: [BrokerAddress(host: "127.0.0.1"), BrokerAddress(host: "127.0.0.1", port: 5673)],
+            addresses: [ClientSettings(host: "127.0.0.1"), ClientSettings(host: "127.0.0.1", port: 5673)],
             leaderCommand: ["leader"], restartCommand: ["node"])
         options.trials = 2
         return options
@@ -119,7 +120,7 @@ import Testing
     }
 
     @Test func comparisonsTellMediansAndRatios() {
-        let options = LoadOptions(addresses: [BrokerAddress(host: "a")])
+        let options = LoadOptions(addresses: [ClientSettings(host: "a")])
         func runs(_ server: String, _ rates: Double...) -> [LoadReport] {
             rates.map {
                 var report = LoadReport(options: options)

@@ -1,3 +1,4 @@
+import AMQPClient
 import Bench
 import Primitives
 import Testing
@@ -61,7 +62,7 @@ import Testing
 
 @Suite struct StormReportTests {
     private var report: StormReport {
-        let addresses = (0..<3).map { BrokerAddress(host: "127.0.0.1", port: 5672 + $0) }
+        let addresses = (0..<3).map { ClientSettings(host: "127.0.0.1", port: 5672 + $0) }
         return StormReport(options: StormOptions(addresses: addresses, scripts: "."))
     }
 

@@ -31,7 +31,7 @@ enum Arrows {
             "NIOSSL", "Logging",
         ],
         "Simulation": ["Logging"],
-        "AMQPClient": ["NIOCore", "NIOPosix"],
+        "AMQPClient": ["NIOCore", "NIOPosix", "NIOSSL"],
         "Bench": ["Histogram", "NIOCore", "NIOPosix", "Glibc", "Musl"],
         "warren": [
             "ArgumentParser", "Foundation", "Logging", "NIOCore", "NIOPosix", "ServiceLifecycle", "UnixSignals",

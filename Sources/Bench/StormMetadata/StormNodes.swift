@@ -10,7 +10,7 @@ struct StormNodes: Sendable {
     private static let longestVisit = TimeAmount.seconds(5)
 
     /// In the order of their numbers.
-    let addresses: [BrokerAddress]
+    let addresses: [ClientSettings]
     let eventLoop: any EventLoop
 
     /// Connects to a node, from 1, for as long as `work` takes.
@@ -23,7 +23,7 @@ struct StormNodes: Sendable {
         var address = addresses[node - 1]
         if let virtualHost { address.virtualHost = virtualHost }
         let connection = try await AMQPConnection.connect(
-            address.settings(name: "storm metadata", connectTimeoutMilliseconds: Self.connectTimeout), on: eventLoop)
+            address.named("storm metadata", connectTimeoutMilliseconds: Self.connectTimeout), on: eventLoop)
         let end = eventLoop.scheduleTask(in: Self.longestVisit) { connection.abort() }
         // Nobody waits for the farewell.
         defer { eventLoop.execute { connection.close { end.cancel() } } }
@@ -36,7 +36,7 @@ struct StormNodes: Sendable {
 struct StormVisit: Sendable {
     /// The node's number, from 1.
     let node: Int
-    let address: BrokerAddress
+    let address: ClientSettings
     let nodes: StormNodes
     let channel: AMQPChannel
 

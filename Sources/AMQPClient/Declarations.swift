@@ -1,0 +1,68 @@
+package import AMQP
+
+/// The exchanges, queues and bindings that a client declared and has not seen go: what a new connection declares again.
+package struct Declarations {
+    private var exchanges: [String: ExchangeDeclare] = [:]
+    private var queues: [String: QueueDeclare] = [:]
+    private var queueBindings: Set<QueueBind> = []
+    private var exchangeBindings: Set<ExchangeBind> = []
+
+    package init() {}
+
+    /// Each behind what it needs.
+    package var methods: [Method] {
+        exchanges.values.map(Method.exchangeDeclare) + queues.values.map(Method.queueDeclare)
+            + exchangeBindings.map(Method.exchangeBind) + queueBindings.map(Method.queueBind)
+    }
+
+    /// The server has carried out a method.
+    package mutating func record(_ method: Method) {
+        switch method {
+        case .exchangeDeclare(let declare) where !declare.passive: exchanges[declare.exchange] = declare
+        case .queueDeclare(let declare) where !declare.passive: queues[declare.queue] = declare
+        case .queueBind(let bind): queueBindings.insert(bind)
+        case .exchangeBind(let bind): exchangeBindings.insert(bind)
+        case .queueDelete(let delete): forget(queue: delete.queue)
+        case .exchangeDelete(let delete): forget(exchange: delete.exchange)
+        case .queueUnbind(let old):
+            queueBindings.remove(
+                QueueBind(
+                    queue: old.queue, exchange: old.exchange, routingKey: old.routingKey, arguments: old.arguments))
+            unbound(from: old.exchange)
+        case .exchangeUnbind(let old):
+            exchangeBindings.remove(
+                ExchangeBind(
+                    destination: old.destination, source: old.source, routingKey: old.routingKey,
+                    arguments: old.arguments))
+            unbound(from: old.source)
+        default: break
+        }
+    }
+
+    /// The client's last consumer of a queue has ended.
+    package mutating func abandon(queue: String) {
+        if queues[queue]?.autoDelete == true { forget(queue: queue) }
+    }
+
+    private mutating func forget(queue: String) {
+        queues[queue] = nil
+        let gone = queueBindings.filter { $0.queue == queue }
+        queueBindings.subtract(gone)
+        for binding in gone { unbound(from: binding.exchange) }
+    }
+
+    private mutating func forget(exchange: String) {
+        exchanges[exchange] = nil
+        queueBindings = queueBindings.filter { $0.exchange != exchange }
+        let gone = exchangeBindings.filter { $0.source == exchange || $0.destination == exchange }
+        exchangeBindings.subtract(gone)
+        for binding in gone { unbound(from: binding.source) }
+    }
+
+    private mutating func unbound(from exchange: String) {
+        guard exchanges[exchange]?.autoDelete == true, !queueBindings.contains(where: { $0.exchange == exchange }),
+            !exchangeBindings.contains(where: { $0.source == exchange })
+        else { return }
+        forget(exchange: exchange)
+    }
+}

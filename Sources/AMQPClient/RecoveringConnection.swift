@@ -1,0 +1,248 @@
+import AMQP
+public import NIOCore
+import NIOPosix
+import Primitives
+
+/// A connection to whichever node answers. When it is lost it tries the next address, round and round until it is
+/// closed, declares again what was declared through it, and opens its channels again as they were.
+public final class RecoveringConnection: @unchecked Sendable {
+    /// What happens to it, for logs and health checks.
+    public enum Event: Hashable, Sendable {
+        /// It serves, at this address.
+        case connected(ClientSettings)
+        /// The connection was lost, or an attempt failed.
+        case failed(ClientError)
+        /// Something could not be declared again; recovery goes on without it.
+        case notRestored(CloseReason)
+        /// The server takes no publishes for this reason; nil when it does again. A new connection is not blocked.
+        case blocked(String?)
+    }
+
+    /// A call that waits for the next connection.
+    private final class Waiter: @unchecked Sendable {
+        var resume: ((ClientError?) -> Void)?
+        var timeout: Scheduled<Void>?
+        var isCancelled = false
+    }
+
+    /// How long a server may take to notice that the last connection is dead, and to free its exclusive queues.
+    private static let lockPatience = TimeAmount.seconds(30)
+
+    /// Where it lives, with its channels.
+    public let eventLoop: any EventLoop
+    /// The connection that holds or is being made.
+    package private(set) var current: AMQPConnection?
+    package private(set) var isClosed = false
+    package var onEvent: (Event) -> Void = { _ in }
+    var declarations = Declarations()
+
+    private let addresses: [ClientSettings]
+    private let delays: ClosedRange<Int64>
+    private var address = 0
+    private var delay: Int64
+    /// Since it last served.
+    private var failures = 0
+    private var lockedSince: NIODeadline?
+    private var retry: Scheduled<Void>?
+    private var isReady = false
+    private var channels: [AMQPChannel] = []
+    private var waiters = Ring<Waiter>()
+    /// Who waits for the first connection, which gives up after one round.
+    private var started: Completion<Void>?
+
+    /// - Parameter addresses: at least one.
+    package init(addresses: [ClientSettings], retryMilliseconds: ClosedRange<Int64>, eventLoop: any EventLoop) {
+        self.addresses = addresses
+        self.eventLoop = eventLoop
+        delays = retryMilliseconds
+        delay = retryMilliseconds.lowerBound
+    }
+
+    /// Connects to the first of the addresses that takes it.
+    ///
+    /// - Parameters:
+    ///   - retryMilliseconds: the pause between two attempts, at least 1; it doubles with each round that fails.
+    ///   - eventLoop: one of NIO's shared loops unless told. It must run until ``close()`` has returned.
+    ///   - onEvent: called on the event loop.
+    /// - Throws: `invalid`; the last address's error when each has failed once.
+    public static func connect(
+        to addresses: [ClientSettings], retryMilliseconds: ClosedRange<Int64> = 10...2_000,
+        on eventLoop: (any EventLoop)? = nil, onEvent: @escaping @Sendable (Event) -> Void = { _ in }
+    ) async throws(ClientError) -> RecoveringConnection {
+        guard !addresses.isEmpty else { throw .invalid("no address") }
+        guard retryMilliseconds.lowerBound >= 1 else { throw .invalid("attempts are at least 1 ms apart") }
+        for address in addresses { try address.check() }
+        let connection = RecoveringConnection(
+            addresses: addresses, retryMilliseconds: retryMilliseconds,
+            eventLoop: eventLoop ?? MultiThreadedEventLoopGroup.singleton.next())
+        connection.onEvent = onEvent
+        let result: Result<Void, ClientError> = await connection.eventLoop.outcome { done in
+            connection.started = done
+            connection.start()
+        }
+        try result.get()
+        return connection
+    }
+
+    /// Opens a channel that outlives lost connections. It ends when either side closes it.
+    ///
+    /// - Throws: any `ClientError`.
+    public func openChannel() async throws(ClientError) -> AMQPChannel {
+        try await whenReady { done in
+            guard let current = self.current else { return done(.failure(.closed)) }
+            current.openChannel(owner: self) { result in
+                if case .success(let channel) = result { self.channels.append(channel) }
+                done(result)
+            }
+        }
+    }
+
+    /// Closes in order and connects no more. Calls that wait fail with `closed`.
+    public func close() async {
+        await withCheckedContinuation { continuation in eventLoop.execute { self.close { continuation.resume() } } }
+    }
+
+    package func close(_ completion: @escaping () -> Void) {
+        isClosed = true
+        retry?.cancel()
+        onEvent = { _ in }
+        releaseAll(.closed)
+        let finish = {
+            for channel in self.channels { channel.end(.closed) }
+            completion()
+        }
+        if let current { current.close(finish) } else { finish() }
+    }
+
+    // MARK: Connecting
+
+    /// Makes the first attempt, or the next.
+    package func start() {
+        guard !isClosed else { return }
+        let connection = AMQPConnection(settings: addresses[address], eventLoop: eventLoop)
+        current = connection
+        connection.onClose = { if connection === self.current { self.drop($0) } }
+        connection.onBlocked = { self.onEvent(.blocked($0)) }
+        connection.open { result in
+            switch result {
+            case .success: self.declare(self.declarations.methods[...], on: connection)
+            case .failure(let error): if connection === self.current { self.drop(error) }
+            }
+        }
+    }
+
+    /// Gives the connection or the attempt up, and goes on to the next address.
+    package func drop(_ error: ClientError) {
+        guard !isClosed else { return }
+        let old = current
+        current = nil
+        isReady = false
+        address = (address + 1) % addresses.count
+        failures += 1
+        if failures > addresses.count && address == 0 {
+            delay = delay > delays.upperBound / 2 ? delays.upperBound : delay * 2
+        }
+        retry?.cancel()
+        retry = eventLoop.scheduleTask(in: .milliseconds(delay)) { self.start() }
+        onEvent(.failed(error))
+        old?.end(error)
+        if failures == addresses.count, let started = started.take() { close { started(.failure(error)) } }
+    }
+
+    /// On a channel of their own, which a refusal closes.
+    private func declare(_ methods: ArraySlice<Method>, on connection: AMQPConnection) {
+        guard connection.isOpen else { return }
+        guard !methods.isEmpty else { return reopenChannels(on: connection) }
+        connection.openChannel { result in
+            switch result {
+            case .success(let channel): self.declare(methods, on: channel)
+            case .failure(let error): if connection.isOpen { self.drop(error) }
+            }
+        }
+    }
+
+    private func declare(_ methods: ArraySlice<Method>, on channel: AMQPChannel) {
+        guard let method = methods.first else { return channel.close { _ in self.declare([], on: channel.connection) } }
+        channel.restore(method) { result in
+            switch result {
+            case .success: self.declare(methods.dropFirst(), on: channel)
+            case .failure(.channelClosed(let reason)):
+                if reason.code == ReplyCode.resourceLocked.rawValue {
+                    let since = self.lockedSince ?? self.eventLoop.now
+                    self.lockedSince = since
+                    if self.eventLoop.now < since + Self.lockPatience { return self.drop(.channelClosed(reason)) }
+                }
+                self.onEvent(.notRestored(reason))
+                self.declare(methods.dropFirst(), on: channel.connection)
+            // The connection's end is heard.
+            case .failure: break
+            }
+        }
+    }
+
+    private func reopenChannels(on connection: AMQPConnection) {
+        var left = channels.count + 1
+        let done = {
+            left -= 1
+            if left == 0 && connection.isOpen { self.serve(at: connection.settings) }
+        }
+        for channel in channels { channel.reopen(on: connection, then: done) }
+        done()
+    }
+
+    private func serve(at address: ClientSettings) {
+        isReady = true
+        failures = 0
+        lockedSince = nil
+        delay = delays.lowerBound
+        onEvent(.connected(address))
+        started.take()?(.success(()))
+        releaseAll(nil)
+    }
+
+    // MARK: What its channels ask
+
+    func forget(_ channel: AMQPChannel) { channels.removeAll { $0 === channel } }
+
+    func consumerEnded(of queue: String) {
+        guard !channels.contains(where: { $0.consumers.contains { $0.request.queue == queue } }) else { return }
+        declarations.abandon(queue: queue)
+    }
+
+    /// Starts work on the loop as soon as there is a connection, in the order of the calls.
+    func whenReady<Value: Sendable>(
+        _ start: @escaping @Sendable (@escaping Completion<Value>) -> Void
+    ) async throws(ClientError) -> Value {
+        let waiter = Waiter()
+        let result: Result<Value, ClientError> = await withTaskCancellationHandler {
+            await eventLoop.outcome { done in
+                guard !self.isClosed else { return done(.failure(.closed)) }
+                guard !self.isReady else { return start(done) }
+                guard !waiter.isCancelled else { return done(.failure(.cancelled)) }
+                waiter.resume = { if let error = $0 { done(.failure(error)) } else { start(done) } }
+                self.waiters.append(waiter)
+                guard let limit = self.addresses[self.address].replyTimeout else { return }
+                waiter.timeout = self.eventLoop.scheduleTask(in: limit) {
+                    self.release(waiter, .timedOut("the attempts to connect"))
+                }
+            }
+        } onCancel: {
+            eventLoop.execute {
+                waiter.isCancelled = true
+                self.release(waiter, .cancelled)
+            }
+        }
+        return try result.get()
+    }
+
+    private func release(_ waiter: Waiter, _ error: ClientError?) {
+        waiter.timeout.take()?.cancel()
+        let resume = waiter.resume.take()
+        while let first = waiters.first, first.resume == nil { waiters.popFirst() }
+        resume?(error)
+    }
+
+    private func releaseAll(_ error: ClientError?) {
+        while let waiter = waiters.first { release(waiter, error) }
+    }
+}

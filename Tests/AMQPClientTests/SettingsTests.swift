@@ -1,0 +1,56 @@
+import AMQPClient
+import Testing
+
+@Suite struct SettingsTests {
+    @Test func addressesAreRead() throws {
+        #expect(
+            try ClientSettings(url: "amqp://me:p%40ss@host:5699/%2Fa")
+                == ClientSettings(host: "host", port: 5699, user: "me", password: "p@ss", virtualHost: "/a"))
+        #expect(try ClientSettings(url: "amqp://guest:guest@127.0.0.1:5672/") == ClientSettings())
+        #expect(try ClientSettings(url: "127.0.0.1:5673") == ClientSettings(port: 5673))
+        #expect(try ClientSettings(url: "amqp://[::1]:5673") == ClientSettings(host: "::1", port: 5673))
+        #expect(try ClientSettings(url: "amqp://[::1]/v") == ClientSettings(host: "::1", virtualHost: "v"))
+        #expect(try ClientSettings.list(urls: "a:1,amqp://b").map(\.description) == ["a:1", "b:5672"])
+    }
+
+    @Test(arguments: ["", ",", "amqp://", "http://a", "a:0", "a:70000", "a:x", "a/%2", "a/%zz", ":5672", "[]"])
+    func badAddressesAreRefused(_ text: String) {
+        #expect(throws: ClientError.self) { try ClientSettings.list(urls: text) }
+    }
+
+    @Test func theSchemeSaysWhetherThereIsTLS() throws {
+        let secure = try ClientSettings(url: "amqps://a")
+        let tls = try #require(secure.tls)
+        #expect(secure.port == 5671)
+        #expect(try ClientSettings(url: "amqps://a:1", tls: tls) == ClientSettings(host: "a", port: 1, tls: tls))
+        #expect(throws: ClientError.self) { try ClientSettings(url: "amqp://a", tls: tls) }
+        #expect(throws: ClientError.self) { try ClientTLS(authorities: "/nowhere.pem") }
+    }
+
+    @Test func senselessSettingsAreRefusedBeforeAnythingIsSent() async throws {
+        let server = try await ScriptedServer()
+        let breaks: [(inout ClientSettings) -> Void] = [
+            { $0.host = "" }, { $0.port = -1 }, { $0.port = 65_536 }, { $0.frameMax = 0 },
+            { $0.connectTimeoutMilliseconds = .min }, { $0.virtualHost = String(repeating: "v", count: 256) },
+        ]
+        for change in breaks {
+            var settings = server.address
+            change(&settings)
+            let error = await #expect(throws: ClientError.self) { try await AMQPConnection.connect(settings) }
+            if case .invalid = error {} else { Issue.record("\(String(describing: error))") }
+        }
+        await #expect(throws: ClientError.invalid("no address")) { try await RecoveringConnection.connect(to: []) }
+        await server.stop()
+    }
+
+    @Test func theLargestSettingsOverflowNothing() async throws {
+        let server = try await ScriptedServer()
+        let settings = ClientSettings(
+            port: server.port, heartbeat: .max, frameMax: .max, connectTimeoutMilliseconds: .max,
+            replyTimeoutMilliseconds: .max, maximumBodySize: .max)
+        let connection = try await RecoveringConnection.connect(to: [settings], retryMilliseconds: .max ... .max)
+        #expect(try await connection.openChannel().get("q") == nil)
+        await connection.close()
+        await server.stop()
+    }
+}
