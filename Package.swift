@@ -50,6 +50,7 @@ func tests(
 
 let package = Package(
     name: "warren",
+    products: [.library(name: "AMQPClient", targets: ["AMQPClient", "AMQP", "Primitives"])],
     dependencies: [
         .package(url: "https://github.com/apple/swift-nio", from: "2.101.2"),
         .package(url: "https://github.com/apple/swift-nio-ssl", from: "2.37.0"),
@@ -125,6 +126,11 @@ let package = Package(
                 "AMQP", "Broker", "LogStore", "PeerLink", "Primitives", "QueueClient", "QuorumQueue", "Replication",
                 "Topology", nioEmbedded, logging,
             ], path: "Tests/CostDriver", exclude: ["baseline"], swiftSettings: settings),
+
+        // It sees what another package would.
+        .executableTarget(
+            name: "client-example", dependencies: ["AMQP", "AMQPClient", "Primitives"], path: "Tests/ClientExample",
+            packageAccess: false, swiftSettings: settings),
 
         tests("AMQPTests", ["AMQP", "Primitives"]),
         tests("AMQPClientTests", ["AMQPClient", "AMQP", "Primitives", nioCore, nioPosix, nioEmbedded]),

@@ -1,0 +1,67 @@
+"""The example of the Swift client library against real nodes."""
+import os
+import pathlib
+import subprocess
+
+import pytest
+from authority import Authority
+from conftest import OFFSET
+from single import BINARY, ROOT, free_port
+
+EXAMPLE = os.environ.get("WARREN_CLIENT_EXAMPLE", str(pathlib.Path(BINARY).with_name("client-example")))
+OWN_OFFSET = OFFSET + 40
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    """Runs scripts of Cluster/ on three nodes that nobody else uses."""
+    own = {"WARREN_BINARY": BINARY, "WARREN_CLUSTER_DIR": str(tmp_path), "WARREN_PORT_OFFSET": str(OWN_OFFSET)}
+
+    def run(script, *arguments):
+        subprocess.run([ROOT / "Cluster" / script, *arguments], env=os.environ | own, check=True, timeout=120)
+
+    try:
+        run("up")
+        yield run
+    finally:
+        run("down")
+
+
+@pytest.mark.parametrize("scheme", ["amqp", "amqps"])
+def test_orders_pass_through_a_killed_node(cluster, tmp_path, scheme):
+    # More lines than the pipe and its reader hold: the consumer cannot finish before the node is dead.
+    count = 1_500
+    first = (5661 if scheme == "amqps" else 5672) + OWN_OFFSET
+    urls = ",".join(f"{scheme}://localhost:{first + node}" for node in range(3))
+    trust = [tmp_path / "tls/cluster.pem"] if scheme == "amqps" else []
+    lines = []
+    command = ["timeout", "120", EXAMPLE, urls, str(count), *trust]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, pipesize=4096) as example:
+        for line in example.stdout:
+            lines.append(line.strip())
+            if line == "order 50\n":
+                cluster("node", "1", "kill")
+    assert (example.returncode, lines[-1]) == (0, "done")
+    assert [line for line in lines if line.startswith("order")] == [f"order {number}" for number in range(count)]
+    assert [line for line in lines if line.startswith("connected")] == [
+        f"connected to localhost:{port}" for port in (first, first + 1)]
+
+
+def test_certificates_are_verified(node, tmp_path):
+    certificate, key = Authority(tmp_path).sign("server", "/CN=localhost")
+    (tmp_path / "other").mkdir()
+    Authority(tmp_path / "other")
+    port = free_port()
+    node(
+        f"listeners.ssl.default=127.0.0.1:{port}", f"listeners.ssl.other=127.0.0.2:{port}",
+        f"ssl_options.certfile={certificate}", f"ssl_options.keyfile={key}")
+
+    def last_line(host, *trust):
+        command = [EXAMPLE, f"amqps://{host}:{port}", "1", *trust]
+        return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False).stdout.splitlines()[-1]
+
+    assert last_line("127.0.0.1", tmp_path / "ca.pem") == "done"
+    assert last_line("127.0.0.1").startswith("failed: TLS failed")
+    assert last_line("127.0.0.1", tmp_path / "other/ca.pem").startswith("failed: TLS failed")
+    # The right authority, but the certificate is not made for this address.
+    assert last_line("127.0.0.2", tmp_path / "ca.pem").startswith("failed: TLS failed")
