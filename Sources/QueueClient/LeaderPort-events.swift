@@ -4,8 +4,6 @@ public import QuorumQueue
 extension LeaderPort {
     /// Bytes of bodies after which a message to a gateway is closed.
     static let messageSize = 1 << 20
-    /// Deliveries behind one that waits for its bodies that the source is told of.
-    static let prefetchCount = 32
     /// Reports of progress that wait for deliveries before those of one session are joined.
     static let reportLimit = 1_024
 
@@ -57,8 +55,6 @@ extension LeaderPort {
         from source: inout some MessageBodySource, isBackedUp: (NodeID) -> Bool, byteLimit: Int = .max,
         into out: inout [(GatewayID, LeaderMessage)]
     ) {
-        out += answers
-        answers.removeAll()
         for place in gateways.indices where gateways[place].hasNews {
             let isFull = gateways[place].hasDeliveries && isBackedUp(gateways[place].id.node)
             gateways[place].flush(from: &source, isBackedUp: isFull, byteLimit: byteLimit, into: &out)
@@ -93,12 +89,7 @@ extension Attachment {
     ) {
         while !room.isFull, let next = waiting.first {
             let bodies = source.bodies(of: next)
-            guard bodies != nil || source.isGone(next) else {
-                for place in 1..<max(1, min(waiting.count, LeaderPort.prefetchCount)) {
-                    source.prefetch(waiting[place])
-                }
-                return
-            }
+            guard bodies != nil || source.isGone(next) else { return }
             waiting.popFirst()
             let session = next.consumer.session.number
             let left = (waitingSessions[session] ?? 1) - 1
@@ -115,9 +106,6 @@ extension Attachment {
             if waiting.isEmpty, !isBackedUp, !room.isFull, let bodies = source.bodies(of: delivery) {
                 deliver(delivery, bodies, &room, into: &out)
             } else {
-                if !isBackedUp && !room.isFull && !waiting.isEmpty && waiting.count < LeaderPort.prefetchCount {
-                    source.prefetch(delivery)
-                }
                 waiting.append(delivery)
                 waitingSessions[delivery.consumer.session.number, default: 0] += 1
             }

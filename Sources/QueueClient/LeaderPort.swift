@@ -17,11 +17,6 @@ public struct LeaderPort: Sendable {
     var doubted: [NodeID] = []
     /// Attached gateways whose nodes have to be raised by a `gatewayUp`.
     var raises: [(node: NodeID, incarnation: Incarnation)] = []
-    /// Status requests that wait for the machine to have caught up, and answers that wait for the flush.
-    var statuses: [(gateway: GatewayID, requestID: UInt64)] = []
-    var answers: [(GatewayID, LeaderMessage)] = []
-    /// Most waiting status requests; more are dropped, and asked again by those who still want to know.
-    static let statusLimit = 4_096
 
     /// Not leading.
     public init() {}
@@ -33,7 +28,7 @@ public struct LeaderPort: Sendable {
     }
 
     /// Whether something waits for `flush`.
-    public var needsFlush: Bool { !answers.isEmpty || gateways.contains { $0.hasNews } }
+    public var needsFlush: Bool { gateways.contains { $0.hasNews } }
 
     /// Whether the last flush sent as much as it may and left the rest for another, soon.
     public var isPostponed: Bool { gateways.contains { $0.isPostponed } }
@@ -62,9 +57,8 @@ public struct LeaderPort: Sendable {
         case .resume(let request):
             attach(request)
             if isCaughtUp { answerResumes(term, machine) }
-        case .status(let gateway, let requestID):
-            if statuses.count < LeaderPort.statusLimit { statuses.append((gateway, requestID)) }
-            if isCaughtUp { answerStatuses(machine) }
+        // The host answers, as only it can have a quorum confirm that the counts are a leader's.
+        case .status: break
         }
         return .none
     }
@@ -87,7 +81,6 @@ public struct LeaderPort: Sendable {
         guard let term, !isCaughtUp else { return }
         isCaughtUp = true
         answerResumes(term, machine)
-        answerStatuses(machine)
     }
 
     /// The node leads no more, or lost a batch it had taken: every attached gateway is told, and has to resume.
@@ -98,7 +91,6 @@ public struct LeaderPort: Sendable {
         for gateway in gateways where gateway.phase != .gone {
             out.append((gateway.id, .notLeader(epoch: gateway.epoch, term: term, hint: hint)))
         }
-        for status in statuses { out.append((status.gateway, .notLeader(epoch: 0, term: term, hint: hint))) }
         self = LeaderPort()
     }
 
@@ -201,14 +193,13 @@ extension LeaderPort {
             raises.append((node, gateways[place].incarnation))
         }
     }
+}
 
-    private mutating func answerStatuses(_ machine: borrowing QueueMachine) {
-        for (gateway, requestID) in statuses {
-            let status = LeaderMessage.status(
-                requestID: requestID, ready: UInt64(machine.messagesReady),
-                unacknowledged: UInt64(machine.messagesUnacknowledged), consumers: UInt64(machine.consumerCount))
-            answers.append((gateway, status))
-        }
-        statuses.removeAll()
+extension LeaderMessage {
+    /// The answer to a request for a queue's counts.
+    package static func status(requestID: UInt64, of machine: borrowing QueueMachine) -> LeaderMessage {
+        .status(
+            requestID: requestID, ready: UInt64(machine.messagesReady),
+            unacknowledged: UInt64(machine.messagesUnacknowledged), consumers: UInt64(machine.consumerCount))
     }
 }

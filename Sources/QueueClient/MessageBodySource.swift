@@ -9,8 +9,6 @@ public protocol MessageBodySource {
     /// Whether the bodies are nowhere any more: the messages were settled meanwhile, since the session that they were
     /// for was closed, and nobody waits for the delivery.
     func isGone(_ delivery: Delivery) -> Bool
-    /// The delivery will be asked for soon: a source that reads from disk may begin.
-    mutating func prefetch(_ delivery: Delivery)
 }
 
 extension MessageBodies {

@@ -18,7 +18,7 @@ public enum PeerMessageKind: UInt8, Sendable {
     case leadershipInquiry = 5
     /// The groups of an inquiry that the sender does not lead, in the same form.
     case leadershipDenial = 6
-    /// From broker to broker: messages of transient queues, for the receiver's first event loop.
+    /// From broker to broker, for the receiver's first event loop: alarms, usage, questions and direct replies.
     case gateway = 7
     /// A `SnapshotMessage`.
     case snapshot = 8

@@ -321,10 +321,7 @@ extension Shard {
                 guard let machine = replica.queue, !isLeft(replica), replica.lease?.end ?? .open == .open else {
                     return false
                 }
-                let status = LeaderMessage.status(
-                    requestID: requestID, ready: UInt64(machine.messagesReady),
-                    unacknowledged: UInt64(machine.messagesUnacknowledged), consumers: UInt64(machine.consumerCount))
-                deliver([(gateway, status)], group: replica.group)
+                deliver([(gateway, .status(requestID: requestID, of: machine))], group: replica.group)
             case .image:
                 guard let machine = replica.queue else { return false }
                 takeImage(replica, of: machine, id: context)
@@ -353,7 +350,4 @@ struct ReplicaBodies: MessageBodySource {
         replica.tail[delivery.index] == nil && replica.locations[delivery.index] == nil
             && !replica.refersTo(delivery.index)
     }
-
-    /// Reads ahead by whole stretches of the log, so there is nothing to prefetch one by one.
-    mutating func prefetch(_ delivery: Delivery) {}
 }

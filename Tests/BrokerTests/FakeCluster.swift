@@ -254,7 +254,9 @@ final class FakeCluster {
         queue.inbox = []
         var out: [(GatewayID, LeaderMessage)] = []
         for (_, message) in inbox {
-            if case .propose(let batch) = queue.port.receive(message, machine: queue.machine, into: &out) {
+            if case .status(let gateway, let requestID) = message {
+                out.append((gateway, .status(requestID: requestID, of: queue.machine)))
+            } else if case .propose(let batch) = queue.port.receive(message, machine: queue.machine, into: &out) {
                 append(.commands, batch, group, queue)
             }
         }
@@ -293,7 +295,6 @@ final class FakeCluster {
             return MessageBodies(delivery.ordinals, of: MessageTable(entry), in: entry.bodies)
         }
         func isGone(_ delivery: Delivery) -> Bool { false }
-        mutating func prefetch(_ delivery: Delivery) {}
     }
 
     // MARK: Between brokers

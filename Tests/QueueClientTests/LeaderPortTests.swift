@@ -25,7 +25,6 @@ private final class Host {
             return MessageBodies(delivery.ordinals, of: MessageTable(entry), in: entry.bodies)
         }
         func isGone(_ delivery: Delivery) -> Bool { gone.contains(delivery.index) }
-        mutating func prefetch(_ delivery: Delivery) {}
     }
 
     func receive(_ message: ClientMessage) -> [String] {
@@ -194,11 +193,10 @@ extension CommandEncoder {
         let host = leading()
         host.port.lead(term: Term(2))
         #expect(host.receive(resume(2, session(5, 1, 2))) == [])
-        #expect(host.receive(.status(gateway: gateway, requestID: 3)) == [])
         #expect(host.receive(commands(2, 1, batch: 2, at: 2) { $0.enqueue("a") }) == ["propose s5@2 enqueue×1"])
         #expect(host.flush() == [])
         host.port.caughtUp(machine: host.machine)
-        #expect(host.flush() == ["status 3: 1 0 0", "resumed 2 b2 [s5@2] []", "#1 s5 applied 2"])
+        #expect(host.flush() == ["resumed 2 b2 [s5@2] []", "#1 s5 applied 2"])
     }
 
     @Test func aResumeBringsOutcomesDeliveriesAndForgottenSessions() {

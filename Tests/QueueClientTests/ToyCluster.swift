@@ -44,7 +44,6 @@ final class ToyCluster {
             return MessageBodies(delivery.ordinals, of: MessageTable(entry), in: entry.bodies)
         }
         func isGone(_ delivery: Delivery) -> Bool { false }
-        mutating func prefetch(_ delivery: Delivery) {}
     }
 
     private enum Packet {
