@@ -30,13 +30,6 @@ extension RaftCore {
 // MARK: - Leader
 
 extension RaftCore {
-    /// The snapshot for `node` cannot be sent, or was refused: look again where its log ends. Sends nothing; the next
-    /// proposal, `broadcastCommit` or `retransmit` does. Without effect when `node` does not wait for a snapshot.
-    public mutating func snapshotFailed(_ node: NodeID) {
-        guard let peer = peerPosition(node), peers[peer].pendingSnapshot != nil else { return }
-        peers[peer].probe(base: log.baseIndex)
-    }
-
     /// Names a follower that appends cannot help, for the first time or again.
     mutating func needSnapshot(_ peer: Int, into ready: inout RaftReady) {
         peers[peer].awaitSnapshot(base: log.baseIndex)

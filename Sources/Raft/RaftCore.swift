@@ -15,7 +15,7 @@ public import Primitives
 /// - while this node leads and `awaitsReply(from:)` a node that is up, but its progress stands still for longer than a
 ///   few round trips and fsyncs, call `retransmit`;
 /// - when `needsCommitBroadcast` stays true at the end of a tick, call `broadcastCommit`;
-/// - send a snapshot to whom `RaftReady.snapshotNeeded` names, or call `snapshotFailed`;
+/// - send a snapshot to whom `RaftReady.snapshotNeeded` names;
 /// - while leading with `hasUncommitted` or waiting reads and no progress for the suspicion time, call `quorumLost`;
 /// - end a transfer that takes too long by `abortTransfer`.
 ///
@@ -176,9 +176,6 @@ public struct RaftCore: Sendable {
 
     /// Whether this leader has entries that are not committed.
     public var hasUncommitted: Bool { role == .leader && commit < log.lastIndex }
-
-    /// Whether this leader has committed an entry of its own term: then it knows every earlier commit.
-    public var hasCommittedInTerm: Bool { role == .leader && commit >= termStart }
 
     /// Whether this leader has entries for followers that the quorum does without.
     public var hasSpareBacklog: Bool {

@@ -116,7 +116,7 @@ public struct RaftReady: Sendable {
     public var failedReads: [UInt64] = []
     /// Followers that only a snapshot can help, at or above `RaftCore.baseIndex`: the caller sends its newest. Each is
     /// named again while that has not helped (by `retransmit`, or when it asks for votes): go on with a transfer that
-    /// runs, begin anew where it may have been lost. End by `snapshotFailed` what cannot be completed.
+    /// runs, begin anew where it may have been lost.
     public var snapshotNeeded: [NodeID] = []
     /// The snapshot up to this index has taken the place of the log up to there: the state machine starts over from it.
     public var snapshotInstalled: LogIndex?

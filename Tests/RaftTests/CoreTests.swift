@@ -37,7 +37,6 @@ import Testing
         let (core, _) = makeLeader()
         #expect(core.role == .leader)
         #expect(core.commit == LogIndex(1))
-        #expect(core.hasCommittedInTerm)
         #expect(!core.hasUncommitted)
     }
 

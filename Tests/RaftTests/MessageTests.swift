@@ -151,7 +151,6 @@ import Testing
                         index: LogIndex(random.next(below: 6)), term: Term(random.next(below: 4)),
                         leaderTerm: Term(random.next(below: 5)), from: NodeID(2), into: &ready)
                 case 2: core.retransmit(NodeID(2), into: &ready)
-                case 3: core.snapshotFailed(NodeID(3))
                 default: break
                 }
                 ready.removeAll()

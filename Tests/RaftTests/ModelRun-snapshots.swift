@@ -14,7 +14,7 @@ extension ModelRun {
             cluster.compact(node, through: core.baseIndex + 1 + random.next(below: room))
         case 25, 26:
             let other = anyNode()
-            cluster.input(leaderOrAny()) { core, _ in core.snapshotFailed(other) }
+            cluster.input(leaderOrAny()) { core, ready in core.retransmit(other, into: &ready) }
         case 27:
             // Cut off for a while, a node falls behind the logs of the others.
             isolate(node)
@@ -44,7 +44,7 @@ extension ModelRun {
         if isCut(from: envelope.from, to: envelope.to) || (isLossy && random.oneIn(6)) {
             cluster.snapshots.remove(at: place)
             guard random.oneIn(2) else { return }
-            cluster.input(envelope.from) { core, _ in core.snapshotFailed(envelope.to) }
+            cluster.input(envelope.from) { core, ready in core.retransmit(envelope.to, into: &ready) }
         } else {
             cluster.deliverSnapshot(at: place, keep: isLossy && random.oneIn(3))
         }

@@ -53,7 +53,7 @@ import Testing
     @Test(arguments: [(UInt16(1), UInt16(2)), (3, 0), (3, 1), (4, 1), (2, 3)])
     func membersComeAndGo(nodes: UInt16, spares: UInt16) {
         var totals = (commits: 0, changes: 0, promotions: 0, truncated: 0, replaced: 0, installs: 0)
-        for seed in 1...500 as ClosedRange<UInt64> {
+        for seed in 1...1_000 as ClosedRange<UInt64> {
             var run = ModelRun(
                 seed: seed &* 9_001 &+ UInt64(nodes), nodes: nodes, usesSnapshots: true, spares: spares)
             for _ in 0..<2_000 {
@@ -72,6 +72,8 @@ import Testing
             totals.replaced += run.cluster.replacedDisks
             totals.installs += run.cluster.installs
             if !run.cluster.failures.isEmpty || !hasHealed { break }
+            // More seeds only while what is rare has not happened often enough.
+            if seed >= 500 && totals.promotions > 500 && totals.truncated > 10 { break }
         }
         #expect(totals.commits > 500 * 30)
         #expect(totals.changes > 500 * 3)

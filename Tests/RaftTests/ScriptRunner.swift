@@ -14,7 +14,7 @@ struct ScriptFailure: Error, CustomStringConvertible {
 /// - `change <node> voters=<node>,… [learners=<node>,…]`
 /// - `thrifty <node> [turn=N]`: as few followers as the quorum needs get new entries; `spares <node>…`: so do others
 /// - `reset|retransmit|transfer|pause|resume <node> <node>`
-/// - `compact <node> <index>`: begins to write a snapshot; `snapshot-failed <node> <node>`
+/// - `compact <node> <index>`: begins to write a snapshot
 /// - `snapshot <to> [from=N] [keep=yes]`: delivers the oldest snapshot to a node; `lose-snapshots`;
 ///   `send-snapshot <from> <to>`: needed or not
 /// - `disk <node> [writes]`: finishes the oldest writes, all by default
@@ -82,7 +82,6 @@ struct ScriptRunner {
         case "resume": try pair(arguments) { core, other, ready in core.setPaused(other, false, into: &ready) }
         case "compact":
             cluster.compact(try arguments.node(at: 0), through: LogIndex(try arguments.number(at: 1)))
-        case "snapshot-failed": try pair(arguments) { core, other, _ in core.snapshotFailed(other) }
         case "snapshot": try deliverSnapshot(arguments)
         case "send-snapshot":
             cluster.offerSnapshot(to: try arguments.node(at: 1), from: try arguments.node(at: 0))

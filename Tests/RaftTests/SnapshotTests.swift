@@ -211,18 +211,6 @@ import Testing
         #expect(ready.isEmpty)
     }
 
-    @Test mutating func aFailedSnapshotEndsInAProbe() {
-        var core = makeLeaderWithWaitingFollower()
-        core.snapshotFailed(NodeID(2))
-        #expect(core.progress(of: NodeID(2))?.isProbing == false)
-        core.snapshotFailed(NodeID(3))
-        #expect(core.progress(of: NodeID(3))?.isProbing == true)
-        #expect(core.needsCommitBroadcast)
-        ready.removeAll()
-        core.broadcastCommit(into: &ready)
-        #expect(ready.appends.filter { $0.to == NodeID(3) }.map(\.append.prevIndex) == [LogIndex(15)])
-    }
-
     @Test mutating func hintsBelowTheBaseAreNotFollowed() {
         // The follower has entries of an older term where the leader's terms are forgotten.
         var core = makeLeader()
@@ -239,7 +227,9 @@ import Testing
         #expect(!core.transfer(to: NodeID(3), into: &ready))
         #expect(core.transferTarget == nil)
         // One that began to wait during the transfer.
-        core.snapshotFailed(NodeID(3))
+        core = makeLeader()
+        core.compact(through: LogIndex(15))
+        core.retransmit(NodeID(3), into: &ready)
         ready.removeAll()
         #expect(core.transfer(to: NodeID(3), into: &ready))
         #expect(core.propose(count: 1, into: &ready) == nil)

@@ -107,7 +107,7 @@ struct ToyCluster {
     @discardableResult
     mutating func change(_ node: NodeID, to configuration: RaftConfiguration) -> ConfigurationRefusal? {
         let core = core(node)
-        let isReady = core.hasCommittedInTerm && core.configurationIndex <= core.commit
+        let isReady = core.term(at: core.commit) == core.term && core.configurationIndex <= core.commit
         var refusal: ConfigurationRefusal?
         input(node) { core, ready in
             do throws(ConfigurationRefusal) {
