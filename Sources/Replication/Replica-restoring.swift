@@ -55,10 +55,10 @@ extension Shard {
         // What is of no account now must not be there when a snapshot covers its index.
         if let note, note.installation != nil || note.configurations != configurations { replica.isNoteStale = true }
         replica.doubt = doubt
-        replica.doubtTerm = replica.raft.term
-        replica.doubtedSince = now
-        replica.waitsForCertainty = doubt != .none && isInOrder
-        if replica.waitsForCertainty { activate(replica) }
+        replica.doubtWatch.term = replica.raft.term
+        replica.doubtWatch.since = now
+        replica.doubtWatch.isWaiting = doubt != .none && isInOrder
+        if replica.doubtWatch.isWaiting { activate(replica) }
         if let recovered {
             noteDamage(of: recovered, replica)
             replica.isCatchingUp = true
@@ -81,7 +81,7 @@ extension Shard {
         if replica.isStateMissing { replica.damaged.insert(.zero, nil) }
         guard !replica.damaged.isEmpty else { return }
         let isWhole = recovered.usableEntries.count == recovered.entries.count
-        replica.waitsForRepair = recovered.mayVote && isWhole
+        replica.damaged.barLeading = recovered.mayVote && isWhole
         repairs.found += recovered.damaged.count + recovered.missing.count
         let index = replica.damaged.first(1)[0].index
         output.events.append(.entryDamaged(replica.group, index, at: replica.locations[index]))

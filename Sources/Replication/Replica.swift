@@ -1,6 +1,5 @@
 import LogStore
 import Primitives
-import QueueClient
 import QuorumQueue
 import Raft
 
@@ -15,7 +14,7 @@ final class Replica {
     /// See `ReplicaNote.losses`.
     let losses: [GroupDescriptor.Member]
     /// See `GroupDescriptor.isVolatile`.
-    let isVolatile: Bool
+    var isVolatile: Bool { founding.isVolatile }
     /// The members now.
     private(set) var descriptor: GroupDescriptor
     /// The entry that `descriptor` came with.
@@ -37,125 +36,39 @@ final class Replica {
     var applied = LogIndex.zero
     /// The time that the entries have come to: a leader's never run backwards.
     var groupTime = SteadyTime()
-    /// When it became leader last.
-    var ledSince = Instant.zero
-
-    /// Commands of this tick, and of earlier ones while too many entries were on their way.
-    var pending = PendingCommands()
-    /// Leader only: the entry whose way to its commit is timed, and when it was proposed; zero for none.
-    var timed = (index: LogIndex.zero, since: Instant.zero)
-    /// Leader only: how long the last one took.
-    var commitTime = Interval.zero
-    /// Leader only: entries with traced messages that have not got everywhere.
-    var traced: [TracedEntry] = []
-    /// Messages so far, sampled while there are some.
-    var samples = TrafficSamples()
-    /// Leader only: nothing of its term is committed yet.
-    var awaitsCommit = false
-    /// Leader only: its side of the queue clients.
-    var port: LeaderPort?
-    /// Leader only: when the queue goes by itself; nil for one that stays.
-    var lease: QueueLease?
-    /// Leader only: the rules that it proposed last in this term.
-    var proposedRules: QueueRules?
-    /// What `Shard.departures` has of the queue already.
-    var toldEnded: UInt64 = 0
-    var toldEndings = QueueEndings()
-    /// Leader only: the machine's version that it proposed last in this term.
-    var proposedVersion: UInt32 = 0
-    /// Leader only: index of the no-op of the current term; the machine is up to date once it is applied.
-    var noop = LogIndex.zero
-    /// Leader only: appends whose entries are being read from disk, per follower, in order.
-    var waitingAppends = NodeMap<Ring<AppendOrder>>()
-    /// What was read from disk for a purpose, and what is being read.
-    var windows: [ReadPurpose: ReadWindow] = [:]
-
-    var snapshotPolicy: SnapshotPolicy
-    /// The snapshot on the disk is damaged, and another is to take its place as soon as that can be.
-    var needsSnapshot = false
-    /// A snapshot of this replica's own, on its way to the disk.
-    var ownSnapshot: OwnSnapshot?
-    /// Leader only: what followers are being sent.
-    var outgoingSnapshot: OutgoingSnapshot?
-    /// What a leader is sending.
-    var incomingSnapshot: IncomingSnapshot?
-    /// What a backup reads.
-    var image: QueueImage?
-    /// As the disk has been told.
-    var doubt = LogDoubt.none
-    /// What is in doubt came in this term at the latest.
-    var doubtTerm = Term.zero
-    /// Since when it has waited for an entry that settles it.
-    var doubtedSince = Instant.zero
-    /// Nothing but a doubt that what is committed can settle keeps the replica from voting or leading.
-    var waitsForCertainty = false
-    var damaged = DamagedEntries()
-    /// Nothing but damaged entries keeps the replica from leading.
-    var waitsForRepair = false
-    /// The note on the disk is not what it should be.
-    var isNoteStale = false
-    /// Leader only: its members are being changed.
-    var isReconciling = false
-    /// Nodes on new data directories have been sent nothing yet.
-    var mustGreet = false
-    /// Leader only: members whose word does not count, though the group is as it should be.
-    var voteless: [NodeID: VotelessMember] = [:]
-    /// What was committed when this process first heard a leader of the group.
-    var commitAtStart: LogIndex?
-    /// Leader only: its learners meanwhile.
-    var catchUps: [NodeID: CatchUp] = [:]
-    /// Leader only: of which members the metadata were told that who left may give the copy up, and when they are told
-    /// again.
-    var dismissal = (revision: UInt64(0), again: Instant.zero)
-    /// Leader only: the leadership is being handed over, and stays if that has come to nothing by then.
-    var transferEndsAt: Instant?
-    /// Leader only: its members are to be changed, once fewer groups are at it.
-    var awaitsReconciliation = false
-
-    /// Leader only: when a follower last acknowledged something or nothing was outstanding.
-    var lastProgress = Instant.zero
-    /// Leader only: since when a follower that the quorum does without lacks entries, and how many bytes.
-    var spareSince: Instant?
-    var spareBytes = 0
-    /// Whether `Shard.spared` has the group.
-    var isSpared = false
-    /// Leader only: which followers the quorum does with; another one's turn comes where it was slow.
-    var quorumTurn: UInt64 = 0
-    /// Leader only: until then all followers get entries at once.
-    var thriftyFrom = Instant.zero
-    /// Leader only: how long that was the last time; grows with each time that the quorum was slow.
-    var thriftPause = Interval.zero
-    /// Leader only: when its machine has to be told of the time.
-    var timeoutAt = Instant.distantFuture
-    /// Leader only: when somebody was called for its dead letters; nil when somebody has come.
-    var lastDeadLetterCall: Instant?
-    /// Leader only: requests for counts that are not answered yet.
-    var statusContexts: [UInt64] = []
-    /// The table of the entry that was last delivered from.
-    private var lastTable: (index: LogIndex, term: Term, table: MessageTable)?
-    /// When the group last did something; groups with recent traffic are elected first.
-    var lastActivity = Instant.zero
-    /// The group waits for this moment to campaign; nil while it has a leader.
-    var campaignAt: Instant?
-    /// It had a leader and knows none now.
-    var isLeaderless = false
-    /// When this replica last began to ask for votes.
-    var campaignedAt = Instant.zero
-    /// Who led last, and until when; nil while somebody leads.
-    var lastLeader: (node: NodeID, until: Instant)?
-    /// Campaigns since the group lost its leader.
-    var campaignAttempts = 0
-
-    /// The leader as the shard last announced it, and the term of that.
-    var knownLeader: NodeID?
-    var knownTerm = Term.zero
-    /// Leader only: when a follower was last sent something it did not answer.
-    var heard = NodeMap<Instant>()
-
     /// What recovery found is not all applied yet.
     var isCatchingUp = false
-    var isQueued = false
-    var isActive = false
+    /// What was read from disk for a purpose, and what is being read.
+    var windows: [ReadPurpose: ReadWindow] = [:]
+    /// Messages so far, sampled while there are some.
+    var samples = TrafficSamples()
+    /// What a backup reads.
+    var image: QueueImage?
+    /// When somebody was called for its dead letters; nil when somebody has come.
+    var lastDeadLetterCall: Instant?
+    /// The table of the entry that was last delivered from.
+    private var lastTable: (index: LogIndex, term: Term, table: MessageTable)?
+    /// What was committed when this process first heard a leader of the group.
+    var commitAtStart: LogIndex?
+
+    /// There from the step in which the core wins until the one in which it steps down.
+    var leadership: Leadership?
+    var followers = FollowerNotes()
+    var thrift = Thrift()
+    /// Looks at the state that are not answered yet. One that a quorum has confirmed holds whoever leads by then.
+    var statusContexts: [UInt64] = []
+    var election: Election
+    var listed = Listings()
+
+    var snapshots: OwnSnapshots
+    /// What a leader is sending.
+    var incomingSnapshot: IncomingSnapshot?
+    /// As the disk has been told.
+    var doubt = LogDoubt.none
+    var doubtWatch = DoubtWatch()
+    var damaged = DamagedEntries()
+    /// The note on the disk is not what it should be.
+    var isNoteStale = false
 
     /// - Parameters:
     ///   - configurations: as noted; those that count.
@@ -168,7 +81,6 @@ final class Replica {
         self.group = group
         self.founding = founding
         self.losses = losses
-        self.isVolatile = founding.isVolatile
         let identity = GroupDescriptor.Member(node: node, store: store, since: founding.revision)
         self.identity = identity
         self.descriptors = Dictionary(
@@ -186,8 +98,9 @@ final class Replica {
         self.applied = restored.snapshotIndex
         self.tail = EntryTail(next: restored.lastIndex.next)
         self.locations = locations
-        self.snapshotPolicy = SnapshotPolicy(threshold: snapshotThreshold, applied: restored.snapshotIndex)
-        self.lastActivity = now
+        self.snapshots = OwnSnapshots(
+            policy: SnapshotPolicy(threshold: snapshotThreshold, applied: restored.snapshotIndex))
+        self.election = Election(lastActivity: now)
         adoptConfiguration()
     }
 
@@ -225,7 +138,14 @@ final class Replica {
 
     var isLeader: Bool { raft.role == .leader }
     /// A leader that has applied the no-op of its term knows everything that was ever confirmed.
-    var isServing: Bool { isLeader && noop > .zero && applied >= noop }
+    var isServing: Bool {
+        guard isLeader, let noop = leadership?.noop else { return false }
+        return noop > .zero && applied >= noop
+    }
+    var isReconciling: Bool { leadership?.isReconciling ?? false }
+    /// Commands wait to become entries.
+    var hasPending: Bool { !(leadership?.pending.isEmpty ?? true) }
+    var knownLeader: NodeID? { election.leader }
     var quorum: Int { raft.configuration.quorum }
 
     /// The state needs no entry's body any more.
@@ -248,6 +168,36 @@ final class Replica {
     func entry(at index: LogIndex, for purpose: ReadPurpose) -> Entry? {
         tail[index] ?? windows[purpose]?[index]
     }
+}
+
+/// Who leads a group, and what a replica does while nobody does.
+struct Election {
+    /// When the group last did something; groups with recent traffic are elected first.
+    var lastActivity: Instant
+    /// The leader as the shard last announced it, and the term of that.
+    var leader: NodeID?
+    var term = Term.zero
+    /// It had a leader and knows none now.
+    var isLeaderless = false
+    /// Who led last, and until when; nil while somebody leads.
+    var lastLeader: (node: NodeID, until: Instant)?
+    /// The group waits for this moment to campaign; nil while it has a leader.
+    var campaignAt: Instant?
+    /// When this replica last began to ask for votes.
+    var campaignedAt = Instant.zero
+    /// Campaigns since the group lost its leader.
+    var attempts = 0
+}
+
+/// Which of the shard's lists have a group, so that none has it twice. They keep it when its leadership ends.
+struct Listings {
+    var isQueued = false
+    var isActive = false
+    var isSpared = false
+    /// Its members are to be changed, once fewer groups are at it.
+    var awaitsReconciliation = false
+    /// When its machine has to be told of the time.
+    var timeoutAt = Instant.distantFuture
 }
 
 /// Why entries are read back from disk. Each purpose has a window of its own, so that they do not evict one another.

@@ -11,9 +11,9 @@ extension Shard {
     func propose(_ replica: Replica) {
         // Which data directories the nodes have comes before any queue that is declared in this term.
         guard replica.group != .topology || replica.isServing else { return }
-        guard !replica.pending.isEmpty, replica.isLeader, !awaitsTime(replica) else { return }
-        while replica.isLeader, !replica.pending.isEmpty, hasWindow(replica) {
-            guard proposeEntry(replica) else { return }
+        guard replica.hasPending, !awaitsTime(replica) else { return }
+        while let leadership = replica.leadership, !leadership.pending.isEmpty, hasWindow(replica) {
+            guard proposeEntry(replica, leadership) else { return }
         }
     }
 
@@ -47,16 +47,18 @@ extension Shard {
         }
     }
 
-    private func proposeEntry(_ replica: Replica) -> Bool {
+    private func proposeEntry(_ replica: Replica, _ leadership: Leadership) -> Bool {
         let wasIdle = !replica.raft.hasUncommitted
         replica.raft.recipients = recipients(replica)
         ready.removeAll()
-        let waiting = replica.pending.batchCount
-        guard let index = replica.raft.propose(count: 1, into: &ready), let commands = replica.pending.takeEntry()
+        let waiting = leadership.pending.batchCount
+        guard let index = replica.raft.propose(count: 1, into: &ready), let commands = leadership.pending.takeEntry()
         else { return false }
-        if wasIdle { replica.lastProgress = now }
-        if replica.timed.index == .zero { replica.timed = (index, now) }
-        if !replica.traced.isEmpty { noteTraced(replica, in: index, batches: waiting - replica.pending.batchCount) }
+        if wasIdle { leadership.lastProgress = now }
+        if leadership.timed == nil { leadership.timed = (index, now) }
+        if !leadership.traced.isEmpty {
+            noteTraced(replica, in: index, batches: waiting - leadership.pending.batchCount)
+        }
         let entry = commands.headers.withUnsafeBytes { headers in
             commands.bodies.withUnsafeBytes { bodies in
                 Entry(
@@ -73,7 +75,13 @@ extension Shard {
     func proposeOwn(_ replica: Replica, _ build: (inout CommandEncoder) -> Void) {
         var encoder = CommandEncoder()
         build(&encoder)
-        replica.pending.append(encoder.take())
+        submit(encoder.take(), to: replica)
+    }
+
+    /// Lets commands wait for an entry; they are dropped where this node does not lead.
+    func submit(_ batch: CommandBatch, to replica: Replica) {
+        guard let leadership = replica.leadership else { return }
+        leadership.pending.append(batch)
         enqueue(replica)
     }
 
@@ -135,7 +143,7 @@ extension Shard {
             replica.queue?.apply(entry, into: &effects)
             performEffects(replica)
         }
-        if replica.isLeader && entry.index == replica.noop {
+        if entry.index == replica.leadership?.noop {
             startServing(replica)
             // Unless somebody who is drained, too, has just handed it over.
             if isDraining && !replica.raft.isTransferCandidacy { handOver(replica) }

@@ -35,7 +35,7 @@ extension Shard {
     }
 
     func receive(_ message: ClientMessage, group: GroupID, from sender: NodeID) {
-        guard let replica = replicas[group], let machine = replica.queue, replica.isLeader, replica.port != nil else {
+        guard let replica = replicas[group], let machine = replica.queue, let leadership = replica.leadership else {
             refuse(message, group: group)
             return
         }
@@ -44,8 +44,8 @@ extension Shard {
             return
         }
         var answers: [(GatewayID, LeaderMessage)] = []
-        let action = replica.port?.receive(message, machine: machine, into: &answers)
-        if case .propose(let batch) = action { replica.pending.append(batch) }
+        let action = leadership.port.receive(message, machine: machine, into: &answers)
+        if case .propose(let batch) = action { leadership.pending.append(batch) }
         deliver(answers, group: group)
         proposeOwnCommands(replica)
         enqueue(replica)
@@ -119,11 +119,11 @@ extension Shard {
         // All may have answered while the log was still being read: no further step of the core would tell.
         noteCaughtUp(replica)
         considerMembers(replica)
-        if replica.group == .topology {
-            let waiting = replica.pending
-            replica.pending.removeAll()
+        if replica.group == .topology, let leadership = replica.leadership {
+            let waiting = leadership.pending
+            leadership.pending.removeAll()
             considerStores()
-            replica.pending.append(waiting)
+            leadership.pending.append(waiting)
             enqueue(replica)
             considerFeatureLevel()
             for peer in peerNodes where !isUp(peer) { awaitReturn(of: peer) }
@@ -131,8 +131,7 @@ extension Shard {
         upgrade(replica)
         configure(replica)
         guard let machine = replica.queue else { return }
-        skipEndings(replica)
-        replica.port?.caughtUp(machine: machine)
+        replica.leadership?.port.caughtUp(machine: machine)
         proposeOwnCommands(replica)
         renewLease(replica)
         announce(replica)
@@ -145,7 +144,7 @@ extension Shard {
     /// node that is not heard are suspended, those of one that is back go on.
     func reconcileGateway(_ replica: Replica, _ gateway: NodeID) {
         var calls: [(GatewayID, LeaderMessage)] = []
-        if isUp(gateway) { replica.port?.nodeUp(gateway, into: &calls) }
+        if isUp(gateway) { replica.leadership?.port.nodeUp(gateway, into: &calls) }
         deliver(calls, group: replica.group)
         guard isUp(gateway) else { return gatewayLost(replica, gateway) }
         guard let machine = replica.queue, let current = gateway == node ? incarnation : peers[gateway]?.incarnation
@@ -158,16 +157,16 @@ extension Shard {
 
     /// Whether the last words of a node's gateways, which may open or resume sessions, are not applied yet.
     private func mayBeOpening(_ gateway: NodeID, _ replica: Replica) -> Bool {
-        hasUnapplied(replica) && replica.port?.hasHeard(gateway) ?? false
+        hasUnapplied(replica) && replica.leadership?.port.hasHeard(gateway) ?? false
     }
 
     private func hasUnapplied(_ replica: Replica) -> Bool {
-        !replica.pending.isEmpty || replica.applied < replica.raft.lastIndex
+        replica.hasPending || replica.applied < replica.raft.lastIndex
     }
 
     /// A gateway's node is not heard any more: its sessions get no deliveries, and are closed after a while.
     func gatewayLost(_ replica: Replica, _ gateway: NodeID) {
-        replica.port?.linkReset(gateway)
+        replica.leadership?.port.linkReset(gateway)
         guard let machine = replica.queue, mayHaveSession(gateway, replica) else { return }
         // What is not applied yet may be this leader's own word that the node is back.
         if hasUnapplied(replica) || !machine.suspendedNodes.contains(gateway) {
@@ -210,32 +209,30 @@ extension Shard {
     }
 
     private func proposeOwnCommands(_ replica: Replica) {
-        guard let machine = replica.queue, replica.port != nil else { return }
+        guard let machine = replica.queue, let leadership = replica.leadership else { return }
         var encoder = CommandEncoder()
-        replica.port?.ownCommands(machine: machine, into: &encoder)
-        guard !encoder.isEmpty else { return }
-        replica.pending.append(encoder.take())
-        enqueue(replica)
+        leadership.port.ownCommands(machine: machine, into: &encoder)
+        if !encoder.isEmpty { submit(encoder.take(), to: replica) }
     }
 
     // MARK: Effects
 
     /// The effects of an entry, on the leader; on other replicas they are dropped.
     func performEffects(_ replica: Replica) {
-        guard replica.port != nil else { return }
-        replica.port?.perform(effects)
-        if replica.isServing, replica.queue?.traffic.ended != replica.toldEnded { noteEndings(replica) }
+        guard let leadership = replica.leadership else { return }
+        leadership.port.perform(effects)
+        if replica.isServing, replica.queue?.traffic.ended != leadership.counted.ended { noteEndings(replica) }
         proposeOwnCommands(replica)
         awaitTimeout(replica)
-        if replica.lease != nil || replica.queue?.isSealed ?? false { noteUse(replica) }
+        if leadership.lease != nil || replica.queue?.isSealed ?? false { noteUse(replica) }
     }
 
     /// Sends what the port has collected, as far as bodies are in memory and links take it.
     func flushPort(_ replica: Replica) {
-        guard replica.port?.needsFlush ?? false else { return }
+        guard replica.leadership?.port.needsFlush ?? false else { return }
         var source = ReplicaBodies(shard: self, replica: replica)
         var messages: [(GatewayID, LeaderMessage)] = []
-        replica.port?.flush(
+        replica.leadership?.port.flush(
             from: &source, isBackedUp: { self.peers[$0]?.isBackedUp ?? false }, byteLimit: configuration.tickBytesLimit,
             into: &messages)
         deliver(messages, group: replica.group)
@@ -265,7 +262,7 @@ extension Shard {
     func ask(_ replica: Replica, for purpose: StatusRead.Purpose) -> UInt64 {
         let context = nextQuestion()
         let last = replica.raft.lastIndex
-        statusReads[context] = StatusRead(purpose: purpose, floor: replica.pending.isEmpty ? last : last.next)
+        statusReads[context] = StatusRead(purpose: purpose, floor: replica.hasPending ? last.next : last)
         replica.statusContexts.append(context)
         askFollowers(replica, context)
         return context
@@ -273,7 +270,7 @@ extension Shard {
 
     /// Asks the followers whether this node leads the group; `readIndexAnswered` has the answer.
     func askFollowers(_ replica: Replica, _ context: UInt64) {
-        if !replica.raft.hasUncommitted && !replica.raft.hasPendingReads { replica.lastProgress = now }
+        if !replica.raft.hasUncommitted && !replica.raft.hasPendingReads { replica.leadership?.lastProgress = now }
         step(replica) { $0.readIndex(context: context, into: &$1) }
         activate(replica)
         enqueue(replica)
@@ -318,7 +315,8 @@ extension Shard {
             case .metadata(let asker, let question): tellMetadata(to: asker, question: question)
             case .counts(let gateway, let requestID):
                 // The answer is that it is gone, and comes with the deletion.
-                guard let machine = replica.queue, !isLeft(replica), replica.lease?.end ?? .open == .open else {
+                guard let machine = replica.queue, !isLeft(replica), replica.leadership?.lease?.end ?? .open == .open
+                else {
                     return false
                 }
                 deliver([(gateway, .status(requestID: requestID, of: machine))], group: replica.group)

@@ -12,8 +12,12 @@ extension Shard {
         return knowsTime(replica) ? max(clock[now], present) : present
     }
 
+    private func patienceEnd(of replica: Replica) -> Instant {
+        (replica.leadership?.since ?? .zero) + Shard.clockPatience
+    }
+
     private func knowsTime(_ replica: Replica) -> Bool {
-        if clock.isKnown || now >= replica.ledSince + Shard.clockPatience { return true }
+        if clock.isKnown || now >= patienceEnd(of: replica) { return true }
         // Nobody is there to wait for: the others were lost for good, or all that is led here is this node's alone.
         return !peerNodes.contains { peer in peers[peer].map { $0.isLinked || $0.isUp } ?? false }
     }
@@ -21,7 +25,7 @@ extension Shard {
     /// Whether the group's commands can be given a time; if not, they go on as soon as they can.
     func awaitsTime(_ replica: Replica) -> Bool {
         guard !knowsTime(replica) else { return false }
-        clockAwaitedUntil = min(clockAwaitedUntil, replica.ledSince + Shard.clockPatience)
+        clockAwaitedUntil = min(clockAwaitedUntil, patienceEnd(of: replica))
         return true
     }
 
@@ -42,7 +46,7 @@ extension Shard {
     private func proposeWaiting() {
         clockAwaitedUntil = .distantFuture
         for group in groups {
-            if let replica = replicas[group], replica.isLeader, !replica.pending.isEmpty { enqueue(replica) }
+            if let replica = replicas[group], replica.hasPending { enqueue(replica) }
         }
     }
 

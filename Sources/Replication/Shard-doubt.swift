@@ -2,6 +2,15 @@ import LogStore
 import Primitives
 import Raft
 
+/// A replica's wait for an entry that settles its doubt.
+struct DoubtWatch {
+    /// What is in doubt came in this term at the latest.
+    var term = Term.zero
+    var since = Instant.zero
+    /// Nothing but a doubt that what is committed can settle keeps the replica from voting or leading.
+    var isWaiting = false
+}
+
 // How a log that a crash or a damaged disk left in doubt becomes certain again; see `LogDoubt`.
 extension Shard {
     /// So long nothing happens in a group before a replica in doubt brings about another term.
@@ -17,18 +26,18 @@ extension Shard {
     func settleDoubt(_ replica: Replica) {
         guard replica.doubt != .none, replica.incomingSnapshot == nil else { return }
         if replica.raft.commit < replica.doubt.through {
-            guard replica.waitsForCertainty, knowsMembers(replica),
-                let term = replica.raft.term(at: replica.raft.commit), term > replica.doubtTerm
+            guard replica.doubtWatch.isWaiting, knowsMembers(replica),
+                let term = replica.raft.term(at: replica.raft.commit), term > replica.doubtWatch.term
             else { return }
             // The disk may hold entries that a later start would take for the continuation of the log.
             output.records.append(.truncate(group: replica.group, from: replica.raft.lastIndex.next))
         }
         replica.doubt = .none
         writeNote(replica)
-        guard replica.waitsForCertainty else { return }
-        replica.waitsForCertainty = false
-        replica.waitsForRepair = !replica.damaged.isEmpty
-        replica.raft.permit(voting: true, leading: !replica.waitsForRepair)
+        guard replica.doubtWatch.isWaiting else { return }
+        replica.doubtWatch.isWaiting = false
+        replica.damaged.barLeading = !replica.damaged.isEmpty
+        replica.raft.permit(voting: true, leading: !replica.damaged.barLeading)
         voteless.remove(replica.group)
         permitted.append(replica.group)
     }
@@ -36,14 +45,14 @@ extension Shard {
     /// A replica without a vote would wait as long as the term lasts: once it has all that its leader has, it has the
     /// group go on in another one, at a moment without traffic if there is any.
     func awaitCertainty(_ replica: Replica) {
-        guard replica.waitsForCertainty, replica.doubt.lostThrough > .zero, knowsMembers(replica), replica.isNamed
+        guard replica.doubtWatch.isWaiting, replica.doubt.lostThrough > .zero, knowsMembers(replica), replica.isNamed
         else { return }
         stayActive(replica)
-        let isQuiet = replica.raft.hasAllCommitted && now - replica.lastActivity >= Shard.doubtPatience
-        let isOverdue = replica.raft.hasMostCommitted && now - replica.doubtedSince >= Shard.busyPatience
+        let isQuiet = replica.raft.hasAllCommitted && now - replica.election.lastActivity >= Shard.doubtPatience
+        let isOverdue = replica.raft.hasMostCommitted && now - replica.doubtWatch.since >= Shard.busyPatience
         guard isQuiet || isOverdue, replica.incomingSnapshot == nil else { return }
-        replica.lastActivity = now
-        replica.doubtedSince = now
+        replica.election.lastActivity = now
+        replica.doubtWatch.since = now
         step(replica) { $0.renewTerm(into: &$1) }
     }
 

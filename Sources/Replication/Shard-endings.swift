@@ -18,7 +18,7 @@ struct QueueLease {
     var nextLook: Instant?
     var end = End.open
     /// Whether the queue is still this node's to end.
-    var leadership = Leadership.assumed
+    var claim = Claim.assumed
 
     /// How far its end is.
     enum End {
@@ -29,7 +29,7 @@ struct QueueLease {
         case deleting
     }
 
-    enum Leadership: Equatable {
+    enum Claim: Equatable {
         /// Another node may lead the queue, and have clients.
         case assumed
         /// The followers are being asked; the read's number.
@@ -67,33 +67,33 @@ extension Shard {
     /// The queue's leader begins to serve, or the metadata say something else of the queue.
     func renewLease(_ replica: Replica) {
         guard replica.isServing, let record = topology.queue(group: replica.group) else { return }
-        let isSealing = replica.lease?.end == .sealing && !(replica.queue?.isSealed ?? false)
-        replica.lease = QueueLease(
+        let isSealing = replica.leadership?.lease?.end == .sealing && !(replica.queue?.isSealed ?? false)
+        replica.leadership?.lease = QueueLease(
             of: record, topology.effectiveArguments(of: record), isSealed: replica.queue?.isSealed ?? false, now: now)
-        guard isSealing, replica.lease != nil else { return considerEnd(replica) }
-        replica.lease?.end = .sealing
+        guard isSealing, replica.leadership?.lease != nil else { return considerEnd(replica) }
+        replica.leadership?.lease?.end = .sealing
         lookAgain(at: replica, at: now + configuration.topologyTimeout)
     }
 
     /// Somebody asked for the queue's counts, as every declaration does.
-    func noteDeclaration(_ replica: Replica) { replica.lease?.lastUse = now }
+    func noteDeclaration(_ replica: Replica) { replica.leadership?.lease?.lastUse = now }
 
     /// An entry was applied, with these effects.
     func noteUse(_ replica: Replica) {
         guard let machine = replica.queue else { return }
-        if machine.isSealed && replica.lease?.end != .deleting { return renewLease(replica) }
+        if machine.isSealed && replica.leadership?.lease?.end != .deleting { return renewLease(replica) }
         let stays = effects.contains(.stays)
         if stays {
-            replica.lease?.end = .open
+            replica.leadership?.lease?.end = .open
             // Whoever declared the queue meanwhile waits for an answer.
             enqueue(replica)
         }
-        guard let lease = replica.lease else { return }
+        guard let lease = replica.leadership?.lease else { return }
         let hasConsumers = machine.consumerCount > 0
-        replica.lease?.hadConsumers = hasConsumers
-        if hasConsumers { replica.lease?.lettersSince = nil }
+        replica.leadership?.lease?.hadConsumers = hasConsumers
+        if hasConsumers { replica.leadership?.lease?.lettersSince = nil }
         if lease.expiry != nil, hasConsumers || lease.hadConsumers || effects.contains(where: \.isAnswerToGet) {
-            replica.lease?.lastUse = now
+            replica.leadership?.lease?.lastUse = now
         }
         if lease.isAutoDelete && !hasConsumers || stays { considerEnd(replica) }
     }
@@ -103,13 +103,13 @@ extension Shard {
     func isLeft(_ replica: Replica) -> Bool {
         guard let machine = replica.queue else { return false }
         if machine.isSealed { return true }
-        guard let lease = replica.lease, lease.isAutoDelete else { return false }
+        guard let lease = replica.leadership?.lease, lease.isAutoDelete else { return false }
         return machine.attachments > 0 && machine.consumerCount == 0
     }
 
     /// Has the queue deleted if its end has come, or looks at it again when that may be.
     private func considerEnd(_ replica: Replica) {
-        guard let lease = replica.lease, lease.end == .open, let machine = replica.queue else { return }
+        guard let lease = replica.leadership?.lease, lease.end == .open, let machine = replica.queue else { return }
         if !isLeft(replica) {
             guard let expiry = lease.expiry else { return }
             let end = (machine.consumerCount > 0 ? now : lease.lastUse) + expiry
@@ -117,14 +117,18 @@ extension Shard {
         }
         if awaitsLetters(replica, machine) { return lookAgain(at: replica, at: now + QueueLease.letterPause) }
         // Should nobody decide it, neither the queue's members nor the metadata.
-        defer { if replica.lease?.end != .open { lookAgain(at: replica, at: now + configuration.topologyTimeout) } }
+        defer {
+            if replica.leadership?.lease?.end != .open {
+                lookAgain(at: replica, at: now + configuration.topologyTimeout)
+            }
+        }
         if !machine.isSealed && topology.isEnabled(.queueRules3) && sealsLeases {
-            replica.lease?.end = .sealing
+            replica.leadership?.lease?.end = .sealing
             return proposeOwn(replica) { $0.sealUnused() }
         }
         guard let record = topology.queue(group: replica.group), machine.isSealed || confirmLeadership(of: replica)
         else { return }
-        replica.lease?.end = .deleting
+        replica.leadership?.lease?.end = .deleting
         _ = propose(.deleteQueue(vhost: record.vhost, name: record.name, expected: record.id), now: now)
     }
 
@@ -133,23 +137,23 @@ extension Shard {
     private func awaitsLetters(_ replica: Replica, _ machine: QueueMachine) -> Bool {
         guard !machine.isSealed, machine.leavingLetters > 0 else { return false }
         guard isLeft(replica) else { return true }
-        let since = replica.lease?.lettersSince ?? now
-        replica.lease?.lettersSince = since
+        let since = replica.leadership?.lease?.lettersSince ?? now
+        replica.leadership?.lease?.lettersSince = since
         return now - since < QueueLease.letterPatience
     }
 
     /// Asks the followers whether this node leads the queue, unless they have just said so: it may have stood still
     /// while others took over.
     private func confirmLeadership(of replica: Replica) -> Bool {
-        guard !replica.isVolatile, let lease = replica.lease else { return true }
-        switch lease.leadership {
+        guard !replica.isVolatile, let lease = replica.leadership?.lease else { return true }
+        switch lease.claim {
         case .asked: return false
         case .confirmed:
-            replica.lease?.leadership = .assumed
+            replica.leadership?.lease?.claim = .assumed
             return true
         case .assumed:
             let context = nextQuestion()
-            replica.lease?.leadership = .asked(context)
+            replica.leadership?.lease?.claim = .asked(context)
             askFollowers(replica, context)
             return false
         }
@@ -157,25 +161,27 @@ extension Shard {
 
     /// The followers have answered a question of `confirmLeadership`, or will not.
     func leadershipAnswered(_ replica: Replica, _ context: UInt64, index: LogIndex?) {
-        guard replica.lease?.leadership == .asked(context) else { return }
+        guard replica.leadership?.lease?.claim == .asked(context) else { return }
         // What was not applied when they were asked may be a consumer.
         let isConfirmed = index.map { $0 <= replica.applied } ?? false
-        replica.lease?.leadership = isConfirmed ? .confirmed : .assumed
+        replica.leadership?.lease?.claim = isConfirmed ? .confirmed : .assumed
         lookAgain(at: replica, at: index == nil ? now + configuration.topologyTimeout : now)
     }
 
     private func lookAgain(at replica: Replica, at time: Instant) {
-        if let next = replica.lease?.nextLook, next <= time { return }
-        replica.lease?.nextLook = time
+        if let next = replica.leadership?.lease?.nextLook, next <= time { return }
+        replica.leadership?.lease?.nextLook = time
         endings.insert(replica.group, at: time)
     }
 
     func runEndings() {
         while let group = endings.pop(due: now) {
             // It may have been looked at before, and be due later.
-            guard let replica = replicas[group], let due = replica.lease?.nextLook, due <= now else { continue }
-            replica.lease?.nextLook = nil
-            replica.lease?.end = .open
+            guard let replica = replicas[group], let due = replica.leadership?.lease?.nextLook, due <= now else {
+                continue
+            }
+            replica.leadership?.lease?.nextLook = nil
+            replica.leadership?.lease?.end = .open
             if replica.isServing { considerEnd(replica) }
             // Whoever declared the queue meanwhile waits for an answer.
             enqueue(replica)

@@ -59,7 +59,7 @@ extension Shard {
             leader: replica.knownLeader, lastIndex: replica.raft.lastIndex, commit: replica.raft.commit,
             applied: replica.applied, isServing: replica.isServing, configurationIndex: replica.configurationIndex,
             isVoter: replica.isVoter, durable: replica.raft.durableIndex, mayVote: replica.raft.mayVoteNow,
-            isJoined: !replica.waitsForCertainty, isVolatile: replica.isVolatile)
+            isJoined: !replica.doubtWatch.isWaiting, isVolatile: replica.isVolatile)
     }
 
     /// The configurations of the group's log, ascending; the first is in force at its base, the last now.

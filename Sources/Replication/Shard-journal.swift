@@ -20,15 +20,15 @@ extension Shard {
 
     /// The group's leader is gone, or is not known yet after a start.
     func noteLeaderless(_ replica: Replica) {
-        guard !replica.isLeaderless else { return }
-        replica.isLeaderless = true
+        guard !replica.election.isLeaderless else { return }
+        replica.election.isLeaderless = true
         leaderless.add(at: now)
     }
 
     /// The group knows its leader, or is gone.
     func noteLed(_ replica: Replica) {
-        guard replica.isLeaderless else { return }
-        replica.isLeaderless = false
+        guard replica.election.isLeaderless else { return }
+        replica.election.isLeaderless = false
         guard let event = leaderless.remove(at: now) else { return }
         note(event)
         if case .allLed(_, let time) = event { times.failovers.note(time) }

@@ -46,17 +46,17 @@ extension Shard {
 
     /// Hands a leadership to a member, and goes on leading if nothing comes of it.
     func transfer(_ replica: Replica, to successor: NodeID) {
-        guard replica.transferEndsAt == nil else { return }
-        replica.transferEndsAt = now + configuration.transferLimit
+        guard replica.leadership?.transferEndsAt == nil else { return }
+        replica.leadership?.transferEndsAt = now + configuration.transferLimit
         step(replica) { _ = $0.transfer(to: successor, into: &$1) }
         activate(replica)
     }
 
     func endTransferIfStuck(_ replica: Replica) {
-        guard let end = replica.transferEndsAt else { return }
+        guard let end = replica.leadership?.transferEndsAt else { return }
         stayActive(replica)
         guard now >= end else { return }
-        replica.transferEndsAt = nil
+        replica.leadership?.transferEndsAt = nil
         replica.raft.abortTransfer()
         enqueue(replica)
     }
@@ -106,7 +106,7 @@ extension Shard {
 
     /// Whether a member should lead, and could at once.
     private func isDue(_ replica: Replica, for peer: NodeID) -> Bool {
-        guard peer != node, replica.isServing, !replica.isReconciling, replica.transferEndsAt == nil,
+        guard peer != node, replica.isServing, !replica.isReconciling, replica.leadership?.transferEndsAt == nil,
             topology.queue(group: replica.group)?.preferredLeader == peer, isUp(peer), isReachable(peer, of: replica),
             replica.raft.configuration.voters.contains(peer)
         else { return false }

@@ -33,14 +33,14 @@ extension Shard {
             if replica.isServing { reconcileGateway(replica, node) }
             if isNewProcess && replica.isLeader {
                 replica.raft.peerRestarted(node, isSameStore: isSameStore)
-                replica.catchUps[node] = nil
+                replica.followers.catchUps[node] = nil
             }
             considerMembers(replica)
             guard follows(node, replica) || replica.knownLeader == node else { continue }
             retransmit(replica, to: node)
             if replica.isLeader {
                 activate(replica)
-            } else if replica.knownLeader == nil && replica.campaignAt == nil {
+            } else if replica.knownLeader == nil && replica.election.campaignAt == nil {
                 scheduleFirstCampaign(replica)
             }
         }
@@ -60,13 +60,13 @@ extension Shard {
         for group in groups {
             guard let replica = replicas[group] else { continue }
             // It may have been suspected for something else, and its sessions have gone on nonetheless.
-            if replica.isServing && !isUp(node) && replica.port?.listens(to: node) ?? false {
+            if replica.isServing && !isUp(node) && replica.leadership?.port.listens(to: node) ?? false {
                 gatewayLost(replica, node)
             } else {
-                replica.port?.linkReset(node)
+                replica.leadership?.port.linkReset(node)
             }
             guard replica.peers.contains(node) || replica.knownLeader == node else { continue }
-            replica.waitingAppends[node] = nil
+            replica.leadership?.waitingAppends[node] = nil
             replica.windows[.follower(node)] = nil
             step(replica) { $0.peerReset(node, into: &$1) }
         }
@@ -87,7 +87,7 @@ extension Shard {
             guard let replica = replicas[group] else { continue }
             if replica.peers.contains(node) || replica.knownLeader == node {
                 if isNewProcess && replica.knownLeader == node { leaderSuspected(replica) }
-                if replica.knownLeader == nil && replica.campaignAt == nil { scheduleFirstCampaign(replica) }
+                if replica.knownLeader == nil && replica.election.campaignAt == nil { scheduleFirstCampaign(replica) }
             }
             if replica.isServing { reconcileGateway(replica, node) }
             considerMembers(replica)
@@ -107,7 +107,7 @@ extension Shard {
         clock.forget(node)
         awaitReturn(of: node)
         let affected = groups.compactMap { replicas[$0] }
-            .sorted { ($1.lastActivity, $0.group) < ($0.lastActivity, $1.group) }
+            .sorted { ($1.election.lastActivity, $0.group) < ($0.election.lastActivity, $1.group) }
         for replica in affected {
             if replica.knownLeader == node { leaderSuspected(replica) }
             if replica.isLeader && !hearsMajority(replica) { step(replica) { $0.quorumLost(into: &$1) } }
@@ -157,7 +157,7 @@ extension Shard {
     ///
     /// - Parameter hasVoted: somebody who asked for the leadership has this replica's vote, and is given time to win.
     func scheduleCampaign(_ replica: Replica, hasVoted: Bool = false) {
-        guard replica.campaignAttempts == 0 else {
+        guard replica.election.attempts == 0 else {
             schedule(replica, campaignAfter: retryDelay(replica))
             return
         }
@@ -173,14 +173,15 @@ extension Shard {
 
     func schedule(_ replica: Replica, campaignAfter delay: Interval) {
         let deadline = now + delay
-        replica.campaignAt = deadline
+        replica.election.campaignAt = deadline
         campaigns.insert(replica.group, at: deadline)
     }
 
     /// When the next group asks for votes.
     var nextCampaign: Instant {
         guard campaignWindow.isFull else { return campaigns.next }
-        return min(max(campaigns.next, campaignWindow.nextEnd), replicas[.topology]?.campaignAt ?? .distantFuture)
+        return min(
+            max(campaigns.next, campaignWindow.nextEnd), replicas[.topology]?.election.campaignAt ?? .distantFuture)
     }
 
     /// How long the others have for an election before a node that is drained takes part.
@@ -197,8 +198,8 @@ extension Shard {
 
     /// Asks for votes, if it is time to and there is reason.
     private func runCampaign(_ replica: Replica) {
-        guard let deadline = replica.campaignAt, deadline <= now else { return }
-        replica.campaignAt = nil
+        guard let deadline = replica.election.campaignAt, deadline <= now else { return }
+        replica.election.campaignAt = nil
         guard replica.knownLeader == nil, replica.raft.canCampaign, replica.incomingSnapshot?.install == nil else {
             return
         }
@@ -207,13 +208,13 @@ extension Shard {
         }
         // A node that hands its leaderships over leaves them to others, unless there is nobody else: they may lack what
         // was confirmed last.
-        if isDraining, !replica.isAlone, replica.campaignAttempts == 0 {
-            replica.campaignAttempts = 1
+        if isDraining, !replica.isAlone, replica.election.attempts == 0 {
+            replica.election.attempts = 1
             return schedule(replica, campaignAfter: Shard.drainingCourtesy)
         }
         // Without a majority in sight a campaign is noise; the next node that is heard sets it off.
         guard hearsMajority(replica) else { return }
-        replica.campaignAttempts += 1
+        replica.election.attempts += 1
         step(replica) { $0.campaign(into: &$1) }
         guard !replica.isLeader else { return }
         let delay = retryDelay(replica)
@@ -225,14 +226,14 @@ extension Shard {
     /// with the record of the creation.
     func campaignAtOnce(_ replica: Replica) {
         guard !isDraining, hearsMajority(replica) else { return schedule(replica, campaignAfter: .zero) }
-        replica.campaignAttempts += 1
+        replica.election.attempts += 1
         step(replica) { $0.firstCampaign(into: &$1) }
         if !replica.isLeader { schedule(replica, campaignAfter: retryDelay(replica)) }
     }
 
     /// How long after a campaign without result the next one comes.
     private func retryDelay(_ replica: Replica) -> Interval {
-        let step = replica.campaignAttempts <= 3 ? configuration.rankStep : configuration.campaignRetry
+        let step = replica.election.attempts <= 3 ? configuration.rankStep : configuration.campaignRetry
         return step + Interval(nanoseconds: random.next(below: step.nanoseconds))
     }
 
@@ -244,23 +245,23 @@ extension Shard {
         active.removeAll(keepingCapacity: true)
         for group in candidates {
             guard let replica = replicas[group] else { continue }
-            replica.isActive = false
-            if replica.isLeader { sweepLeader(replica) }
+            replica.listed.isActive = false
+            if let leadership = replica.leadership { sweepLeader(replica, leadership) }
             considerSnapshot(replica)
             if !replica.damaged.isEmpty { askForRepair(replica) }
             awaitCertainty(replica)
-            if replica.needsSnapshot { renewSnapshot(replica) }
+            if replica.snapshots.isNeeded { renewSnapshot(replica) }
         }
     }
 
-    private func sweepLeader(_ replica: Replica) {
+    private func sweepLeader(_ replica: Replica, _ leadership: Leadership) {
         endTransferIfStuck(replica)
         tellVoteless(replica)
         if replica.raft.needsCommitBroadcast { step(replica) { $0.broadcastCommit(into: &$1) } }
         if replica.raft.hasUncommitted || replica.raft.hasPendingReads {
             stayActive(replica)
             // Nobody could do better than a voter that is alone with a slow disk.
-            guard now - replica.lastProgress < configuration.stallLimit || replica.isAlone else {
+            guard now - leadership.lastProgress < configuration.stallLimit || replica.isAlone else {
                 step(replica) { $0.quorumLost(into: &$1) }
                 return
             }
@@ -271,25 +272,25 @@ extension Shard {
         }
         for peer in replica.peers where peers[peer]?.isLinked ?? false && follows(peer, replica) {
             guard replica.raft.awaitsReply(from: peer) else {
-                replica.heard[peer] = nil
+                replica.followers.heard[peer] = nil
                 continue
             }
             stayActive(replica)
             // While the link is backed up, what was sent may not have left.
-            guard let heard = replica.heard[peer], !(peers[peer]?.isBackedUp ?? false) else {
-                replica.heard[peer] = now
+            guard let heard = replica.followers.heard[peer], !(peers[peer]?.isBackedUp ?? false) else {
+                replica.followers.heard[peer] = now
                 continue
             }
             if now - heard >= configuration.retransmitAfter {
-                replica.heard[peer] = now
+                replica.followers.heard[peer] = now
                 retransmit(replica, to: peer)
             }
         }
     }
 
     func stayActive(_ replica: Replica) {
-        guard !replica.isActive else { return }
-        replica.isActive = true
+        guard !replica.listed.isActive else { return }
+        replica.listed.isActive = true
         active.append(replica.group)
         if nextSweep == .distantFuture { nextSweep = now + configuration.sweepInterval }
     }
@@ -325,10 +326,10 @@ extension Shard {
 
     /// Keeps the digests in step with what is known of the group's leader.
     func setLeader(of replica: Replica, from old: NodeID?, to new: NodeID?) {
-        if let old { toggleDigest(replica, leader: old, term: replica.knownTerm) }
-        replica.knownLeader = new
-        replica.knownTerm = replica.raft.term
-        if let new { toggleDigest(replica, leader: new, term: replica.knownTerm) }
+        if let old { toggleDigest(replica, leader: old, term: replica.election.term) }
+        replica.election.leader = new
+        replica.election.term = replica.raft.term
+        if let new { toggleDigest(replica, leader: new, term: replica.election.term) }
     }
 
     private func toggleDigest(_ replica: Replica, leader: NodeID, term: Term) {
@@ -344,13 +345,13 @@ extension Shard {
     /// A follower comes or goes while this node leads.
     func toggleLedDigest(_ replica: Replica, _ peer: NodeID) {
         digestsChanged = true
-        peers[peer]?.ledDigest ^= Shard.digest(replica.group, replica.knownTerm)
+        peers[peer]?.ledDigest ^= Shard.digest(replica.group, replica.election.term)
     }
 
     /// The peer is new here, or leads the group.
     func toggleDigest(of replica: Replica, for peer: NodeID) {
         guard replica.knownLeader == peer else { return toggleLedDigest(replica, peer) }
-        peers[peer]?.believedDigest ^= Shard.digest(replica.group, replica.knownTerm)
+        peers[peer]?.believedDigest ^= Shard.digest(replica.group, replica.election.term)
     }
 
     private func inquire(of node: NodeID) {
@@ -358,7 +359,7 @@ extension Shard {
         outboxes[node]?.outbox.append(.leadershipInquiry, group: .topology, sizeHint: 16 * believed.count) { writer in
             for replica in believed {
                 writer.write(replica.group.rawValue)
-                writer.write(replica.knownTerm.rawValue)
+                writer.write(replica.election.term.rawValue)
             }
         }
     }
@@ -392,7 +393,7 @@ extension Shard {
     /// A peer does not lead these groups in these terms.
     func received(denial content: Bytes, from node: NodeID) throws(DecodingFailure) {
         for (group, term) in try Shard.decodeLeaderships(content) {
-            guard let replica = replicas[group], replica.knownLeader == node, replica.knownTerm == term else {
+            guard let replica = replicas[group], replica.knownLeader == node, replica.election.term == term else {
                 continue
             }
             leaderSuspected(replica)

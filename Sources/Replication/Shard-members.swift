@@ -46,9 +46,9 @@ extension Shard {
             for peer in replica.peers where !before.contains(peer) { toggleLedDigest(replica, peer) }
         }
         for peer in before where replica.descriptor.member(peer) == nil {
-            replica.waitingAppends[peer] = nil
+            replica.leadership?.waitingAppends[peer] = nil
             replica.windows[.follower(peer)] = nil
-            replica.heard[peer] = nil
+            replica.followers.heard[peer] = nil
         }
         if replica.group == .topology { areMembersNew = true }
         output.events.append(.membersChanged(replica.group, replica.configurationIndex))
@@ -120,8 +120,8 @@ extension Shard {
             let intention = intention(for: replica), !isSettled(replica, intention)
         else { return }
         guard reconciling < configuration.reconciliationLimit else {
-            if !replica.awaitsReconciliation {
-                replica.awaitsReconciliation = true
+            if !replica.listed.awaitsReconciliation {
+                replica.listed.awaitsReconciliation = true
                 awaitingReconciliation.append(replica.group)
             }
             return
@@ -130,18 +130,18 @@ extension Shard {
     }
 
     private func beginReconciliation(_ replica: Replica) {
-        replica.isReconciling = true
-        replica.catchUps = [:]
+        replica.leadership?.isReconciling = true
+        replica.followers.catchUps = [:]
         reconciling += 1
         // Another group may have given up its place in the middle of a step of its core: nothing is sent here.
-        replica.mustGreet = true
+        replica.leadership?.mustGreet = true
         activate(replica)
         enqueue(replica)
     }
 
     private func greet(_ replica: Replica) {
-        guard replica.mustGreet else { return }
-        replica.mustGreet = false
+        guard replica.leadership?.mustGreet ?? false else { return }
+        replica.leadership?.mustGreet = false
         for peer in replica.peers where !isMember(peer, of: replica) && isFollowing(peer, replica) {
             retransmit(replica, to: peer)
         }
@@ -150,11 +150,11 @@ extension Shard {
     /// The members are as they should be, or it is not this node's business any more.
     func endReconciliation(_ replica: Replica) {
         guard replica.isReconciling else { return }
-        replica.isReconciling = false
+        replica.leadership?.isReconciling = false
         reconciling -= 1
         while reconciling < configuration.reconciliationLimit, let group = awaitingReconciliation.popFirst() {
             guard let next = replicas[group] else { continue }
-            next.awaitsReconciliation = false
+            next.listed.awaitsReconciliation = false
             considerMembers(next)
         }
     }
@@ -190,8 +190,8 @@ extension Shard {
 
     /// Has the metadata say that the group goes on without those who were to leave; again, should nobody have heard it.
     private func dismissLeaving(_ replica: Replica, revision: UInt64) {
-        guard replica.dismissal.revision != revision || now >= replica.dismissal.again else { return }
-        replica.dismissal = (revision, now + configuration.topologyTimeout)
+        guard let last = replica.leadership?.dismissal, last.revision != revision || now >= last.again else { return }
+        replica.leadership?.dismissal = (revision, now + configuration.topologyTimeout)
         _ = propose(.queueMembersSettled(replica.group.rawValue, revision: revision), now: now)
     }
 
@@ -203,14 +203,14 @@ extension Shard {
     /// Repeats who the members are, once to each process that has everything and does not count: with a damaged note
     /// it has lost them, and waits for an entry that says so.
     private func tellMembers(_ replica: Replica) {
-        let member = replica.catchUps.keys.sorted().first { member in
-            guard let catchUp = replica.catchUps[member], !catchUp.isTold, catchUp.isStuck(now: now),
+        let member = replica.followers.catchUps.keys.sorted().first { member in
+            guard let catchUp = replica.followers.catchUps[member], !catchUp.isTold, catchUp.isStuck(now: now),
                 isFollowing(member, replica), let progress = replica.raft.progress(of: member)
             else { return false }
             return catchUp.isNear(progress.match, commit: replica.raft.commit) && progress.counted < progress.match
         }
         guard let member else { return }
-        if repeatMembers(replica) { replica.catchUps[member]?.isTold = true }
+        if repeatMembers(replica) { replica.followers.catchUps[member]?.isTold = true }
     }
 
     /// An entry that changes nothing and says who the members are.
@@ -226,40 +226,42 @@ extension Shard {
     func noteVoteless(_ member: NodeID, _ replica: Replica) {
         guard replica.isLeader, !replica.isVolatile, isMember(member, of: replica), let process = peers[member]?.process
         else { return }
-        if replica.voteless[member]?.process != process {
-            replica.voteless[member] = VotelessMember(process: process, since: now)
+        if replica.followers.voteless[member]?.process != process {
+            replica.followers.voteless[member] = VotelessMember(process: process, since: now)
         }
-        if replica.voteless[member]?.isTold == false { stayActive(replica) }
+        if replica.followers.voteless[member]?.isTold == false { stayActive(replica) }
     }
 
     /// Does the same as `tellMembers` in a group that is as it should be, for members that have everything and no vote
     /// for long: they do not know that they are members.
     func tellVoteless(_ replica: Replica) {
-        guard !replica.voteless.isEmpty else { return }
+        guard !replica.followers.voteless.isEmpty else { return }
         guard replica.isServing, !replica.isReconciling else { return stayActive(replica) }
-        for member in replica.voteless.keys.sorted() {
-            guard let known = replica.voteless[member], !known.isTold else { continue }
+        for member in replica.followers.voteless.keys.sorted() {
+            guard let known = replica.followers.voteless[member], !known.isTold else { continue }
             guard peers[member]?.process == known.process, let progress = replica.raft.progress(of: member),
                 progress.counted < progress.match
             else {
-                replica.voteless[member] = nil
+                replica.followers.voteless[member] = nil
                 continue
             }
             stayActive(replica)
             guard now - known.since >= VotelessMember.patience, progress.match >= replica.raft.commit else { continue }
-            if repeatMembers(replica) { replica.voteless[member]?.isTold = true }
+            if repeatMembers(replica) { replica.followers.voteless[member]?.isTold = true }
         }
     }
 
     /// Copies that get nowhere, for want of room on their disk or of a vote, must not keep other groups from being made
     /// whole: theirs waits behind them for another turn. They go on being sent what they lack.
     private func yieldIfStuck(_ replica: Replica) {
-        guard !awaitingReconciliation.isEmpty, !replica.awaitsReconciliation, !isSendingSnapshot(replica) else {
+        guard !awaitingReconciliation.isEmpty, !replica.listed.awaitsReconciliation, !isSendingSnapshot(replica) else {
             return
         }
-        let late = replica.catchUps.keys.filter { !hasCaughtUp($0, replica) }
-        guard !late.isEmpty, late.allSatisfy({ replica.catchUps[$0]?.isStuck(now: now) ?? true }) else { return }
-        replica.awaitsReconciliation = true
+        let late = replica.followers.catchUps.keys.filter { !hasCaughtUp($0, replica) }
+        guard !late.isEmpty, late.allSatisfy({ replica.followers.catchUps[$0]?.isStuck(now: now) ?? true }) else {
+            return
+        }
+        replica.listed.awaitsReconciliation = true
         awaitingReconciliation.append(replica.group)
         endReconciliation(replica)
     }
@@ -327,10 +329,10 @@ extension Shard {
         let counted = isMember(peer, of: replica) ? progress.counted : progress.match
         if replica.raft.bug == .promotesAtOnce { return true }
         let commit = replica.raft.commit
-        var catchUp = replica.catchUps[peer] ?? CatchUp(counted: counted, commit: commit, now: now)
+        var catchUp = replica.followers.catchUps[peer] ?? CatchUp(counted: counted, commit: commit, now: now)
         let isComplete = catchUp.isComplete(
             counted: counted, commit: commit, received: progress.match, now: now)
-        replica.catchUps[peer] = catchUp
+        replica.followers.catchUps[peer] = catchUp
         return isComplete && isFollowing(peer, replica) && peers[peer]?.isUp ?? false
             && progress.pendingSnapshot == nil && counted >= replica.raft.baseIndex
     }
@@ -358,7 +360,7 @@ extension Shard {
         } catch {
             return
         }
-        if wasIdle { replica.lastProgress = now }
+        if wasIdle { replica.leadership?.lastProgress = now }
         let entry = next.encoded().withUnsafeBytes { headers in
             Entry(
                 kind: .configuration, group: replica.group, index: index, term: replica.raft.term,

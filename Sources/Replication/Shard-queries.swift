@@ -58,7 +58,8 @@ extension Shard {
             consumers: replica.queue?.consumerCount ?? 0,
             deliveryLimit: replica.queue?.rules.deliveryLimit.map { Int($0) },
             traffic: sample.traffic, rates: replica.samples.rates(at: now, sample),
-            durable: replica.raft.durableIndex, snapshot: replica.locations.base, commitTime: replica.commitTime)
+            durable: replica.raft.durableIndex, snapshot: replica.locations.base,
+            commitTime: replica.leadership?.commitTime ?? .zero)
     }
 
     /// The nodes that are heard, this one included, ascending.

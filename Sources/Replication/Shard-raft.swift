@@ -35,7 +35,7 @@ extension Shard {
         }
         if let role = ready.role { roleChanged(replica, to: role) }
         if let noop = ready.noopAt {
-            replica.noop = noop
+            replica.leadership?.noop = noop
             let entry = Entry(
                 kind: .noop, group: replica.group, index: noop, term: replica.raft.term,
                 timestamp: time(of: replica), headers: UnsafeRawBufferPointer(start: nil, count: 0),
@@ -66,11 +66,6 @@ extension Shard {
         if isCommitNew {
             dropOvertakenSnapshot(replica)
             settleDoubt(replica)
-            if replica.awaitsCommit {
-                replica.awaitsCommit = false
-                note(.committed(replica.group, replica.raft.term), of: replica)
-            }
-            replica.lastProgress = now
             noteCommit(replica)
             enqueue(replica)
             activate(replica)
@@ -81,7 +76,7 @@ extension Shard {
             if case .forgotAcknowledged(let peer, _) = violation { forgotAcknowledged(peer) }
             output.events.append(.violation(replica.group, violation))
         }
-        if !replica.traced.isEmpty { followTraced(replica) }
+        followTraced(replica)
         if replica.isVolatile { countAtOnce(replica, hardState, persisted) }
     }
 
@@ -128,14 +123,14 @@ extension Shard {
     private func send(_ order: AppendOrder, of replica: Replica) {
         // Another store than the member's would be sent the log for nothing.
         guard follows(order.to, replica) else { return }
-        guard replica.waitingAppends[order.to]?.isEmpty ?? true else {
-            replica.waitingAppends[order.to]?.append(order)
+        guard replica.leadership?.waitingAppends[order.to]?.isEmpty ?? true else {
+            replica.leadership?.waitingAppends[order.to]?.append(order)
             return
         }
         guard let rest = sendAvailable(order, of: replica) else { return }
         var waiting = Ring<AppendOrder>()
         waiting.append(rest)
-        replica.waitingAppends[order.to] = waiting
+        replica.leadership?.waitingAppends[order.to] = waiting
         goOn(with: rest, of: replica)
     }
 
@@ -177,10 +172,10 @@ extension Shard {
 
     /// Goes on with the appends that waited for the disk.
     func sendWaitingAppends(_ replica: Replica, to node: NodeID) {
-        while let order = replica.waitingAppends[node]?.first {
-            replica.waitingAppends[node]?.popFirst()
+        while let order = replica.leadership?.waitingAppends[node]?.first {
+            replica.leadership?.waitingAppends[node]?.popFirst()
             guard let rest = sendAvailable(order, of: replica) else { continue }
-            replica.waitingAppends[node]?.prepend(rest)
+            replica.leadership?.waitingAppends[node]?.prepend(rest)
             goOn(with: rest, of: replica)
             return
         }
@@ -225,7 +220,7 @@ extension Shard {
 
     /// Starts again after what the follower has acknowledged; what still waits for the disk is superseded.
     func retransmit(_ replica: Replica, to node: NodeID) {
-        replica.waitingAppends[node] = nil
+        replica.leadership?.waitingAppends[node] = nil
         step(replica) { $0.retransmit(node, into: &$1) }
     }
 
@@ -234,68 +229,53 @@ extension Shard {
     private func roleChanged(_ replica: Replica, to role: RaftRole) {
         if role == .candidate {
             note(.campaigned(replica.group, replica.raft.term), of: replica)
-            replica.campaignedAt = now
+            replica.election.campaignedAt = now
         }
         if role == .leader {
             note(.elected(replica.group, replica.raft.term), of: replica)
-            if !replica.isVolatile { times.elections.note(now - replica.campaignedAt) }
-            replica.awaitsCommit = true
-            replica.ledSince = now
-            replica.lastProgress = now
-            replica.port = LeaderPort()
-            replica.port?.lead(term: replica.raft.term)
+            if !replica.isVolatile { times.elections.note(now - replica.election.campaignedAt) }
+            replica.leadership = Leadership(term: replica.raft.term, traffic: replica.sample.traffic, now: now)
             // Before anything that clients say.
             upgrade(replica)
             configure(replica)
             if !replica.isVolatile {
-                let before = replica.lastLeader.map { last in
+                let before = replica.election.lastLeader.map { last in
                     LostLeader(node: last.node, isUp: isUp(last.node), gap: now - last.until)
                 }
                 output.events.append(.becameLeader(replica.group, replica.raft.term, after: before))
             }
-            replica.lastLeader = nil
-        } else if replica.port != nil {
+            replica.election.lastLeader = nil
+        } else if replica.leadership != nil {
             stoppedLeading(replica)
         }
     }
 
     private func stoppedLeading(_ replica: Replica) {
         var farewells: [(GatewayID, LeaderMessage)] = []
-        replica.port?.stepDown(term: replica.raft.term, hint: replica.raft.leader, into: &farewells)
+        replica.leadership?.port.stepDown(term: replica.raft.term, hint: replica.raft.leader, into: &farewells)
         deliver(farewells, group: replica.group)
-        replica.port = nil
-        replica.proposedRules = nil
-        replica.proposedVersion = 0
-        replica.lease = nil
-        replica.noop = .zero
-        replica.awaitsCommit = false
-        replica.timed.index = .zero
-        replica.pending.removeAll()
-        replica.waitingAppends.removeAll()
-        replica.outgoingSnapshot = nil
-        replica.transferEndsAt = nil
-        replica.dismissal = (0, .zero)
-        replica.windows = replica.windows.filter { $0.key == .apply }
         endReconciliation(replica)
+        replica.leadership = nil
+        replica.windows = replica.windows.filter { $0.key == .apply }
         output.events.append(.steppedDown(replica.group, replica.raft.term))
         note(.steppedDown(replica.group, replica.raft.term))
     }
 
     private func leaderChanged(_ replica: Replica, to leader: NodeID?) {
-        let isLaterTerm = replica.raft.term > replica.knownTerm
-        if leader == nil, let last = replica.knownLeader { replica.lastLeader = (last, now) }
+        let isLaterTerm = replica.raft.term > replica.election.term
+        if leader == nil, let last = replica.knownLeader { replica.election.lastLeader = (last, now) }
         setLeader(of: replica, from: replica.knownLeader, to: leader)
         if leader == nil { noteLeaderless(replica) } else { noteLed(replica) }
         if leader == nil {
-            if replica.campaignAt == nil {
+            if replica.election.campaignAt == nil {
                 scheduleCampaign(replica, hasVoted: isLaterTerm && replica.raft.vote != nil)
             }
         } else {
-            if leader != node { replica.lastLeader = nil }
-            replica.campaignAt = nil
+            if leader != node { replica.election.lastLeader = nil }
+            replica.election.campaignAt = nil
             campaignWindow.end(replica.group)
             // Against a leader that is not believed in, but answers, campaigns go on at their slower and slower pace.
-            if leader == node || !(leader.flatMap { peers[$0]?.isSuspected } ?? false) { replica.campaignAttempts = 0 }
+            if leader == node || !(leader.flatMap { peers[$0]?.isSuspected } ?? false) { replica.election.attempts = 0 }
         }
         output.leaderChanges.append((replica.group, leader, replica.raft.term))
         if replica.group == .topology { topologyLeaderChanged(leader) }
@@ -384,8 +364,8 @@ extension Shard {
         } else if case .timeoutNow = message, replica.incomingSnapshot?.install != nil {
             return
         } else if case .appendReply = message {
-            if replica.raft.configuration.voters.contains(node) { replica.lastProgress = now }
-            replica.heard[node] = nil
+            if replica.raft.configuration.voters.contains(node) { replica.leadership?.lastProgress = now }
+            replica.followers.heard[node] = nil
             if replica.isReconciling { enqueue(replica) }
         }
         let configurations = Shard.configurations(in: entries).map {

@@ -67,7 +67,7 @@ extension Shard {
             switch pending.purpose {
             case .apply, .delivery: readRetries.insert(pending.group, at: window.retryAt)
             // What waited is sent again with the next retransmission.
-            case .follower(let node): replica.waitingAppends[node] = nil
+            case .follower(let node): replica.leadership?.waitingAppends[node] = nil
             case .snapshot, .repair, .verification, .image: break
             }
             if case .damaged(let location) = failure { noteDamage(replica, location) }

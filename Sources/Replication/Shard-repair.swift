@@ -26,6 +26,8 @@ struct DamagedEntries {
     var askAt = Instant.zero
     /// Whose turn it is to be asked.
     var asked = 0
+    /// Nothing but they keep the replica from leading.
+    var barLeading = false
 
     var isEmpty: Bool { terms.isEmpty }
 
@@ -89,7 +91,7 @@ extension Shard {
         replica.damaged.insert(location.index, location.term)
         // Who cannot apply its own log must not lead: it would never serve.
         if location.index > replica.applied && !replica.peers.isEmpty {
-            if replica.raft.mayLeadNow { replica.waitsForRepair = true }
+            if replica.raft.mayLeadNow { replica.damaged.barLeading = true }
             replica.raft.forbidLeading()
             if replica.isLeader { step(replica) { $0.quorumLost(into: &$1) } }
         }
@@ -186,10 +188,10 @@ extension Shard {
     }
 
     func repairFinished(_ replica: Replica) {
-        guard replica.waitsForRepair else { return }
-        replica.waitsForRepair = false
-        if !replica.waitsForCertainty { replica.raft.permit(voting: false, leading: true) }
-        if replica.knownLeader == nil && replica.campaignAt == nil { scheduleFirstCampaign(replica) }
+        guard replica.damaged.barLeading else { return }
+        replica.damaged.barLeading = false
+        if !replica.doubtWatch.isWaiting { replica.raft.permit(voting: false, leading: true) }
+        if replica.knownLeader == nil && replica.election.campaignAt == nil { scheduleFirstCampaign(replica) }
     }
 }
 

@@ -14,8 +14,8 @@ extension Shard {
     func upgrade(_ replica: Replica) {
         guard topology.isEnabled(.queueRules2), let machine = replica.queue else { return }
         let newest: UInt32 = topology.isEnabled(.queueRules4) ? 4 : topology.isEnabled(.queueRules3) ? 3 : 2
-        guard max(machine.version, replica.proposedVersion) < newest else { return }
-        replica.proposedVersion = newest
+        guard max(machine.version, replica.leadership?.proposedVersion ?? 0) < newest else { return }
+        replica.leadership?.proposedVersion = newest
         proposeOwn(replica) { $0.upgrade(to: newest) }
     }
 
@@ -23,8 +23,8 @@ extension Shard {
     func configure(_ replica: Replica) {
         guard isMetadataCurrent, let record = topology.queue(group: replica.group) else { return }
         let rules = QueueRules(topology.effectiveArguments(of: record), of: record)
-        guard let known = replica.proposedRules ?? replica.queue?.rules, known != rules else { return }
-        replica.proposedRules = rules
+        guard let known = replica.leadership?.proposedRules ?? replica.queue?.rules, known != rules else { return }
+        replica.leadership?.proposedRules = rules
         proposeOwn(replica) { $0.configure(rules, asOf: topology.lastApplied) }
     }
 
@@ -67,15 +67,15 @@ extension Shard {
         } else {
             replica.lastDeadLetterCall = nil
         }
-        guard deadline < replica.timeoutAt else { return }
-        replica.timeoutAt = deadline
+        guard deadline < replica.listed.timeoutAt else { return }
+        replica.listed.timeoutAt = deadline
         timeouts.insert(replica.group, at: deadline)
     }
 
     func runTimeouts() {
         while let group = timeouts.pop(due: now) {
-            guard let replica = replicas[group], replica.timeoutAt <= now else { continue }
-            replica.timeoutAt = .distantFuture
+            guard let replica = replicas[group], replica.listed.timeoutAt <= now else { continue }
+            replica.listed.timeoutAt = .distantFuture
             guard replica.isServing else { continue }
             if let due = replica.queue?.nextTimeout, due <= time(of: replica) {
                 // Applied, it comes back here.

@@ -67,8 +67,8 @@ extension Shard {
         case .configuration: writeNote(replica)
         case .snapshot:
             // A replica that could not read it at the start has nothing to put in its place: a leader's snapshot will.
-            guard !replica.needsSnapshot, replica.applied > .zero else { return }
-            replica.needsSnapshot = true
+            guard !replica.snapshots.isNeeded, replica.applied > .zero else { return }
+            replica.snapshots.isNeeded = true
             renewSnapshot(replica)
         }
         repairs.rewritten += 1
@@ -81,9 +81,9 @@ extension Shard {
         stayActive(replica)
         if replica.applied > replica.locations.base {
             takeSnapshotNow(replica)
-        } else if replica.ownSnapshot == nil, replica.incomingSnapshot == nil, let state = state(of: replica) {
+        } else if replica.snapshots.writing == nil, replica.incomingSnapshot == nil, let state = state(of: replica) {
             takeSnapshot(replica, state, live: state.liveIndices)
         }
-        if replica.ownSnapshot != nil { replica.needsSnapshot = false }
+        if replica.snapshots.writing != nil { replica.snapshots.isNeeded = false }
     }
 }

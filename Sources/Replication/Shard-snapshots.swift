@@ -11,6 +11,14 @@ struct OwnSnapshot {
     var live: [ClosedRange<LogIndex>]
 }
 
+/// When a replica takes a snapshot, and the one that it is taking.
+struct OwnSnapshots {
+    var policy: SnapshotPolicy
+    /// The one on the disk is damaged, and another is to take its place as soon as that can be.
+    var isNeeded = false
+    var writing: OwnSnapshot?
+}
+
 // Snapshots of this node's own replicas: the state without bodies goes into the node log, and the entries that the
 // state does not need any more are given up.
 extension Shard {
@@ -20,14 +28,14 @@ extension Shard {
     /// Takes a snapshot when it sets enough free.
     func considerSnapshot(_ replica: Replica) {
         let byteCount = replica.locations.byteCount
-        guard replica.snapshotPolicy.isPending(byteCount: byteCount, applied: replica.applied) else { return }
+        guard replica.snapshots.policy.isPending(byteCount: byteCount, applied: replica.applied) else { return }
         stayActive(replica)
-        guard replica.ownSnapshot == nil,
-            replica.snapshotPolicy.isDue(byteCount: byteCount, applied: replica.applied, now: now),
+        guard replica.snapshots.writing == nil,
+            replica.snapshots.policy.isDue(byteCount: byteCount, applied: replica.applied, now: now),
             canTakeSnapshot(replica), let state = state(of: replica)
         else { return }
         let live = state.liveIndices
-        let isWorth = replica.snapshotPolicy.check(
+        let isWorth = replica.snapshots.policy.check(
             byteCount: byteCount, liveBytes: replica.locations.byteCount(in: live),
             snapshotSize: state.approximateSize, applied: replica.applied, now: now)
         if isWorth { takeSnapshot(replica, state, live: live) }
@@ -35,7 +43,7 @@ extension Shard {
 
     /// Takes a snapshot, worth it or not.
     func takeSnapshotNow(_ replica: Replica) {
-        guard replica.ownSnapshot == nil, canTakeSnapshot(replica), let state = state(of: replica) else { return }
+        guard replica.snapshots.writing == nil, canTakeSnapshot(replica), let state = state(of: replica) else { return }
         takeSnapshot(replica, state, live: state.liveIndices)
     }
 
@@ -49,15 +57,15 @@ extension Shard {
 
     func takeSnapshot(_ replica: Replica, _ state: GroupState, live: [ClosedRange<LogIndex>]) {
         guard let term = replica.raft.term(at: replica.applied) else { return }
-        replica.ownSnapshot = OwnSnapshot(index: replica.applied, term: term, live: live)
+        replica.snapshots.writing = OwnSnapshot(index: replica.applied, term: term, live: live)
         work(.encode(state), size: state.approximateSize, for: .own(replica.applied), replica)
     }
 
     /// The state of a snapshot of this node's own is encoded: it goes to the disk, unless a leader's has come between.
     func ownSnapshotEncoded(_ replica: Replica, at index: LogIndex, _ state: Bytes?) {
-        guard let snapshot = replica.ownSnapshot, snapshot.index == index else { return }
+        guard let snapshot = replica.snapshots.writing, snapshot.index == index else { return }
         guard let state, replica.incomingSnapshot == nil, index >= replica.locations.base else {
-            replica.ownSnapshot = nil
+            replica.snapshots.writing = nil
             if state == nil { output.events.append(.snapshotTooLarge(replica.group)) }
             return
         }
@@ -86,15 +94,15 @@ extension Shard {
 
     /// A snapshot of this node's own is durable: the log begins behind it.
     func snapshotDurable(_ replica: Replica) {
-        guard let snapshot = replica.ownSnapshot else { return }
-        replica.ownSnapshot = nil
+        guard let snapshot = replica.snapshots.writing else { return }
+        replica.snapshots.writing = nil
         guard snapshot.index > replica.locations.base else { return }
         // Entries that leave the log could reach a follower only with a whole snapshot.
         if replica.raft.hasSpareBacklog { serveSpares(replica) }
         release(replica.locations.compact(through: snapshot.index, live: snapshot.live))
         replica.raft.compact(through: snapshot.index)
         dropUnneeded(replica)
-        replica.snapshotPolicy.taken(byteCount: replica.locations.byteCount)
+        replica.snapshots.policy.taken(byteCount: replica.locations.byteCount)
         output.events.append(.snapshotTaken(replica.group, snapshot.index))
     }
 

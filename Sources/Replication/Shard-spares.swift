@@ -8,22 +8,23 @@ extension Shard {
     /// Who gets the next entry at once. The topology's all do, as every node's clients wait for them; so do those of
     /// large entries, of which there are few to save.
     func recipients(_ replica: Replica) -> RaftCore.Recipients {
-        let isLarge = replica.pending.byteCount >= configuration.spareBytesLimit / 2
-        guard replica.group != .topology, replica.isServing, !isLarge, now >= replica.thriftyFrom else { return .all }
-        return .quorum(turn: replica.quorumTurn)
+        let isLarge = replica.leadership?.pending.byteCount ?? 0 >= configuration.spareBytesLimit / 2
+        guard replica.group != .topology, replica.isServing, !isLarge else { return .all }
+        return replica.thrift.recipients(at: now)
     }
 
     /// Notes a new entry, which followers that the quorum does without do not have yet.
     func noteSpares(_ replica: Replica, _ entry: Entry) {
         guard replica.raft.hasSpareBacklog else { return }
-        replica.spareBytes += entry.bytes.count
-        if replica.spareSince == nil {
-            replica.spareSince = now
-            awaitSpares(of: replica)
-        }
-        guard replica.spareBytes >= configuration.spareBytesLimit else { return }
+        if replica.thrift.heldSince == nil { awaitSpares(of: replica) }
+        replica.thrift.hold(bytes: entry.bytes.count, at: now)
+        guard replica.thrift.heldBytes >= configuration.spareBytesLimit else { return }
         serveSpares(replica)
-        if now - replica.lastProgress < configuration.quorumPatience { replica.thriftPause = .zero }
+        if !isQuorumLate(replica) { replica.thrift.quorumWasQuick() }
+    }
+
+    private func isQuorumLate(_ replica: Replica) -> Bool {
+        now - (replica.leadership?.lastProgress ?? now) >= configuration.quorumPatience
     }
 
     func runSpares() {
@@ -33,36 +34,28 @@ extension Shard {
         spared.removeAll(keepingCapacity: true)
         for group in due {
             guard let replica = replicas[group] else { continue }
-            replica.isSpared = false
-            guard let since = replica.spareSince else { continue }
-            let isSlow = replica.raft.hasUncommitted && now - replica.lastProgress >= configuration.quorumPatience
+            replica.listed.isSpared = false
+            guard let since = replica.thrift.heldSince else { continue }
+            let isSlow = replica.raft.hasUncommitted && isQuorumLate(replica)
             guard isSlow || now - since >= configuration.spareDelay else {
                 awaitSpares(of: replica)
                 continue
             }
             serveSpares(replica)
-            if isSlow {
-                replica.quorumTurn += 1
-                replica.thriftPause = min(
-                    max(replica.thriftPause * 2, configuration.spareDelay), configuration.thriftPauseLimit)
-                replica.thriftyFrom = now + replica.thriftPause
-            } else {
-                replica.thriftPause = .zero
-            }
+            if isSlow { replica.thrift.quorumWasSlow(at: now, configuration) } else { replica.thrift.quorumWasQuick() }
         }
     }
 
     private func awaitSpares(of replica: Replica) {
         nextSpares = min(nextSpares, now + configuration.quorumPatience)
-        guard !replica.isSpared else { return }
-        replica.isSpared = true
+        guard !replica.listed.isSpared else { return }
+        replica.listed.isSpared = true
         spared.append(replica.group)
     }
 
     /// Sends what was held back from followers.
     func serveSpares(_ replica: Replica) {
-        replica.spareSince = nil
-        replica.spareBytes = 0
+        replica.thrift.release()
         step(replica) { $0.replicateToSpares(into: &$1) }
         // The sweep sends it again should it be lost.
         activate(replica)

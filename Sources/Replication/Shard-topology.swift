@@ -42,7 +42,9 @@ extension Shard {
     private func forward(_ requests: [Bytes]) {
         guard let replica = replicas[.topology], let leader = replica.knownLeader else { return }
         if leader == node {
-            for request in requests { take(request, into: replica) }
+            for request in requests {
+                submit(CommandBatch(headers: request, bodies: Bytes(), commandCount: 1), to: replica)
+            }
         } else {
             // One by one, as together they may be more than an entry holds.
             for request in requests {
@@ -59,19 +61,12 @@ extension Shard {
         if !due.isEmpty { forward(due) }
     }
 
-    private func take(_ request: Bytes, into replica: Replica) {
-        guard replica.isLeader else { return }
-        replica.pending.append(CommandBatch(headers: request, bodies: Bytes(), commandCount: 1))
-        enqueue(replica)
-    }
-
     func received(topologyCommands content: Bytes, from node: NodeID) throws(DecodingFailure) {
         let count = try content.withUnsafeBytes { buffer throws(DecodingFailure) in
             try TopologyRequest.validate(buffer)
         }
-        guard let replica = replicas[.topology], replica.isLeader, count > 0 else { return }
-        replica.pending.append(CommandBatch(headers: content, bodies: Bytes(), commandCount: count))
-        enqueue(replica)
+        guard let replica = replicas[.topology], count > 0 else { return }
+        submit(CommandBatch(headers: content, bodies: Bytes(), commandCount: count), to: replica)
     }
 
     func runTopologyTimeouts() {

@@ -21,42 +21,43 @@ extension Shard {
 
     /// The last commands that came for the group hold a traced message. Does nothing where this node does not lead it.
     public func trace(_ trace: String, in group: GroupID) {
-        guard let replica = replicas[group], replica.isLeader else { return }
-        if replica.traced.count == Shard.tracedLimit { replica.traced.removeFirst() }
-        replica.traced.append(TracedEntry(trace: trace, waiting: replica.pending.batchCount))
+        guard let replica = replicas[group], let leadership = replica.leadership else { return }
+        if leadership.traced.count == Shard.tracedLimit { leadership.traced.removeFirst() }
+        leadership.traced.append(TracedEntry(trace: trace, waiting: leadership.pending.batchCount))
         // What came from another node is in the log by now.
-        guard replica.pending.isEmpty else { return }
+        guard leadership.pending.isEmpty else { return }
         noteTraced(replica, in: replica.raft.lastIndex, batches: 0)
         followTraced(replica)
     }
 
     /// An entry was made of so many batches.
     func noteTraced(_ replica: Replica, in index: LogIndex, batches: Int) {
-        for place in replica.traced.indices where replica.traced[place].index == .zero {
-            replica.traced[place].waiting -= batches
-            guard replica.traced[place].waiting <= 0 else { continue }
-            replica.traced[place].index = index
-            note(.appended, of: replica.traced[place], replica)
+        guard let leadership = replica.leadership else { return }
+        for place in leadership.traced.indices where leadership.traced[place].index == .zero {
+            leadership.traced[place].waiting -= batches
+            guard leadership.traced[place].waiting <= 0 else { continue }
+            leadership.traced[place].index = index
+            note(.appended, of: leadership.traced[place], replica)
         }
     }
 
     /// Looks how far the traced entries have got.
     func followTraced(_ replica: Replica) {
-        guard replica.isLeader else { return replica.traced.removeAll() }
+        guard let leadership = replica.leadership, !leadership.traced.isEmpty else { return }
         let members = [node] + replica.peers
-        for place in replica.traced.indices where replica.traced[place].index > .zero {
-            let entry = replica.traced[place]
+        for place in leadership.traced.indices where leadership.traced[place].index > .zero {
+            let entry = leadership.traced[place]
             for member in members where !entry.stored.contains(member) {
                 let stored = member == node ? replica.raft.durableIndex : replica.match(of: member)
                 guard stored >= entry.index else { continue }
-                replica.traced[place].stored.append(member)
+                leadership.traced[place].stored.append(member)
                 note(.stored, of: entry, replica, on: member)
             }
             guard !entry.isCommitted, replica.raft.commit >= entry.index else { continue }
-            replica.traced[place].isCommitted = true
+            leadership.traced[place].isCommitted = true
             note(.committed, of: entry, replica)
         }
-        replica.traced.removeAll { $0.isCommitted && $0.stored.count >= members.count }
+        leadership.traced.removeAll { $0.isCommitted && $0.stored.count >= members.count }
     }
 
     private func note(_ step: TraceStep, of entry: TracedEntry, _ replica: Replica, on member: NodeID? = nil) {

@@ -5,16 +5,9 @@ import Topology
 extension Shard {
     /// Adds what has left a queue since it was looked at last.
     func noteEndings(_ replica: Replica) {
-        guard let traffic = replica.queue?.traffic, traffic.ended != replica.toldEnded else { return }
-        count(replica) { $0.add(traffic.endings, since: replica.toldEndings) }
-        skipEndings(replica)
-    }
-
-    /// Another node has counted what left a queue until now.
-    func skipEndings(_ replica: Replica) {
-        guard let traffic = replica.queue?.traffic else { return }
-        replica.toldEnded = traffic.ended
-        replica.toldEndings = traffic.endings
+        guard let traffic = replica.queue?.traffic, let leadership = replica.leadership else { return }
+        count(replica) { $0.add(traffic.endings, since: leadership.counted.endings) }
+        leadership.counted = traffic
     }
 
     /// A queue goes with all that it has.

@@ -30,10 +30,10 @@ extension Shard {
     // MARK: The leader's side
 
     func isSendingSnapshot(_ replica: Replica) -> Bool {
-        guard let outgoing = replica.outgoingSnapshot else { return false }
+        guard let outgoing = replica.leadership?.outgoingSnapshot else { return false }
         // One that is being encoded ends by itself.
         if outgoing.state == nil || now - outgoing.lastProgress < OutgoingSnapshot.patience { return true }
-        replica.outgoingSnapshot = nil
+        replica.leadership?.outgoingSnapshot = nil
         return false
     }
 
@@ -47,14 +47,14 @@ extension Shard {
                 let term = replica.raft.term(at: replica.applied), let state = state(of: replica)
             else { return }
             let name = SnapshotName(index: replica.applied, term: term)
-            replica.outgoingSnapshot = OutgoingSnapshot(
+            replica.leadership?.outgoingSnapshot = OutgoingSnapshot(
                 name: name, live: state.liveIndices, configuration: configuration(of: replica, at: name.index),
                 lastProgress: now)
             work(.encode(state), size: state.approximateSize, for: .offer(name), replica)
         }
-        guard let outgoing = replica.outgoingSnapshot else { return }
+        guard let outgoing = replica.leadership?.outgoingSnapshot else { return }
         guard let state = outgoing.state else {
-            replica.outgoingSnapshot?.waiting.insert(node)
+            replica.leadership?.outgoingSnapshot?.waiting.insert(node)
             return
         }
         let offer = SnapshotOffer(
@@ -72,31 +72,33 @@ extension Shard {
 
     /// The state of a snapshot that followers wait for is encoded.
     func offerEncoded(_ replica: Replica, _ name: SnapshotName, _ state: Bytes?) {
-        guard let outgoing = replica.outgoingSnapshot, outgoing.name == name, outgoing.state == nil else { return }
+        guard let outgoing = replica.leadership?.outgoingSnapshot, outgoing.name == name, outgoing.state == nil else {
+            return
+        }
         guard let state else {
-            replica.outgoingSnapshot = nil
+            replica.leadership?.outgoingSnapshot = nil
             output.events.append(.snapshotTooLarge(replica.group))
             return
         }
-        replica.outgoingSnapshot?.state = state
-        replica.outgoingSnapshot?.lastProgress = now
+        replica.leadership?.outgoingSnapshot?.state = state
+        replica.leadership?.outgoingSnapshot?.lastProgress = now
         for node in replica.peers where outgoing.waiting.contains(node) { offerSnapshot(replica, to: node) }
     }
 
     private func answer(
         _ replica: Replica, _ name: SnapshotName, after: LogIndex, offset: Int, to node: NodeID
     ) {
-        guard replica.isLeader, isSendingSnapshot(replica), let outgoing = replica.outgoingSnapshot,
+        guard replica.isLeader, isSendingSnapshot(replica), let outgoing = replica.leadership?.outgoingSnapshot,
             outgoing.name == name, let state = outgoing.state
         else { return }
-        replica.outgoingSnapshot?.asked(by: node, after: after, offset: offset, now: now)
-        replica.heard[node] = nil
+        replica.leadership?.outgoingSnapshot?.asked(by: node, after: after, offset: offset, now: now)
+        replica.followers.heard[node] = nil
         activate(replica)
         guard outgoing.reading[node] == nil else { return }
         let locations = livePart(of: outgoing, in: replica, after: after)
         guard locations.isEmpty else {
             let id = request(locations, of: replica.group, for: .snapshot(to: node, after: after))
-            replica.outgoingSnapshot?.reading[node] = id
+            replica.leadership?.outgoingSnapshot?.reading[node] = id
             return
         }
         if after < name.index {
@@ -134,14 +136,16 @@ extension Shard {
         _ id: UInt64, _ result: Result<[Entry], EntryReadFailure>, _ replica: Replica, to node: NodeID,
         after: LogIndex
     ) {
-        guard replica.isLeader, let outgoing = replica.outgoingSnapshot, outgoing.reading[node] == id else { return }
-        replica.outgoingSnapshot?.reading[node] = nil
+        guard replica.isLeader, let outgoing = replica.leadership?.outgoingSnapshot, outgoing.reading[node] == id else {
+            return
+        }
+        replica.leadership?.outgoingSnapshot?.reading[node] = nil
         // What could not be read is asked for again: it has moved, or the device failed. What could goes ahead of it.
         if case .failure(.damaged(let location)) = result {
             noteDamage(replica, location)
             // It was acknowledged since, so nobody else may have it any more: a newer snapshot does without it.
             if replica.isLeader && !replica.refersTo(location.index) {
-                replica.outgoingSnapshot = nil
+                replica.leadership?.outgoingSnapshot = nil
                 offerSnapshot(replica, to: node)
             }
         }
@@ -221,7 +225,7 @@ extension Shard {
             writing[entry.index] = entry.term
         }
         if !entries.isEmpty {
-            replica.doubtTerm = replica.raft.term
+            replica.doubtWatch.term = replica.raft.term
             if replica.doubt.transferredThrough < name.index {
                 replica.doubt.transferredThrough = name.index
                 writeNote(replica)
@@ -351,7 +355,7 @@ extension Shard {
                 from: install.leader, into: &$1)
         }
         // A campaign that fell due meanwhile was passed over.
-        if replica.knownLeader == nil && replica.campaignAt == nil { scheduleFirstCampaign(replica) }
+        if replica.knownLeader == nil && replica.election.campaignAt == nil { scheduleFirstCampaign(replica) }
         settleInstall(of: name, replica)
         for held in install.held { receive(held.message, held.entries, replica, from: held.from) }
     }
@@ -386,7 +390,7 @@ extension Shard {
         replica.windows.removeAll()
         put(install.state, at: index, into: replica)
         replica.applied = index
-        replica.snapshotPolicy.taken(byteCount: replica.locations.byteCount)
+        replica.snapshots.policy.taken(byteCount: replica.locations.byteCount)
         replica.damaged.forget { $0 <= index && !replica.refersTo($0) }
         if replica.damaged.isEmpty { repairFinished(replica) }
         output.events.append(.snapshotInstalled(replica.group, index, from: install.leader))

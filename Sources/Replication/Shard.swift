@@ -315,14 +315,14 @@ public final class Shard {
     }
 
     func enqueue(_ replica: Replica) {
-        guard !replica.isQueued else { return }
-        replica.isQueued = true
+        guard !replica.listed.isQueued else { return }
+        replica.listed.isQueued = true
         queued.append(replica.group)
     }
 
     /// Puts the group under the sweep's eye until it is quiet again.
     func activate(_ replica: Replica) {
-        replica.lastActivity = now
+        replica.election.lastActivity = now
         stayActive(replica)
     }
 
@@ -341,22 +341,22 @@ public final class Shard {
         var postponed: [GroupID] = []
         while let group = queued.popFirst() {
             guard let replica = replicas[group] else { continue }
-            replica.isQueued = false
+            replica.listed.isQueued = false
             apply(replica, budget: &budget)
             propose(replica)
             if replica.isReconciling { reconcile(replica) }
             answerStatusReads(replica)
             if group == .topology { metadataAdvanced() }
             flushPort(replica)
-            if replica.refersToNothing && !(replica.port?.isPostponed ?? false) { dropUnneeded(replica) }
+            if replica.refersToNothing && !(replica.leadership?.port.isPostponed ?? false) { dropUnneeded(replica) }
             // Every node waits for its copy of the topology, so its followers learn of a commit at once.
             if group == .topology && replica.raft.needsCommitBroadcast {
                 step(replica) { $0.broadcastCommit(into: &$1) }
             }
             let isUnfinished =
-                (budget == 0 && replica.applied < replica.raft.commit) || replica.port?.isPostponed ?? false
-            if isUnfinished && !replica.isQueued {
-                replica.isQueued = true
+                (budget == 0 && replica.applied < replica.raft.commit) || replica.leadership?.port.isPostponed ?? false
+            if isUnfinished && !replica.listed.isQueued {
+                replica.listed.isQueued = true
                 postponed.append(group)
             }
         }

@@ -12,11 +12,15 @@ public struct ShardTimes: Hashable, Sendable {
 }
 
 extension Shard {
-    /// Leader only: entries were committed.
+    /// Entries were committed.
     func noteCommit(_ replica: Replica) {
-        guard replica.timed.index > .zero, replica.raft.commit >= replica.timed.index else { return }
-        replica.commitTime = now - replica.timed.since
-        times.commits.note(replica.commitTime)
-        replica.timed.index = .zero
+        guard let leadership = replica.leadership else { return }
+        if leadership.awaitsCommit { note(.committed(replica.group, replica.raft.term), of: replica) }
+        leadership.awaitsCommit = false
+        leadership.lastProgress = now
+        guard let timed = leadership.timed, replica.raft.commit >= timed.index else { return }
+        leadership.commitTime = now - timed.since
+        times.commits.note(leadership.commitTime)
+        leadership.timed = nil
     }
 }

@@ -30,6 +30,19 @@ import Topology
         nodes[1].topology.queue(group: queue.group) != nil
     }
 
+    @Test func aNewLeaderDoesNotCountAgainWhatLeftBeforeItsTime() throws {
+        let nodes = founded()
+        let queue = try #require(nodes.declareQueue())
+        let client = ToyClient(queue, nodes)
+        client.publish("a")
+        client.purge()
+        nodes.advance(milliseconds: 100)
+        nodes.cut(NodeID(1))
+        nodes.advance(milliseconds: 500)
+        #expect([2, 3].contains { nodes[$0].replicaState(of: queue.group)?.isServing ?? false })
+        #expect(nodes.shards.map(\.departures.quorum.purged) == [1, 0, 0])
+    }
+
     /// Somebody sets the clocks of all nodes back.
     @Test func messagesExpireInTimeWhateverClocksSay() throws {
         let nodes = founded()
