@@ -82,7 +82,7 @@ extension Shard {
         guard !replica.damaged.isEmpty else { return }
         let isWhole = recovered.usableEntries.count == recovered.entries.count
         replica.damaged.barLeading = recovered.mayVote && isWhole
-        repairs.found += recovered.damaged.count + recovered.missing.count
+        reports.repairs.found += recovered.damaged.count + recovered.missing.count
         let index = replica.damaged.first(1)[0].index
         output.events.append(.entryDamaged(replica.group, index, at: replica.locations[index]))
         activate(replica)

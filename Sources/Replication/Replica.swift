@@ -48,8 +48,6 @@ final class Replica {
     var lastDeadLetterCall: Instant?
     /// The table of the entry that was last delivered from.
     private var lastTable: (index: LogIndex, term: Term, table: MessageTable)?
-    /// What was committed when this process first heard a leader of the group.
-    var commitAtStart: LogIndex?
 
     /// There from the step in which the core wins until the one in which it steps down.
     var leadership: Leadership?

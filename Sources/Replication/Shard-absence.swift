@@ -11,6 +11,14 @@ struct AbsenceInquiry {
     let hasWitnesses: Bool
 }
 
+/// Nodes that are not heard.
+struct Absences {
+    /// By when they are given up.
+    var due = DeadlineQueue<NodeID>()
+    /// What the others say of them.
+    var inquiries: [NodeID: AbsenceInquiry] = [:]
+}
+
 // Queues that one node alone has go when it is gone for good, as whoever publishes to them waits, and so does what its
 // clients hold. One witness is not enough for that: a link may be down where the node and its clients are well. A
 // process that has ended is given up as soon as nobody hears it, so that clients who come back find everything free.
@@ -22,14 +30,18 @@ extension Shard {
 
     /// A node is not heard: should it stay away, what it alone has goes.
     func awaitReturn(of peer: NodeID) {
-        absences[peer] = nil
+        absences.inquiries[peer] = nil
         let isFresh = peers[peer].map { $0.end == .alleged && now - $0.lostAt < configuration.lossDelay } ?? false
-        losses.insert(peer, at: now + (isFresh ? Shard.endInterval : configuration.lossDelay))
+        absences.due.insert(peer, at: now + (isFresh ? Shard.endInterval : configuration.lossDelay))
     }
 
-    func considerLoss(of peer: NodeID) {
+    func runAbsences() {
+        while let peer = absences.due.pop(due: now) { considerLoss(of: peer) }
+    }
+
+    private func considerLoss(of peer: NodeID) {
         guard let state = peers[peer], !state.isUp, state.end == .alleged || ownsQueues(peer) != nil else {
-            absences[peer] = nil
+            absences.inquiries[peer] = nil
             return
         }
         // Where the connection stands, the process may merely stand still.
@@ -38,9 +50,11 @@ extension Shard {
             return awaitReturn(of: peer)
         }
         if state.end != .certain {
-            guard let inquiry = absences[peer] else { return inquire(about: peer) }
+            guard let inquiry = absences.inquiries[peer] else { return inquire(about: peer) }
             let isOpen = inquiry.open.contains { isUp($0) } && now - inquiry.askedAt < Shard.answerPatience
-            if isOpen && !inquiry.isHeard { return losses.insert(peer, at: inquiry.askedAt + Shard.answerPatience) }
+            if isOpen && !inquiry.isHeard {
+                return absences.due.insert(peer, at: inquiry.askedAt + Shard.answerPatience)
+            }
             if inquiry.isHeard || !inquiry.hasWitnesses && now - state.lostAt < silence {
                 return awaitReturn(of: peer)
             }
@@ -63,14 +77,14 @@ extension Shard {
     private func inquire(about peer: NodeID) {
         // Older releases do not know the question.
         let others = topology.isEnabled(.returningStores) ? peerNodes.filter { $0 != peer && isUp($0) } : []
-        absences[peer] = AbsenceInquiry(askedAt: now, open: Set(others), hasWitnesses: !others.isEmpty)
+        absences.inquiries[peer] = AbsenceInquiry(askedAt: now, open: Set(others), hasWitnesses: !others.isEmpty)
         for other in others {
-            outboxes[other]?.outbox.append(.absenceInquiry, group: .topology) {
+            peers.outboxes[other]?.outbox.append(.absenceInquiry, group: .topology) {
                 $0.write(peer.rawValue)
                 $0.write(UInt8(0))
             }
         }
-        losses.insert(peer, at: others.isEmpty ? now : now + Shard.answerPatience)
+        absences.due.insert(peer, at: others.isEmpty ? now : now + Shard.answerPatience)
     }
 
     /// The node that it is about, and whether the sender hears it.
@@ -84,7 +98,7 @@ extension Shard {
     func received(absenceInquiry content: Bytes, from asker: NodeID) throws(DecodingFailure) {
         let (peer, _) = try Shard.decodeAbsence(content)
         let isHeard = isUp(peer)
-        outboxes[asker]?.outbox.append(.absenceAnswer, group: .topology) {
+        peers.outboxes[asker]?.outbox.append(.absenceAnswer, group: .topology) {
             $0.write(peer.rawValue)
             $0.write(UInt8(isHeard ? 1 : 0))
         }
@@ -92,8 +106,8 @@ extension Shard {
 
     func received(absenceAnswer content: Bytes, from witness: NodeID) throws(DecodingFailure) {
         let (peer, isHeard) = try Shard.decodeAbsence(content)
-        guard absences[peer]?.open.remove(witness) != nil else { return }
-        if isHeard { absences[peer]?.isHeard = true }
-        losses.insert(peer, at: now)
+        guard absences.inquiries[peer]?.open.remove(witness) != nil else { return }
+        if isHeard { absences.inquiries[peer]?.isHeard = true }
+        absences.due.insert(peer, at: now)
     }
 }

@@ -21,7 +21,7 @@ extension Shard {
         if replica.isVolatile {
             // Its entries are committed at once; what bounds them in memory is the disk.
             if barriers.entryBytes < configuration.backlogLimit { return true }
-            awaitingDisk.insert(replica.group)
+            agenda.awaitingDisk.insert(replica.group)
             return false
         }
         guard replica.raft.lastIndex > replica.raft.commit else { return true }
@@ -37,9 +37,9 @@ extension Shard {
 
     /// The disk has caught up with some records.
     func resumeAwaitingDisk() {
-        guard !awaitingDisk.isEmpty, barriers.entryBytes < configuration.backlogLimit else { return }
-        let waiting = awaitingDisk.sorted()
-        awaitingDisk.removeAll()
+        guard !agenda.awaitingDisk.isEmpty, barriers.entryBytes < configuration.backlogLimit else { return }
+        let waiting = agenda.awaitingDisk.sorted()
+        agenda.awaitingDisk.removeAll()
         for group in waiting {
             guard let replica = replicas[group] else { continue }
             requestPart(replica)
@@ -97,13 +97,13 @@ extension Shard {
 
     /// Entries were applied of which recovery found some.
     func noteReplay(_ replica: Replica, _ count: Int) {
-        recovery.replayed(replica.group, count)
+        origin.recovery.replayed(replica.group, count)
         // What a leader has made the log drop cannot be applied any more.
-        guard let found = recovery[replica.group],
+        guard let found = origin.recovery[replica.group],
             replica.applied >= min(found.lastIndex, replica.raft.lastIndex)
         else { return }
         replica.isCatchingUp = false
-        recovery.caughtUp(
+        origin.recovery.caughtUp(
             replica.group, leader: found.lastIndex > found.snapshotIndex ? replica.knownLeader : nil, now: now)
     }
 

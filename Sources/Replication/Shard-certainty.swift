@@ -43,7 +43,7 @@ extension Shard {
     ///   time.
     public func confirmMetadata(now: Instant) -> UInt64 {
         self.now = now
-        let patience = certainty.isLeaderSilent ? Shard.shortPatience : Shard.certaintyPatience
+        let patience = metadata.questions.isLeaderSilent ? Shard.shortPatience : Shard.certaintyPatience
         return open(MetadataQuestion(index: nil, behind: [], deadline: now + patience)) { askLeader($0) }
     }
 
@@ -62,8 +62,8 @@ extension Shard {
 
     private func open(_ question: MetadataQuestion, _ ask: (UInt64) -> Void) -> UInt64 {
         let number = nextQuestion()
-        certainty.open[number] = question
-        certainty.nextLook = min(certainty.nextLook, now + Shard.questionInterval)
+        metadata.questions.open[number] = question
+        metadata.questions.nextLook = min(metadata.questions.nextLook, now + Shard.questionInterval)
         ask(number)
         settle(number)
         return number
@@ -76,7 +76,7 @@ extension Shard {
         } else if knowsQuestions(leader) {
             inquire(number, through: .zero, of: leader)
         } else {
-            certainty.open[number]?.index = topologyApplied
+            metadata.questions.open[number]?.index = topologyApplied
         }
     }
 
@@ -92,7 +92,7 @@ extension Shard {
     }
 
     private func send(_ kind: PeerMessageKind, _ number: UInt64, _ index: LogIndex, to other: NodeID) {
-        outboxes[other]?.outbox.append(kind, group: .topology, sizeHint: 16) {
+        peers.outboxes[other]?.outbox.append(kind, group: .topology, sizeHint: 16) {
             $0.write(number)
             $0.write(index.rawValue)
         }
@@ -104,7 +104,7 @@ extension Shard {
         let (number, index) = try Shard.decodeMetadataQuestion(content)
         guard let replica = replicas[.topology] else { return }
         if index > .zero {
-            certainty.owed.append((asker, number, index))
+            metadata.questions.owed.append((asker, number, index))
             payMetadataDebts()
         } else if replica.isLeader {
             ask(replica, for: .metadata(asker, question: number))
@@ -114,16 +114,16 @@ extension Shard {
     /// The leader is confirmed, and has applied what there was when it was asked.
     func tellMetadata(to asker: NodeID, question: UInt64) {
         guard asker == node else { return send(.metadataAnswer, question, topologyApplied, to: asker) }
-        certainty.open[question]?.index = topologyApplied
+        metadata.questions.open[question]?.index = topologyApplied
         settle(question)
     }
 
     func received(metadataAnswer content: Bytes, from other: NodeID) throws(DecodingFailure) {
         let (number, index) = try Shard.decodeMetadataQuestion(content)
-        certainty.isLeaderSilent = false
-        guard let question = certainty.open[number] else { return }
-        if question.index == nil { certainty.open[number]?.index = index }
-        certainty.open[number]?.behind.remove(other)
+        metadata.questions.isLeaderSilent = false
+        guard let question = metadata.questions.open[number] else { return }
+        if question.index == nil { metadata.questions.open[number]?.index = index }
+        metadata.questions.open[number]?.behind.remove(other)
         settle(number)
     }
 
@@ -139,13 +139,13 @@ extension Shard {
 
     /// Something of the metadata was applied here.
     func metadataAdvanced() {
-        if !certainty.owed.isEmpty { payMetadataDebts() }
-        guard !certainty.open.isEmpty else { return }
-        for number in certainty.open.keys.sorted() { settle(number) }
+        if !metadata.questions.owed.isEmpty { payMetadataDebts() }
+        guard !metadata.questions.open.isEmpty else { return }
+        for number in metadata.questions.open.keys.sorted() { settle(number) }
     }
 
     private func payMetadataDebts() {
-        certainty.owed.removeAll { asker, number, index in
+        metadata.questions.owed.removeAll { asker, number, index in
             guard index <= topologyApplied else { return false }
             send(.metadataAnswer, number, index, to: asker)
             return true
@@ -153,28 +153,28 @@ extension Shard {
     }
 
     private func settle(_ number: UInt64) {
-        guard let question = certainty.open[number], let index = question.index, index <= topologyApplied,
+        guard let question = metadata.questions.open[number], let index = question.index, index <= topologyApplied,
             question.behind.isEmpty
         else { return }
-        certainty.open[number] = nil
-        certainty.isLeaderSilent = false
+        metadata.questions.open[number] = nil
+        metadata.questions.isLeaderSilent = false
         output.metadataAnswers.append((number, true))
     }
 
     func runMetadataQuestions() {
-        guard certainty.nextLook <= now else { return }
-        certainty.nextLook = certainty.open.isEmpty ? .distantFuture : now + Shard.questionInterval
-        certainty.owed.removeAll { !isUp($0.asker) }
-        for (number, question) in certainty.open.sorted(by: { $0.key < $1.key }) {
+        guard metadata.questions.nextLook <= now else { return }
+        metadata.questions.nextLook = metadata.questions.open.isEmpty ? .distantFuture : now + Shard.questionInterval
+        metadata.questions.owed.removeAll { !isUp($0.asker) }
+        for (number, question) in metadata.questions.open.sorted(by: { $0.key < $1.key }) {
             guard question.deadline > now else {
-                certainty.open[number] = nil
-                if question.behind.isEmpty { certainty.isLeaderSilent = true }
+                metadata.questions.open[number] = nil
+                if question.behind.isEmpty { metadata.questions.isLeaderSilent = true }
                 output.metadataAnswers.append((number, false))
                 continue
             }
             if question.index == nil { askLeader(number) }
             // Who is not heard any more may come back with old metadata, and asks the leader then.
-            for other in question.behind where !isUp(other) { certainty.open[number]?.behind.remove(other) }
+            for other in question.behind where !isUp(other) { metadata.questions.open[number]?.behind.remove(other) }
             settle(number)
         }
     }

@@ -20,6 +20,14 @@ struct StatusRead {
     var index: LogIndex?
 }
 
+/// What a shard has asked.
+struct Questions {
+    /// See `Shard.nextQuestion`.
+    var last: UInt64 = 0
+    /// Looked up by number only, never iterated.
+    var statusReads: [UInt64: StatusRead] = [:]
+}
+
 /// A node whose sessions at a queue are suspended, and the incarnation they belong to.
 struct SessionExpiry {
     var group: GroupID
@@ -54,21 +62,23 @@ extension Shard {
     /// Bytes of this node's queue clients' commands that may be forwarded to a leader in this tick, without bound when
     /// it is here; nil while the link has more than it can take.
     public func commandRoom(to leader: NodeID) -> Int? {
-        guard let peer = peers[leader], let box = outboxes[leader] else { return Int.max }
+        guard let peer = peers[leader], let box = peers.outboxes[leader] else { return Int.max }
         if peer.isBackedUp { return nil }
         return peer.isAppendsTurn ? 0 : max(0, configuration.tickBytesLimit - box.outbox.byteCount)
     }
 
     /// Sends this node's queue client's message to a leader elsewhere.
     public func forward(_ message: ClientMessage, group: GroupID, to leader: NodeID) {
-        outboxes[leader]?.outbox.append(.client, group: group, sizeHint: message.sizeHint) { message.encode(into: &$0) }
+        peers.outboxes[leader]?.outbox.append(.client, group: group, sizeHint: message.sizeHint) {
+            message.encode(into: &$0)
+        }
     }
 
     /// Who leads a group, as far as this node knows, and in which term. For a group without a replica here, of which
     /// nobody has told: one of its members that is up, who will know, in term 0.
     public func leader(of group: GroupID) -> (node: NodeID?, term: Term) {
         if let replica = replicas[group] { return (replica.knownLeader, replica.raft.term) }
-        if let distant = distantLeaders[group], isUp(distant.node) { return (distant.node, distant.term) }
+        if let distant = elections.distantLeaders[group], isUp(distant.node) { return (distant.node, distant.term) }
         let members = topology.queue(group: group)?.members ?? []
         return (members.first { isUp($0) }, .zero)
     }
@@ -82,7 +92,7 @@ extension Shard {
             answers.append((message.gateway, .groupGone))
         } else {
             let replica = replicas[group]
-            let distant = replica == nil ? distantLeaders[group] : nil
+            let distant = replica == nil ? elections.distantLeaders[group] : nil
             LeaderPort.disown(
                 message, term: replica?.raft.term ?? distant?.term ?? .zero,
                 hint: replica?.knownLeader ?? distant?.node, into: &answers)
@@ -97,7 +107,7 @@ extension Shard {
                 output.leaderMessages.append((group, node, gateway.shard, message))
             } else {
                 let isFirst = gateway.shard == 0
-                outboxes[gateway.node]?.outbox.append(
+                peers.outboxes[gateway.node]?.outbox.append(
                     isFirst ? .leader : .leaderToLoop, group: group, sizeHint: message.sizeHint
                 ) {
                     if !isFirst { $0.write(gateway.shard) }
@@ -173,14 +183,14 @@ extension Shard {
             proposeOwn(replica) { $0.gatewayDown(gateway) }
         }
         let patience = disconnectedTimeout(replica, of: gateway)
-        expiries.insert(SessionExpiry(group: replica.group, node: gateway), at: now + patience)
+        timers.sessions.insert(SessionExpiry(group: replica.group, node: gateway), at: now + patience)
     }
 
     /// The process of a node has ended: the queues led here need not wait for its sessions.
     func expireSessions(of gateway: NodeID) {
         for group in groups {
             guard let replica = replicas[group], replica.isServing, mayHaveSession(gateway, replica) else { continue }
-            expiries.insert(SessionExpiry(group: group, node: gateway), at: now)
+            timers.sessions.insert(SessionExpiry(group: group, node: gateway), at: now)
         }
     }
 
@@ -199,7 +209,7 @@ extension Shard {
     }
 
     func runExpiries() {
-        while let expiry = expiries.pop(due: now) {
+        while let expiry = timers.sessions.pop(due: now) {
             guard let replica = replicas[expiry.group], replica.isServing, let peer = peers[expiry.node], !peer.isUp,
                 // It may have been back in between; a later expiry is due then.
                 now - peer.lostAt >= disconnectedTimeout(replica, of: expiry.node)
@@ -262,7 +272,7 @@ extension Shard {
     func ask(_ replica: Replica, for purpose: StatusRead.Purpose) -> UInt64 {
         let context = nextQuestion()
         let last = replica.raft.lastIndex
-        statusReads[context] = StatusRead(purpose: purpose, floor: replica.hasPending ? last.next : last)
+        questions.statusReads[context] = StatusRead(purpose: purpose, floor: replica.hasPending ? last.next : last)
         replica.statusContexts.append(context)
         askFollowers(replica, context)
         return context
@@ -278,14 +288,14 @@ extension Shard {
 
     func readIndexAnswered(_ replica: Replica, readable: [(context: UInt64, index: LogIndex)], failed: [UInt64]) {
         for read in readable {
-            if let floor = statusReads[read.context]?.floor {
-                statusReads[read.context]?.index = max(read.index, floor)
+            if let floor = questions.statusReads[read.context]?.floor {
+                questions.statusReads[read.context]?.index = max(read.index, floor)
             }
             leadershipAnswered(replica, read.context, index: read.index)
         }
         for context in failed {
             leadershipAnswered(replica, context, index: nil)
-            guard let read = statusReads.removeValue(forKey: context) else { continue }
+            guard let read = questions.statusReads.removeValue(forKey: context) else { continue }
             switch read.purpose {
             case .counts(let gateway, let requestID):
                 refuse(.status(gateway: gateway, requestID: requestID), group: replica.group)
@@ -300,7 +310,7 @@ extension Shard {
     func dropStatusReads(of replica: Replica) {
         dropImage(of: replica)
         for context in replica.statusContexts {
-            let read = statusReads.removeValue(forKey: context)
+            let read = questions.statusReads.removeValue(forKey: context)
             if case .image? = read?.purpose { refuseImage(context) }
         }
     }
@@ -309,7 +319,7 @@ extension Shard {
     func answerStatusReads(_ replica: Replica) {
         guard !replica.statusContexts.isEmpty else { return }
         replica.statusContexts.removeAll { context in
-            guard let read = statusReads[context] else { return true }
+            guard let read = questions.statusReads[context] else { return true }
             guard let index = read.index, index <= replica.applied else { return false }
             switch read.purpose {
             case .metadata(let asker, let question): tellMetadata(to: asker, question: question)
@@ -324,7 +334,7 @@ extension Shard {
                 guard let machine = replica.queue else { return false }
                 takeImage(replica, of: machine, id: context)
             }
-            statusReads[context] = nil
+            questions.statusReads[context] = nil
             return true
         }
     }

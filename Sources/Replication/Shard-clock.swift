@@ -25,7 +25,7 @@ extension Shard {
     /// Whether the group's commands can be given a time; if not, they go on as soon as they can.
     func awaitsTime(_ replica: Replica) -> Bool {
         guard !knowsTime(replica) else { return false }
-        clockAwaitedUntil = min(clockAwaitedUntil, patienceEnd(of: replica))
+        agenda.clockAwaitedUntil = min(agenda.clockAwaitedUntil, patienceEnd(of: replica))
         return true
     }
 
@@ -39,12 +39,12 @@ extension Shard {
     }
 
     func runClock() {
-        if clockAwaitedUntil <= now { proposeWaiting() }
+        if agenda.clockAwaitedUntil <= now { proposeWaiting() }
     }
 
     /// Those that still have to wait say so again.
     private func proposeWaiting() {
-        clockAwaitedUntil = .distantFuture
+        agenda.clockAwaitedUntil = .distantFuture
         for group in groups {
             if let replica = replicas[group], replica.hasPending { enqueue(replica) }
         }

@@ -38,8 +38,8 @@ extension Shard {
         replica.doubtWatch.isWaiting = false
         replica.damaged.barLeading = !replica.damaged.isEmpty
         replica.raft.permit(voting: true, leading: !replica.damaged.barLeading)
-        voteless.remove(replica.group)
-        permitted.append(replica.group)
+        copies.voteless.remove(replica.group)
+        agenda.permitted.append(replica.group)
     }
 
     /// A replica without a vote would wait as long as the term lasts: once it has all that its leader has, it has the

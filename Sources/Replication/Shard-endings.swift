@@ -14,7 +14,7 @@ struct QueueLease {
     var hadConsumers = false
     /// Since when only its dead letters keep a queue that its last consumer has left.
     var lettersSince: Instant?
-    /// When it is looked at next; `Shard.endings` has it.
+    /// When it is looked at next; `QueueTimers.leases` has it.
     var nextLook: Instant?
     var end = End.open
     /// Whether the queue is still this node's to end.
@@ -122,7 +122,7 @@ extension Shard {
                 lookAgain(at: replica, at: now + configuration.topologyTimeout)
             }
         }
-        if !machine.isSealed && topology.isEnabled(.queueRules3) && sealsLeases {
+        if !machine.isSealed && topology.isEnabled(.queueRules3) && timers.sealsLeases {
             replica.leadership?.lease?.end = .sealing
             return proposeOwn(replica) { $0.sealUnused() }
         }
@@ -171,11 +171,11 @@ extension Shard {
     private func lookAgain(at replica: Replica, at time: Instant) {
         if let next = replica.leadership?.lease?.nextLook, next <= time { return }
         replica.leadership?.lease?.nextLook = time
-        endings.insert(replica.group, at: time)
+        timers.leases.insert(replica.group, at: time)
     }
 
     func runEndings() {
-        while let group = endings.pop(due: now) {
+        while let group = timers.leases.pop(due: now) {
             // It may have been looked at before, and be due later.
             guard let replica = replicas[group], let due = replica.leadership?.lease?.nextLook, due <= now else {
                 continue
@@ -186,7 +186,6 @@ extension Shard {
             // Whoever declared the queue meanwhile waits for an answer.
             enqueue(replica)
         }
-        while let lost = losses.pop(due: now) { considerLoss(of: lost) }
     }
 }
 

@@ -26,8 +26,10 @@ extension Shard {
             level = min(level, known)
         }
         let term = replica.raft.term
-        guard level > topology.featureLevel, raisedFeatures.term < term || raisedFeatures.level < level else { return }
-        raisedFeatures = (level, term)
+        guard level > topology.featureLevel,
+            metadata.raisedFeatures.term < term || metadata.raisedFeatures.level < level
+        else { return }
+        metadata.raisedFeatures = (level, term)
         _ = propose(.raiseFeatureLevel(level), now: now)
     }
 }

@@ -77,7 +77,7 @@ extension Shard {
         let stretches = machine.liveStretches
         replica.image = QueueImage(
             id: id, stretches: stretches, logSize: replica.locations.byteCount, lastUse: now)
-        imageExpiries.insert(replica.group, at: now + QueueImage.patience)
+        timers.images.insert(replica.group, at: now + QueueImage.patience)
         output.images.append((id, .opened(id, messages: stretches.reduce(0) { $0 + Int($1.count) })))
     }
 
@@ -161,10 +161,10 @@ extension Shard {
     }
 
     func runImageExpiries() {
-        while let group = imageExpiries.pop(due: now) {
+        while let group = timers.images.pop(due: now) {
             guard let replica = replicas[group], let image = replica.image else { continue }
             let end = image.lastUse + QueueImage.patience
-            if end <= now { dropImage(of: replica) } else { imageExpiries.insert(group, at: end) }
+            if end <= now { dropImage(of: replica) } else { timers.images.insert(group, at: end) }
         }
     }
 

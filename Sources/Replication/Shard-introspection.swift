@@ -71,7 +71,7 @@ extension Shard {
     }
 
     /// The node came back without its data, or in the middle of its way back.
-    package var isRejoining: Bool { rejoiningSince != nil }
+    package var isRejoining: Bool { copies.rejoiningSince != nil }
 
     /// Leader only: how much a member has durable, as far as its word counts.
     package func counted(of member: NodeID, in group: GroupID) -> LogIndex? {
@@ -112,13 +112,13 @@ extension Shard {
     }
 
     /// Takes any store of a node for the member, from now on.
-    package func takeAnyStore() { takesAnyStore = true }
+    package func takeAnyStore() { stores.takesAny = true }
 
     /// Has queues that go by themselves deleted whoever comes meanwhile, from now on: a bug on purpose.
-    package func endLeasesUnsealed() { sealsLeases = false }
+    package func endLeasesUnsealed() { timers.sealsLeases = false }
 
     /// Takes all that are left of a majority for heard, with empty logs, until they say something: a bug on purpose.
-    package func forgetSurvivors() { for peer in peerNodes { logEnds[peer] = [:] } }
+    package func forgetSurvivors() { for peer in peerNodes { survivors.logEnds[peer] = [:] } }
 
     /// Whether a data directory of a node is refused for good.
     package func refuses(_ store: StoreID, of node: NodeID) -> Bool { isRetired(store, of: node) }
@@ -126,11 +126,11 @@ extension Shard {
     /// Whether this node would notice that a process found less on its data directory than others had there before.
     package func notices(_ identity: PeerIdentity, finding mark: StoreMark) -> Bool {
         topology.isEnabled(.returningStores)
-            && (storeMemory.hasGoneBack(identity, found: mark) || isBehindRecord(identity, mark))
+            && (stores.memory.hasGoneBack(identity, found: mark) || isBehindRecord(identity, mark))
     }
 
     /// Has the leader of the metadata note at once how far the nodes' logs have come, and not within a minute.
-    package func noteReachesSoon() { nextReaches = now }
+    package func noteReachesSoon() { stores.nextReaches = now }
 
     /// The term of an entry of the group's log; nil beyond the log.
     package func term(of group: GroupID, at index: LogIndex) -> Term? { replicas[group]?.raft.term(at: index) }

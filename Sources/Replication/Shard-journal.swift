@@ -1,12 +1,38 @@
 import Primitives
+public import QuorumQueue
 import Raft
+
+/// What a shard writes down for people; nothing that it does depends on it.
+struct Reports {
+    var journal = EventJournal()
+    var traces = TraceJournal()
+    var times = ShardTimes()
+    var repairs = RepairTotals()
+    var departures = (quorum: QueueEndings(), classic: QueueEndings())
+}
+
+extension Shard {
+    /// What lately became of the peers and of this node's leaderships.
+    public internal(set) var journal: EventJournal {
+        get { reports.journal }
+        _modify { yield &reports.journal }
+    }
+    /// What traced messages came to in the queues that this node leads.
+    public var traces: TraceJournal { reports.traces }
+    /// How long commits and elections took.
+    public var times: ShardTimes { reports.times }
+    /// Damage met so far.
+    public var repairs: RepairTotals { reports.repairs }
+    /// Messages that left queues which this node led, other than by an acknowledgement.
+    public var departures: (quorum: QueueEndings, classic: QueueEndings) { reports.departures }
+}
 
 // What the journal is told.
 extension Shard {
     /// Groups that had a leader and know none now; after a start all that were found, until theirs is known.
-    public var leaderlessGroups: Int { leaderless.count }
+    public var leaderlessGroups: Int { elections.leaderless.count }
 
-    func note(_ event: JournalEvent) { journal.note(event, at: now) }
+    func note(_ event: JournalEvent) { reports.journal.note(event, at: now) }
 
     /// An alarm of this node.
     public func note(_ alarm: NodeAlarm, isRaised: Bool) {
@@ -22,15 +48,15 @@ extension Shard {
     func noteLeaderless(_ replica: Replica) {
         guard !replica.election.isLeaderless else { return }
         replica.election.isLeaderless = true
-        leaderless.add(at: now)
+        elections.leaderless.add(at: now)
     }
 
     /// The group knows its leader, or is gone.
     func noteLed(_ replica: Replica) {
         guard replica.election.isLeaderless else { return }
         replica.election.isLeaderless = false
-        guard let event = leaderless.remove(at: now) else { return }
+        guard let event = elections.leaderless.remove(at: now) else { return }
         note(event)
-        if case .allLed(_, let time) = event { times.failovers.note(time) }
+        if case .allLed(_, let time) = event { reports.times.failovers.note(time) }
     }
 }

@@ -8,32 +8,28 @@ extension Shard {
     /// no majority now are not among them: nobody could bring them what they lack.
     public var lateCopies: Int {
         groups.count { group in
-            guard let replica = replicas[group], late.contains(group) || isBehind(replica) else { return false }
+            guard let replica = replicas[group], copies.late.contains(group) || isBehind(replica) else { return false }
             return replica.isVoter && !replica.isVolatile && hearsMajority(replica)
         }
     }
 
     /// The same of the time while this node was down: clients should rather go to other nodes so long.
     var lateSinceStart: Int {
-        late.count { group in replicas[group].map { $0.isVoter && hearsMajority($0) } ?? false }
+        copies.late.groups.count { group in replicas[group].map { $0.isVoter && hearsMajority($0) } ?? false }
     }
 
     private func isBehind(_ replica: Replica) -> Bool { !replica.isLeader && !replica.raft.hasMostCommitted }
 
     /// The metadata tell of a queue that was declared while this node was down: much may have been confirmed in it.
     func noteMissed(_ replica: Replica) {
-        if !replica.isVolatile && !replica.isAlone { late.insert(replica.group) }
+        if !replica.isVolatile && !replica.isAlone { copies.late.insert(replica.group) }
     }
 
     /// A copy is late until its disk has what its leader had committed when this process first heard it.
     func noteCaughtUp(_ replica: Replica) {
-        guard late.contains(replica.group) else { return }
-        if !replica.isServing {
-            guard let commit = replica.raft.heardCommit else { return }
-            let goal = replica.commitAtStart ?? commit
-            replica.commitAtStart = goal
-            guard replica.raft.acknowledgedIndex >= goal else { return }
-        }
-        late.remove(replica.group)
+        guard copies.late.contains(replica.group) else { return }
+        if replica.isServing { return copies.late.remove(replica.group) }
+        guard let commit = replica.raft.heardCommit else { return }
+        copies.late.note(replica.group, has: replica.raft.acknowledgedIndex, of: commit)
     }
 }

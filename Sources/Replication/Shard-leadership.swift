@@ -2,13 +2,28 @@ public import Primitives
 import Raft
 import Topology
 
+/// The node's part in who leads the groups.
+struct Elections {
+    /// Groups without a leader, by when they ask for votes.
+    var campaigns = DeadlineQueue<GroupID>()
+    var window: CampaignWindow
+    var leaderless = LeaderlessGroups()
+    /// Who leads the queues that have no replica here.
+    var distantLeaders: [GroupID: Shard.DistantLeader] = [:]
+    var isDraining = false
+    var returns = LeaderReturns()
+}
+
 // Leaderships that are handed over while the node goes on: for maintenance, and back to who should have them.
 extension Shard {
+    /// This node hands its leaderships over and takes none, unless there is nobody else.
+    public var isDraining: Bool { elections.isDraining }
+
     /// Hands every leadership over, and leaves them to others until `revive`. Call again until `ledGroups` is 0 or
     /// patience ends.
     public func handOver(now: Instant) {
         self.now = now
-        isDraining = true
+        elections.isDraining = true
         for group in groups {
             if let replica = replicas[group], replica.isLeader { handOver(replica) }
         }
@@ -22,7 +37,7 @@ extension Shard {
     public func revive(now: Instant) {
         self.now = now
         guard isDraining else { return }
-        isDraining = false
+        elections.isDraining = false
         for group in groups {
             if let replica = replicas[group], replica.knownLeader == nil { scheduleFirstCampaign(replica) }
         }
@@ -63,9 +78,6 @@ extension Shard {
 
     // MARK: Preferred leaders
 
-    /// Leaderships that go back at once.
-    private static let returnsAtOnce = 16
-
     /// Tells the other nodes that this one has come back without having been away: what it should lead goes back to it
     /// as to one that was.
     public func reclaimLeaderships(now: Instant) {
@@ -73,26 +85,23 @@ extension Shard {
         // News of no leadership. A release that sees no more in them than that has nothing to do.
         guard topology.isEnabled(.membership) else { return }
         for peer in peerNodes where peers[peer]?.isLinked ?? false {
-            outboxes[peer]?.outbox.append(.leadershipNews, group: .topology) { _ in }
+            peers.outboxes[peer]?.outbox.append(.leadershipNews, group: .topology) { _ in }
         }
     }
 
     /// A node is heard again, or says that it is back: what it should lead goes back to it when it has settled.
     func awaitLeaderReturn(of peer: NodeID) {
-        returns.insert(peer, at: now + configuration.leaderReturnDelay)
+        elections.returns.expect(peer, at: now + configuration.leaderReturnDelay)
     }
 
     func runLeaderReturns() {
-        while let peer = returns.pop(due: now) {
-            for group in groups where replicas[group].map({ isDue($0, for: peer) }) ?? false { returning.append(group) }
-            nextReturns = min(nextReturns, now)
+        while let peer = elections.returns.popNode(due: now) {
+            let due = groups.filter { replicas[$0].map { isDue($0, for: peer) } ?? false }
+            elections.returns.add(due, now: now)
         }
-        guard nextReturns <= now else { return }
-        for _ in 0..<Shard.returnsAtOnce {
-            guard let group = returning.popFirst() else { break }
+        for group in elections.returns.takeGroups(due: now, pause: configuration.leaderReturnInterval) {
             if let replica = replicas[group] { returnLeadership(of: replica) }
         }
-        nextReturns = returning.isEmpty ? .distantFuture : now + configuration.leaderReturnInterval
     }
 
     /// Hands the group to the node that should lead it, if that can be.

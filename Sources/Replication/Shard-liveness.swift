@@ -25,7 +25,9 @@ extension Shard {
         peers[node]?.storeDoubtedUntil = .zero
         considerForeign(node)
         guard !(peers[node]?.isForeign ?? true) else { return }
-        if isReplaced(identity.store, of: node) { nextStoreLook = min(nextStoreLook, now + Shard.storeLookInterval) }
+        if isReplaced(identity.store, of: node) {
+            stores.nextLook = min(stores.nextLook, now + Shard.storeLookInterval)
+        }
         // Whatever the last connection had too much of is gone.
         setBackedUp(node, false, now: now)
         for group in groups {
@@ -56,7 +58,7 @@ extension Shard {
         self.now = now
         guard peers[node] != nil else { return }
         peers[node]?.isLinked = false
-        logEnds[node] = nil
+        survivors.logEnds[node] = nil
         for group in groups {
             guard let replica = replicas[group] else { continue }
             // It may have been suspected for something else, and its sessions have gone on nonetheless.
@@ -174,24 +176,25 @@ extension Shard {
     func schedule(_ replica: Replica, campaignAfter delay: Interval) {
         let deadline = now + delay
         replica.election.campaignAt = deadline
-        campaigns.insert(replica.group, at: deadline)
+        elections.campaigns.insert(replica.group, at: deadline)
     }
 
     /// When the next group asks for votes.
     var nextCampaign: Instant {
-        guard campaignWindow.isFull else { return campaigns.next }
+        guard elections.window.isFull else { return elections.campaigns.next }
         return min(
-            max(campaigns.next, campaignWindow.nextEnd), replicas[.topology]?.election.campaignAt ?? .distantFuture)
+            max(elections.campaigns.next, elections.window.nextEnd),
+            replicas[.topology]?.election.campaignAt ?? .distantFuture)
     }
 
     /// How long the others have for an election before a node that is drained takes part.
     private static let drainingCourtesy = Interval.seconds(1)
 
     func runCampaigns() {
-        campaignWindow.expire(now: now)
+        elections.window.expire(now: now)
         // Without the cluster's metadata nothing else begins.
-        if campaignWindow.isFull, let metadata = replicas[.topology] { runCampaign(metadata) }
-        while !campaignWindow.isFull, let group = campaigns.pop(due: now) {
+        if elections.window.isFull, let metadata = replicas[.topology] { runCampaign(metadata) }
+        while !elections.window.isFull, let group = elections.campaigns.pop(due: now) {
             if let replica = replicas[group] { runCampaign(replica) }
         }
     }
@@ -218,7 +221,7 @@ extension Shard {
         step(replica) { $0.campaign(into: &$1) }
         guard !replica.isLeader else { return }
         let delay = retryDelay(replica)
-        campaignWindow.begin(replica.group, until: now + delay)
+        elections.window.begin(replica.group, until: now + delay)
         schedule(replica, campaignAfter: delay)
     }
 
@@ -240,10 +243,7 @@ extension Shard {
     // MARK: The sweep over active groups
 
     func sweep() {
-        nextSweep = .distantFuture
-        let candidates = active
-        active.removeAll(keepingCapacity: true)
-        for group in candidates {
+        for group in agenda.sweep.take(due: now) {
             guard let replica = replicas[group] else { continue }
             replica.listed.isActive = false
             if let leadership = replica.leadership { sweepLeader(replica, leadership) }
@@ -291,8 +291,7 @@ extension Shard {
     func stayActive(_ replica: Replica) {
         guard !replica.listed.isActive else { return }
         replica.listed.isActive = true
-        active.append(replica.group)
-        if nextSweep == .distantFuture { nextSweep = now + configuration.sweepInterval }
+        agenda.sweep.add(replica.group, by: now + configuration.sweepInterval)
     }
 
     // MARK: Digests
@@ -334,7 +333,7 @@ extension Shard {
 
     private func toggleDigest(_ replica: Replica, leader: NodeID, term: Term) {
         let value = Shard.digest(replica.group, term)
-        digestsChanged = true
+        peers.haveNewDigests = true
         if leader == node {
             for peer in replica.peers { peers[peer]?.ledDigest ^= value }
         } else {
@@ -344,7 +343,7 @@ extension Shard {
 
     /// A follower comes or goes while this node leads.
     func toggleLedDigest(_ replica: Replica, _ peer: NodeID) {
-        digestsChanged = true
+        peers.haveNewDigests = true
         peers[peer]?.ledDigest ^= Shard.digest(replica.group, replica.election.term)
     }
 
@@ -356,7 +355,8 @@ extension Shard {
 
     private func inquire(of node: NodeID) {
         let believed = groups.compactMap { replicas[$0] }.filter { $0.knownLeader == node }
-        outboxes[node]?.outbox.append(.leadershipInquiry, group: .topology, sizeHint: 16 * believed.count) { writer in
+        peers.outboxes[node]?.outbox.append(.leadershipInquiry, group: .topology, sizeHint: 16 * believed.count) {
+            writer in
             for replica in believed {
                 writer.write(replica.group.rawValue)
                 writer.write(replica.election.term.rawValue)
@@ -377,7 +377,8 @@ extension Shard {
             }
         }
         if !denied.isEmpty {
-            outboxes[node]?.outbox.append(.leadershipDenial, group: .topology, sizeHint: 16 * denied.count) { writer in
+            peers.outboxes[node]?.outbox.append(.leadershipDenial, group: .topology, sizeHint: 16 * denied.count) {
+                writer in
                 for (group, term) in denied {
                     writer.write(group.rawValue)
                     writer.write(term.rawValue)

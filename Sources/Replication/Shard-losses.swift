@@ -2,13 +2,23 @@ package import Primitives
 import Raft
 import Topology
 
+/// What is known of those who are left when a majority is lost.
+struct Survivors {
+    /// Data directories that are lost for good, as the notes of this node's replicas say, and whose they were.
+    var lostStores: [StoreID: NodeID] = [:]
+    /// Where the logs of linked nodes end; asked for only after losses.
+    var logEnds: [NodeID: [GroupID: LogEnd]] = [:]
+    /// Whom groups wait for, as was said last.
+    var awaited: [NodeID] = []
+}
+
 // Data directories that are lost for good and were a majority: the survivors go on without them (`GroupLosses`), and
 // the metadata learn of it, by which all groups let them go as they do with any directory that was replaced.
 extension Shard {
     /// Whether a data directory of a node does not count any more and never will, for the metadata or for a replica
     /// here.
     func isRetired(_ store: StoreID, of node: NodeID) -> Bool {
-        lostStores[store] == node || topology.isRetired(store, of: node) && !votesOnMetadata(store)
+        survivors.lostStores[store] == node || topology.isRetired(store, of: node) && !votesOnMetadata(store)
     }
 
     /// Whether the metadata's own group may still count on a data directory.
@@ -23,18 +33,18 @@ extension Shard {
 
     /// Whether groups are to go on without a data directory of a node; it may be welcome back.
     func isReplaced(_ store: StoreID, of node: NodeID) -> Bool {
-        topology.isReplaced(store, of: node) || lostStores[store] == node
+        topology.isReplaced(store, of: node) || survivors.lostStores[store] == node
     }
 
     /// Nodes whose data directories are lost for good, which the metadata here do not know yet; sorted.
     var unreportedLosses: [NodeID] {
-        Set(lostStores.filter { self.clusterStore(of: $0.value) == $0.key }.map(\.value)).sorted()
+        Set(survivors.lostStores.filter { self.clusterStore(of: $0.value) == $0.key }.map(\.value)).sorted()
     }
 
     /// Has the metadata say what is lost for good, once those here are current. Whoever leads them may not have been
     /// told.
     func reportLosses() {
-        guard !lostStores.isEmpty, isMetadataCurrent else { return }
+        guard !survivors.lostStores.isEmpty, isMetadataCurrent else { return }
         for node in unreportedLosses {
             guard let store = clusterStore(of: node) else { continue }
             _ = propose(.replaceStore(node, store, by: store.awaited), now: now)
@@ -44,13 +54,15 @@ extension Shard {
     /// This start goes by an older copy of its data directory, as an operator wants it: whoever was not put back, or
     /// less far, has more, and leads.
     public func startsOnAcceptedCopy() {
-        isOnAcceptedCopy = true
+        origin.isOnAcceptedCopy = true
         // A group that is alone here may have got other members since.
-        late.formUnion(groups.filter { replicas[$0]?.isVolatile == false })
+        for group in groups where replicas[group]?.isVolatile == false { copies.late.insert(group) }
     }
 
     /// Whether a replica is still as old as the accepted copy. Once it has caught up it elects like any other.
-    private func isAsAccepted(_ replica: Replica) -> Bool { isOnAcceptedCopy && late.contains(replica.group) }
+    private func isAsAccepted(_ replica: Replica) -> Bool {
+        origin.isOnAcceptedCopy && copies.late.contains(replica.group)
+    }
 
     /// All that are left have to be heard first. A queue waits besides for current metadata that know of the losses:
     /// they may have let this node go, and then its copy must not go on by itself.
@@ -80,9 +92,11 @@ extension Shard {
     private func isLost(_ peer: NodeID, for replica: Replica) -> Bool {
         // A queue waits for the metadata, which know each node's directory. These go by their own members.
         guard replica.group == .topology else {
-            if lostStores[.whole(of: peer)] == peer { return true }
-            guard let store = clusterStore(of: peer), !store.isAwaited else { return lostStores.values.contains(peer) }
-            return lostStores[store] == peer
+            if survivors.lostStores[.whole(of: peer)] == peer { return true }
+            guard let store = clusterStore(of: peer), !store.isAwaited else {
+                return survivors.lostStores.values.contains(peer)
+            }
+            return survivors.lostStores[store] == peer
         }
         let losses = replica.losses.filter { $0.node == peer }.map(\.store)
         guard !losses.isEmpty, !losses.contains(.whole(of: peer)) else { return !losses.isEmpty }
@@ -98,7 +112,7 @@ extension Shard {
             if let level = peers[peer]?.featureLevel, level < ClusterFeature.returningStores.level {
                 return !(peers[peer]?.isLinked ?? false)
             }
-            return logEnds[peer] == nil
+            return survivors.logEnds[peer] == nil
         }.sorted()
     }
 
@@ -114,26 +128,28 @@ extension Shard {
         guard hasOpenLosses(replica) || isAsAccepted(replica) else { return true }
         let unheard = unheardSurvivors(of: replica)
         guard unheard.isEmpty else {
-            if awaitedSurvivors != unheard { output.events.append(.awaitsSurvivors(unheard)) }
-            awaitedSurvivors = unheard
+            if survivors.awaited != unheard { output.events.append(.awaitsSurvivors(unheard)) }
+            survivors.awaited = unheard
             return false
         }
         let own = LogEnd(term: replica.raft.lastTerm, index: replica.raft.lastIndex, mayLead: true)
-        return logEnds.values.allSatisfy { ends in ends[replica.group].map { !$0.mayLead || $0 <= own } ?? true }
+        return survivors.logEnds.values.allSatisfy { ends in
+            ends[replica.group].map { !$0.mayLead || $0 <= own } ?? true
+        }
     }
 
     /// A node is linked: one that goes on after losses asks how far its logs go.
     func askLogEnds(of peer: NodeID) {
-        guard !lostStores.isEmpty || isOnAcceptedCopy,
+        guard !survivors.lostStores.isEmpty || origin.isOnAcceptedCopy,
             peers[peer]?.featureLevel ?? .first >= ClusterFeature.returningStores.level
         else { return }
-        outboxes[peer]?.outbox.append(.logInquiry, group: .topology) { _ in }
+        peers.outboxes[peer]?.outbox.append(.logInquiry, group: .topology) { _ in }
     }
 
     /// u64 group, u64 term, u64 index, u8 1 when this node could lead, for each group.
     func tellLogEnds(to peer: NodeID) {
         let known = groups.compactMap { replicas[$0] }.filter { !$0.isVolatile }
-        outboxes[peer]?.outbox.append(.logEnds, group: .topology, sizeHint: 25 * known.count) { writer in
+        peers.outboxes[peer]?.outbox.append(.logEnds, group: .topology, sizeHint: 25 * known.count) { writer in
             for replica in known {
                 writer.write(replica.group.rawValue)
                 writer.write(replica.raft.lastTerm.rawValue)
@@ -144,7 +160,7 @@ extension Shard {
     }
 
     func received(logEnds content: Bytes, from peer: NodeID) throws(DecodingFailure) {
-        logEnds[peer] = try LogEnd.decode(content)
+        survivors.logEnds[peer] = try LogEnd.decode(content)
     }
 }
 

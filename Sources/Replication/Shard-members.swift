@@ -3,6 +3,12 @@ import Primitives
 import Raft
 import Topology
 
+/// Groups whose members are being changed by this node, and those that wait for their turn.
+struct Reconciliations {
+    var running = 0
+    var waiting = Ring<GroupID>()
+}
+
 // Who the members of a group are, and how a leader changes them: one voter at a time, each change an entry. What the
 // topology says of the nodes and their data directories is brought about here, group by group.
 extension Shard {
@@ -12,7 +18,7 @@ extension Shard {
     /// linked says nothing.
     func isMember(_ node: NodeID, of replica: Replica) -> Bool {
         guard let member = replica.descriptor.member(node), let store = peers[node]?.store else { return false }
-        return member.store == store || takesAnyStore
+        return member.store == store || stores.takesAny
     }
 
     /// A member that appends reach, as far as anybody knows.
@@ -50,12 +56,12 @@ extension Shard {
             replica.windows[.follower(peer)] = nil
             replica.followers.heard[peer] = nil
         }
-        if replica.group == .topology { areMembersNew = true }
+        if replica.group == .topology { metadata.areMembersNew = true }
         output.events.append(.membersChanged(replica.group, replica.configurationIndex))
         if replica.isLeader {
             note(.membersChanged(replica.group, replica.descriptor.members.map(\.node)), of: replica)
         }
-        if replica.isVoter { outsiders.remove(replica.group) } else { outsiders.insert(replica.group) }
+        if replica.isVoter { copies.outsiders.remove(replica.group) } else { copies.outsiders.insert(replica.group) }
     }
 
     /// Writes what a start must know of the replica beside its log.
@@ -119,10 +125,10 @@ extension Shard {
         guard replica.isServing, !replica.isVolatile, !replica.isReconciling,
             let intention = intention(for: replica), !isSettled(replica, intention)
         else { return }
-        guard reconciling < configuration.reconciliationLimit else {
+        guard reconciliations.running < configuration.reconciliationLimit else {
             if !replica.listed.awaitsReconciliation {
                 replica.listed.awaitsReconciliation = true
-                awaitingReconciliation.append(replica.group)
+                reconciliations.waiting.append(replica.group)
             }
             return
         }
@@ -132,7 +138,7 @@ extension Shard {
     private func beginReconciliation(_ replica: Replica) {
         replica.leadership?.isReconciling = true
         replica.followers.catchUps = [:]
-        reconciling += 1
+        reconciliations.running += 1
         // Another group may have given up its place in the middle of a step of its core: nothing is sent here.
         replica.leadership?.mustGreet = true
         activate(replica)
@@ -151,8 +157,10 @@ extension Shard {
     func endReconciliation(_ replica: Replica) {
         guard replica.isReconciling else { return }
         replica.leadership?.isReconciling = false
-        reconciling -= 1
-        while reconciling < configuration.reconciliationLimit, let group = awaitingReconciliation.popFirst() {
+        reconciliations.running -= 1
+        while reconciliations.running < configuration.reconciliationLimit,
+            let group = reconciliations.waiting.popFirst()
+        {
             guard let next = replicas[group] else { continue }
             next.listed.awaitsReconciliation = false
             considerMembers(next)
@@ -254,7 +262,7 @@ extension Shard {
     /// Copies that get nowhere, for want of room on their disk or of a vote, must not keep other groups from being made
     /// whole: theirs waits behind them for another turn. They go on being sent what they lack.
     private func yieldIfStuck(_ replica: Replica) {
-        guard !awaitingReconciliation.isEmpty, !replica.listed.awaitsReconciliation, !isSendingSnapshot(replica) else {
+        guard !reconciliations.waiting.isEmpty, !replica.listed.awaitsReconciliation, !isSendingSnapshot(replica) else {
             return
         }
         let late = replica.followers.catchUps.keys.filter { !hasCaughtUp($0, replica) }
@@ -262,7 +270,7 @@ extension Shard {
             return
         }
         replica.listed.awaitsReconciliation = true
-        awaitingReconciliation.append(replica.group)
+        reconciliations.waiting.append(replica.group)
         endReconciliation(replica)
     }
 

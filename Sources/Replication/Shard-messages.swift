@@ -53,7 +53,7 @@ extension Shard {
     /// Sends bytes to the broker of another node's event loop.
     public func sendToGateway(_ gateway: GatewayID, _ payload: Bytes) {
         let isFirst = gateway.shard == 0
-        outboxes[gateway.node]?.outbox.append(
+        peers.outboxes[gateway.node]?.outbox.append(
             isFirst ? .gateway : .gatewayToLoop, group: .topology, sizeHint: payload.count
         ) {
             if !isFirst { $0.write(gateway.shard) }

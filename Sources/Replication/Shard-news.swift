@@ -28,7 +28,7 @@ extension Shard {
     private func tell(_ peer: NodeID, of led: [Replica]) {
         // An older release takes no such message.
         guard topology.isEnabled(.membership), !led.isEmpty, peers[peer]?.isLinked ?? false else { return }
-        outboxes[peer]?.outbox.append(.leadershipNews, group: .topology, sizeHint: 16 * led.count) { writer in
+        peers.outboxes[peer]?.outbox.append(.leadershipNews, group: .topology, sizeHint: 16 * led.count) { writer in
             for replica in led {
                 writer.write(replica.group.rawValue)
                 writer.write(replica.raft.term.rawValue)
@@ -40,8 +40,8 @@ extension Shard {
         // It takes leaderships again.
         if content.isEmpty { awaitLeaderReturn(of: node) }
         for (group, term) in try Shard.decodeLeaderships(content) where !topology.isDeleted(group) {
-            if let known = distantLeaders[group], known.term >= term { continue }
-            distantLeaders[group] = DistantLeader(node: node, term: term)
+            if let known = elections.distantLeaders[group], known.term >= term { continue }
+            elections.distantLeaders[group] = DistantLeader(node: node, term: term)
             if replicas[group] == nil { output.leaderChanges.append((group, node, term)) }
         }
     }

@@ -18,9 +18,7 @@ extension Shard {
     /// Takes a node for one to talk with.
     public func addPeer(_ peer: NodeID) {
         guard peer != node, peers[peer] == nil else { return }
-        peers[peer] = PeerState()
-        outboxes[peer] = OutboxBox()
-        peerNodes = (peerNodes + [peer]).sorted()
+        peers.add(peer)
         clock.size = peerNodes.count + 1
         // What is led and believed already counts in the digests from their beginning.
         for group in groups {
@@ -35,21 +33,19 @@ extension Shard {
     private func removePeer(_ peer: NodeID) {
         linkDown(peer, now: now)
         nodeSuspected(peer, now: now)
-        peers[peer] = nil
-        outboxes[peer] = nil
-        peerNodes.removeAll { $0 == peer }
+        peers.remove(peer)
         clock.size = peerNodes.count + 1
     }
 
     /// The metadata, or their group, say something else of the nodes. One that they have not heard of may be on its way
     /// in. One that is forgotten is needed until their group goes on without it.
     func followMembers() {
-        areMembersNew = false
+        metadata.areMembersNew = false
         let forgotten = peerNodes.filter { topology.isForgotten($0) && !votesOnMetadata($0) }
         for peer in forgotten { removePeer(peer) }
         for peer in clusterMembers { addPeer(peer) }
         if let replica = replicas[.topology] { considerMembers(replica) }
         considerFeatureLevel()
-        peersChanged = true
+        peers.haveChanged = true
     }
 }

@@ -11,11 +11,11 @@ extension Shard {
         ready.removeAll()
         body(&replica.raft, &ready)
         perform(replica, incoming: incoming)
-        if !late.isEmpty { noteCaughtUp(replica) }
-        while let group = suspectedAgain.popLast() {
+        if !copies.late.isEmpty { noteCaughtUp(replica) }
+        while let group = agenda.suspectedAgain.popLast() {
             if let replica = replicas[group] { leaderSuspected(replica) }
         }
-        while let group = permitted.popLast() {
+        while let group = agenda.permitted.popLast() {
             guard let replica = replicas[group], let leader = replica.knownLeader, leader != node else { continue }
             step(replica) { $0.retransmit(leader, into: &$1) }
         }
@@ -116,7 +116,7 @@ extension Shard {
     // MARK: Sending
 
     func send(_ message: RaftMessage, to node: NodeID, group: GroupID) {
-        outboxes[node]?.outbox.append(.raft, group: group) { message.encode(into: &$0) }
+        peers.outboxes[node]?.outbox.append(.raft, group: group) { message.encode(into: &$0) }
     }
 
     /// Sends an append with its entries, or after they have been read from disk. Appends to one follower stay in order.
@@ -164,7 +164,7 @@ extension Shard {
     }
 
     private func write(_ append: Append, _ entries: [Entry], _ size: Int, of replica: Replica, to node: NodeID) {
-        outboxes[node]?.outbox.append(.raft, group: replica.group, sizeHint: size + 64) {
+        peers.outboxes[node]?.outbox.append(.raft, group: replica.group, sizeHint: size + 64) {
             RaftMessage.append(append).encode(into: &$0)
             for entry in entries { $0.write(entry.bytes) }
         }
@@ -183,7 +183,7 @@ extension Shard {
 
     /// Whether entries to the peer have to wait: for its link, or for the next tick.
     private func isFull(_ node: NodeID) -> Bool {
-        peers[node]?.isBackedUp ?? false || outboxes[node]?.outbox.byteCount ?? 0 >= configuration.tickBytesLimit
+        peers[node]?.isBackedUp ?? false || peers.outboxes[node]?.outbox.byteCount ?? 0 >= configuration.tickBytesLimit
     }
 
     /// Has what an append waits for brought about: the entries, or another tick. A link that can take more says so.
@@ -192,17 +192,17 @@ extension Shard {
             read(replica, from: rest.append.prevIndex.next, for: .follower(rest.to))
             return
         }
-        postponedAppends.append((replica.group, rest.to))
+        agenda.postponedAppends.append((replica.group, rest.to))
     }
 
     /// Goes on with the appends that waited for the link or for another tick.
     func sendPostponedAppends() {
-        guard !postponedAppends.isEmpty else { return }
-        let due = postponedAppends
-        postponedAppends = []
+        guard !agenda.postponedAppends.isEmpty else { return }
+        let due = agenda.postponedAppends
+        agenda.postponedAppends = []
         for (group, node) in due {
             if peers[node]?.isBackedUp ?? false {
-                postponedAppends.append((group, node))
+                agenda.postponedAppends.append((group, node))
             } else if let replica = replicas[group] {
                 sendWaitingAppends(replica, to: node)
             }
@@ -214,7 +214,7 @@ extension Shard {
     func takeTurns() {
         for peer in peerNodes where !(peers[peer]?.isBackedUp ?? false) {
             let isTurn = peers[peer]?.isAppendsTurn ?? false
-            peers[peer]?.isAppendsTurn = !isTurn && postponedAppends.contains { $0.to == peer }
+            peers[peer]?.isAppendsTurn = !isTurn && agenda.postponedAppends.contains { $0.to == peer }
         }
     }
 
@@ -233,7 +233,7 @@ extension Shard {
         }
         if role == .leader {
             note(.elected(replica.group, replica.raft.term), of: replica)
-            if !replica.isVolatile { times.elections.note(now - replica.election.campaignedAt) }
+            if !replica.isVolatile { reports.times.elections.note(now - replica.election.campaignedAt) }
             replica.leadership = Leadership(term: replica.raft.term, traffic: replica.sample.traffic, now: now)
             // Before anything that clients say.
             upgrade(replica)
@@ -273,14 +273,16 @@ extension Shard {
         } else {
             if leader != node { replica.election.lastLeader = nil }
             replica.election.campaignAt = nil
-            campaignWindow.end(replica.group)
+            elections.window.end(replica.group)
             // Against a leader that is not believed in, but answers, campaigns go on at their slower and slower pace.
             if leader == node || !(leader.flatMap { peers[$0]?.isSuspected } ?? false) { replica.election.attempts = 0 }
         }
         output.leaderChanges.append((replica.group, leader, replica.raft.term))
         if replica.group == .topology { topologyLeaderChanged(leader) }
         // An append that was on its way when its sender died must not bring its leadership back.
-        if let leader, leader != node, peers[leader]?.isSuspected ?? false { suspectedAgain.append(replica.group) }
+        if let leader, leader != node, peers[leader]?.isSuspected ?? false {
+            agenda.suspectedAgain.append(replica.group)
+        }
     }
 
     // MARK: The node log's answers

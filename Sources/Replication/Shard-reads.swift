@@ -8,12 +8,21 @@ struct PendingRead {
     var locations: [EntryLocation]
 }
 
+/// Entries that are being read from the disk.
+struct ReadBack {
+    /// By the number of the question.
+    var pending: [UInt64: PendingRead] = [:]
+    /// Groups whose read failed, by when they try again.
+    var retries = DeadlineQueue<GroupID>()
+    var scrub = Scrub()
+}
+
 // Entries that left memory are read back, a stretch at a time, one read per group and purpose.
 extension Shard {
     /// A number that no other question of this shard has, whether to the disk, to followers or about an image.
     func nextQuestion() -> UInt64 {
-        lastQuestion += 1
-        return lastQuestion
+        questions.last += 1
+        return questions.last
     }
 
     /// Asks for the entries from `index` on; the purpose's window is replaced when they come.
@@ -40,7 +49,7 @@ extension Shard {
     @discardableResult
     func request(_ locations: [EntryLocation], of group: GroupID, for purpose: ReadPurpose) -> UInt64 {
         let id = nextQuestion()
-        reads[id] = PendingRead(group: group, purpose: purpose, locations: locations)
+        readBack.pending[id] = PendingRead(group: group, purpose: purpose, locations: locations)
         output.reads.append(ReadRequest(id: id, locations: locations))
         return id
     }
@@ -48,7 +57,7 @@ extension Shard {
     /// Entries were read, or could not be.
     public func readCompleted(_ id: UInt64, _ result: Result<[Entry], EntryReadFailure>, now: Instant) {
         self.now = now
-        guard let pending = reads.removeValue(forKey: id) else { return }
+        guard let pending = readBack.pending.removeValue(forKey: id) else { return }
         if pending.purpose == .verification { return verified(result) }
         guard let replica = replicas[pending.group] else { return }
         if pending.purpose == .image { return imageRead(id, result, replica) }
@@ -65,7 +74,7 @@ extension Shard {
             window.retryAt = hasMoved ? now : now + Shard.readRetry
             replica.windows[pending.purpose] = window
             switch pending.purpose {
-            case .apply, .delivery: readRetries.insert(pending.group, at: window.retryAt)
+            case .apply, .delivery: readBack.retries.insert(pending.group, at: window.retryAt)
             // What waited is sent again with the next retransmission.
             case .follower(let node): replica.leadership?.waitingAppends[node] = nil
             case .snapshot, .repair, .verification, .image: break
@@ -89,7 +98,7 @@ extension Shard {
     private static let readRetry = Interval.seconds(1)
 
     func runReadRetries() {
-        while let group = readRetries.pop(due: now) {
+        while let group = readBack.retries.pop(due: now) {
             if let replica = replicas[group] { enqueue(replica) }
         }
     }

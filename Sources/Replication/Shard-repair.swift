@@ -87,7 +87,7 @@ extension Shard {
     func noteDamage(_ replica: Replica, _ location: EntryLocation) {
         guard replica.needs(location) else { return }
         output.events.append(.entryDamaged(replica.group, location.index, at: location))
-        repairs.found += 1
+        reports.repairs.found += 1
         replica.damaged.insert(location.index, location.term)
         // Who cannot apply its own log must not lead: it would never serve.
         if location.index > replica.applied && !replica.peers.isEmpty {
@@ -115,7 +115,8 @@ extension Shard {
         replica.damaged.asked += 1
         let wanted = replica.damaged.first(Shard.repairBatch)
         let peer = linked[replica.damaged.asked % linked.count]
-        outboxes[peer]?.outbox.append(.repairRequest, group: replica.group, sizeHint: 16 * wanted.count) { writer in
+        peers.outboxes[peer]?.outbox.append(.repairRequest, group: replica.group, sizeHint: 16 * wanted.count) {
+            writer in
             for (index, term) in wanted {
                 writer.write(index.rawValue)
                 writer.write(term?.rawValue ?? 0)
@@ -156,7 +157,7 @@ extension Shard {
     func repairRead(_ result: Result<[Entry], EntryReadFailure>, _ replica: Replica, to node: NodeID) {
         guard case .success(let entries) = result else { return }
         let size = entries.reduce(64) { $0 + $1.bytes.count }
-        outboxes[node]?.outbox.append(.repair, group: replica.group, sizeHint: size) { writer in
+        peers.outboxes[node]?.outbox.append(.repair, group: replica.group, sizeHint: size) { writer in
             for entry in entries { writer.write(entry.bytes) }
         }
     }
@@ -179,8 +180,8 @@ extension Shard {
         } else {
             release(location)
         }
-        recovery.repaired(replica.group)
-        repairs.repaired += 1
+        origin.recovery.repaired(replica.group)
+        reports.repairs.repaired += 1
         output.events.append(.entryRepaired(replica.group, location.index))
         replica.windows.removeAll()
         enqueue(replica)

@@ -69,11 +69,11 @@ extension Shard {
         }
         guard deadline < replica.listed.timeoutAt else { return }
         replica.listed.timeoutAt = deadline
-        timeouts.insert(replica.group, at: deadline)
+        timers.machines.insert(replica.group, at: deadline)
     }
 
     func runTimeouts() {
-        while let group = timeouts.pop(due: now) {
+        while let group = timers.machines.pop(due: now) {
             guard let replica = replicas[group], replica.listed.timeoutAt <= now else { continue }
             replica.listed.timeoutAt = .distantFuture
             guard replica.isServing else { continue }

@@ -25,38 +25,23 @@ extension Shard {
     /// A segment whose own structure is damaged may hold entries that the scrub does not know of: all that are counted
     /// on there are read.
     private func verifyEntries(in segment: UInt32) {
-        guard unverified.isEmpty else { return }
+        guard readBack.scrub.isEmpty else { return }
         for group in groups {
             replicas[group]?.locations.forEach { location in
-                if location.segment == segment { unverified.append(location) }
+                if location.segment == segment { readBack.scrub.add(location) }
             }
         }
         verifyNext()
     }
 
-    /// Reads the next entries to verify, those of one group and of so many bytes at once.
     private func verifyNext() {
-        guard !isVerifying, let first = unverified.first else { return }
-        var batch: [EntryLocation] = []
-        var size = 0
-        for location in unverified {
-            guard location.group == first.group, batch.isEmpty || size < configuration.readAhead else { break }
-            batch.append(location)
-            size += Int(location.length)
-        }
-        isVerifying = true
-        request(batch, of: first.group, for: .verification)
+        let batch = readBack.scrub.beginRead(bytes: configuration.readAhead)
+        if let first = batch.first { request(batch, of: first.group, for: .verification) }
     }
 
     /// Entries were read to verify them.
     func verified(_ result: Result<[Entry], EntryReadFailure>) {
-        isVerifying = false
-        switch result {
-        case .success(let entries): unverified.removeFirst(min(entries.count, unverified.count))
-        case .failure(let failure):
-            let location = unverified.removeFirst()
-            if case .damaged = failure { noteDamage(at: location) }
-        }
+        if let damaged = readBack.scrub.endRead(result.map(\.count)) { noteDamage(at: damaged) }
         verifyNext()
     }
 
@@ -71,7 +56,7 @@ extension Shard {
             replica.snapshots.isNeeded = true
             renewSnapshot(replica)
         }
-        repairs.rewritten += 1
+        reports.repairs.rewritten += 1
         output.events.append(.recordDamaged(record))
     }
 

@@ -32,7 +32,7 @@ extension Shard {
 
     /// Copies here that should vote, and do not as their logs are in doubt.
     public var votelessCopies: Int {
-        voteless.count { group in
+        copies.voteless.count { group in
             replicas[group]?.isVoter ?? false
                 || topology.queue(group: group)?.copy(on: node).map { !$0.isLeaving } ?? false
         }
@@ -46,8 +46,8 @@ extension Shard {
 
     /// Nil when no copy is missing that was in an earlier data directory.
     private var rejoinProgress: RejoinProgress? {
-        guard !outsiders.isEmpty else { return nil }
-        let missing = outsiders.compactMap { topology.queue(group: $0) }.filter { wasLost($0) }
+        guard !copies.outsiders.isEmpty else { return nil }
+        let missing = copies.outsiders.compactMap { topology.queue(group: $0) }.filter { wasLost($0) }
         guard !missing.isEmpty else { return nil }
         let whole = groups.count { group in
             group != .topology && replicas[group].map { $0.isVoter && !$0.isVolatile } ?? false

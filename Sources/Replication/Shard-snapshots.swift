@@ -126,7 +126,7 @@ extension Shard {
     /// Which of these entries are needed, for the node log's reclamation. To be asked behind a flush: what is dead here
     /// must be dead by the log's records, too.
     public func isLive(_ locations: [EntryLocation]) -> [Bool] {
-        locations.map { replicas[$0.group]?.needs($0) ?? undescribed[$0.group]?.needs($0) ?? false }
+        locations.map { replicas[$0.group]?.needs($0) ?? origin.undescribed[$0.group]?.needs($0) ?? false }
     }
 
     /// Copies of entries became durable; the originals are given up.
@@ -135,7 +135,7 @@ extension Shard {
         for relocation in relocations {
             let (from, to) = (relocation.from, relocation.to)
             let isTaken =
-                replicas[from.group]?.move(from, to: to) ?? undescribed[from.group]?.move(from, to: to) ?? false
+                replicas[from.group]?.move(from, to: to) ?? origin.undescribed[from.group]?.move(from, to: to) ?? false
             release(isTaken ? from : to)
         }
     }

@@ -28,11 +28,7 @@ extension Shard {
     }
 
     func runSpares() {
-        guard nextSpares <= now else { return }
-        nextSpares = .distantFuture
-        let due = spared
-        spared.removeAll(keepingCapacity: true)
-        for group in due {
+        for group in agenda.spares.take(due: now) {
             guard let replica = replicas[group] else { continue }
             replica.listed.isSpared = false
             guard let since = replica.thrift.heldSince else { continue }
@@ -47,10 +43,9 @@ extension Shard {
     }
 
     private func awaitSpares(of replica: Replica) {
-        nextSpares = min(nextSpares, now + configuration.quorumPatience)
         guard !replica.listed.isSpared else { return }
         replica.listed.isSpared = true
-        spared.append(replica.group)
+        agenda.spares.add(replica.group, by: now + configuration.quorumPatience)
     }
 
     /// Sends what was held back from followers.

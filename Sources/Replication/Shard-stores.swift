@@ -17,6 +17,19 @@ public enum StoreVerdict: Hashable, Sendable {
     case isOutrun(by: Incarnation)
 }
 
+/// How this node looks after the others' data directories.
+struct StoreWatch {
+    var memory = StoreMemory()
+    /// When to see which queues go on without stores that were replaced; never while there are none.
+    var nextLook = Instant.distantFuture
+    /// When the metadata are told next how far the nodes' logs have come.
+    var nextReaches = Instant.zero
+    /// A bug on purpose, for the simulator to find: any store of a node is taken for the member.
+    var takesAny = false
+
+    var next: Instant { min(nextLook, nextReaches) }
+}
+
 extension Shard {
     // MARK: Another in the place of one
 
@@ -61,7 +74,7 @@ extension Shard {
         if let metadata = replicas[.topology], metadata.isLeader, follows(peer, metadata) {
             retransmit(metadata, to: peer)
         }
-        if nextStoreLook == .distantFuture { nextStoreLook = now + Shard.storeLookInterval }
+        if stores.nextLook == .distantFuture { stores.nextLook = now + Shard.storeLookInterval }
         // It may be on a third one by now, whose turn was asked for in vain while this change was under way. Or the
         // change is newer than the link, which is then given up.
         peers[peer]?.storeDoubtedUntil = now + Shard.storeDoubt
@@ -80,10 +93,10 @@ extension Shard {
 
     /// A node that lost its data has everything again once it is a voter wherever it should be.
     func considerRejoined() {
-        guard let since = rejoiningSince, outsiders.isEmpty, topology.store(of: node) == store,
+        guard let since = copies.rejoiningSince, copies.outsiders.isEmpty, topology.store(of: node) == store,
             let replica = replicas[.topology], replica.applied == replica.raft.commit
         else { return }
-        rejoiningSince = nil
+        copies.rejoiningSince = nil
         output.events.append(.rejoined(queues: groups.count - 1, after: now - since))
     }
 
@@ -115,7 +128,7 @@ extension Shard {
     /// A replaced store that may come back keeps its place until the one after it has the log. An odd number of voters
     /// loses nothing by that: without one of them the group needs as many of the others.
     func keepsPlace(_ member: GroupDescriptor.Member, _ replica: Replica, after intention: GroupDescriptor) -> Bool {
-        guard topology.isEnabled(.returningStores), member.role == .voter, lostStores[member.store] == nil,
+        guard topology.isEnabled(.returningStores), member.role == .voter, survivors.lostStores[member.store] == nil,
             topology.isReplaced(member.store, of: member.node), !topology.isRetired(member.store, of: member.node),
             let successor = intention.member(member.node), successor.since == member.since,
             replica.descriptor.members.count(where: { $0.role == .voter }) % 2 == 1
@@ -132,7 +145,7 @@ extension Shard {
     /// While stores that were replaced are welcome back: tells the metadata which queues go on without them, and
     /// notices when one that is here is not needed any more.
     func runStoreLook() {
-        guard nextStoreLook <= now else { return }
+        guard stores.nextLook <= now else { return }
         let returning = topology.returningStores
         for peer in peerNodes {
             considerForeign(peer)
@@ -140,7 +153,7 @@ extension Shard {
         }
         let isAnyDoubted = peerNodes.contains { (peers[$0]?.storeDoubtedUntil ?? .zero) > now }
         let isOver = returning.isEmpty && !isAnyBack && !isAnyDoubted
-        nextStoreLook = isOver ? .distantFuture : now + Shard.storeLookInterval
+        stores.nextLook = isOver ? .distantFuture : now + Shard.storeLookInterval
         for (store, queues) in returning {
             let left = queues.filter { hasLeft(store, GroupID($0)) }.sorted()
             for start in stride(from: 0, to: left.count, by: Shard.storeLookBatch) {
@@ -181,32 +194,34 @@ extension Shard {
     // MARK: Older copies
 
     /// A peer's heartbeat said how far its log is durable.
-    public func heard(_ identity: PeerIdentity, frame: UInt64) { storeMemory.heard(identity, frame: frame) }
+    public func heard(_ identity: PeerIdentity, frame: UInt64) { stores.memory.heard(identity, frame: frame) }
 
     /// Whether the cluster looks after data directories. The metadata of a start may not be far enough yet to say so.
-    private var watchesStores: Bool { topology.isEnabled(.returningStores) || storeMemory.isRemembering }
+    private var watchesStores: Bool { topology.isEnabled(.returningStores) || stores.memory.isRemembering }
 
     /// What the next start of this node should know of other data directories; nothing before the cluster looks after
     /// them. A start that has no metadata yet passes on what it was told.
-    package var knownStores: [StoreID: ProcessFrame] { watchesStores ? storeMemory.known : [:] }
+    package var knownStores: [StoreID: ProcessFrame] { watchesStores ? stores.memory.known : [:] }
 
     /// Takes over what an earlier start knew.
-    package func remember(_ stores: [StoreID: ProcessFrame]) { storeMemory.remember(stores) }
+    package func remember(_ known: [StoreID: ProcessFrame]) { stores.memory.remember(known) }
 
     /// A process says that an operator has accepted its data directory as it is.
     public func accepted(_ identity: PeerIdentity) {
         // The metadata hear of it, too, before the next start comes.
-        if storeMemory.accept(identity) { nextReaches = min(nextReaches, now + Shard.storeLookInterval) }
+        if stores.memory.accept(identity) {
+            stores.nextReaches = min(stores.nextReaches, now + Shard.storeLookInterval)
+        }
     }
 
     /// Looks at a node before it is linked.
     /// - Parameter found: what it found in its data directory when it started; nil for an older release.
     public func verdict(on identity: PeerIdentity, found: StoreMark?) -> StoreVerdict {
         guard watchesStores else { return .welcome }
-        if let known = storeMemory.reach(of: identity.store)?.incarnation, known > identity.incarnation {
+        if let known = stores.memory.reach(of: identity.store)?.incarnation, known > identity.incarnation {
             return .isOutrun(by: known)
         }
-        guard storeMemory.hasGoneBack(identity, found: found) || isBehindRecord(identity, found) else {
+        guard stores.memory.hasGoneBack(identity, found: found) || isBehindRecord(identity, found) else {
             return .welcome
         }
         // What it had acknowledged counts no more, nor does what is still on its way from then.
@@ -229,14 +244,14 @@ extension Shard {
     /// A process lacks what an earlier one on its directory had acknowledged to this leader.
     func forgotAcknowledged(_ peer: NodeID) {
         guard let store = peers[peer]?.store, let process = peers[peer]?.process else { return }
-        storeMemory.forgot(PeerIdentity(node: peer, store: store, incarnation: process))
+        stores.memory.forgot(PeerIdentity(node: peer, store: store, incarnation: process))
         output.events.append(.wentBack(node: peer, store: store))
     }
 
     /// A process has less than it had itself: its machine was put back together with its memory.
     public func rewound(_ process: PeerIdentity) {
         guard watchesStores else { return }
-        storeMemory.forgot(process)
+        stores.memory.forgot(process)
         guard let peer = peers[process.node], peer.isLinked, !peer.isOverruled, peer.process == process.incarnation
         else { return }
         peers[process.node]?.isOverruled = true
@@ -247,11 +262,11 @@ extension Shard {
     /// until the process ends, nothing that it says counts.
     public func holdBack(now: Instant) {
         self.now = now
-        isHeldBack = true
+        origin.isHeldBack = true
         for group in groups {
             guard let replica = replicas[group], !replica.isVolatile else { continue }
             replica.raft.forbidVoting()
-            voteless.insert(group)
+            copies.voteless.insert(group)
             if replica.isLeader { step(replica) { $0.quorumLost(into: &$1) } }
         }
     }
@@ -261,12 +276,12 @@ extension Shard {
     /// Leader of the topology: has the metadata remember from time to time how far the nodes' logs have come, for those
     /// who have not heard it.
     func runReaches() {
-        guard nextReaches <= now else { return }
-        nextReaches = now + Shard.reachInterval
+        guard stores.nextReaches <= now else { return }
+        stores.nextReaches = now + Shard.reachInterval
         guard topology.isEnabled(.returningStores), replicas[.topology]?.isServing ?? false else { return }
         let reaches = peerNodes.compactMap { peer -> StoreReach? in
             // A process that was not let in may have been heard, and says nothing of what was there before it.
-            guard let store = topology.store(of: peer), let (incarnation, frame) = storeMemory.reach(of: store),
+            guard let store = topology.store(of: peer), let (incarnation, frame) = stores.memory.reach(of: store),
                 peers[peer]?.process == incarnation
             else { return nil }
             let reach = StoreReach(node: peer, store: store, incarnation: incarnation, frame: frame)

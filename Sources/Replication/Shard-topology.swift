@@ -3,22 +3,34 @@ import QuorumQueue
 import Raft
 public import Topology
 
+/// What this node wants of the metadata's group, and owes it.
+struct MetadataWork {
+    var requests = TopologyRequests()
+    var questions = MetadataQuestions()
+    /// The newest feature level that this node, as the group's leader of a term, has had put on record.
+    var raisedFeatures = (level: FeatureLevel.first, term: Term.zero)
+    /// The group has other members than when `Shard.followMembers` looked last.
+    var areMembersNew = false
+
+    var next: Instant { min(requests.nextDeadline, questions.nextLook) }
+}
+
 // The topology group: proposing from any node, and what its changes mean for the replicas here.
 extension Shard {
     /// Proposes a change of the metadata. Its outcome comes as a `TopologyApplied` with the id returned, once the local
     /// copy has applied it, or as an expired request in `ShardOutput.topologyExpired`.
     public func propose(_ command: TopologyCommand, now: Instant) -> TopologyRequestID {
         self.now = now
-        let (id, encoded, isDue) = topologyRequests.add(
+        let (id, encoded, isDue) = metadata.requests.add(
             command, node: node, incarnation: incarnation, deadline: now + configuration.topologyTimeout)
         if let reason = command.feature.flatMap({ obstacle(to: $0) }) {
-            topologyRequests.applied(id.counter)
+            metadata.requests.applied(id.counter)
             output.topologyApplied.append(TopologyApplied(request: id, outcome: .invalid(reason), changes: []))
             return id
         }
         // What no leader takes would hold up the requests that are sent with it.
         if encoded.withUnsafeBytes({ (try? TopologyRequest.validate($0)) == nil }) {
-            topologyRequests.applied(id.counter)
+            metadata.requests.applied(id.counter)
             output.topologyExpired.append(id.counter)
         } else if isDue {
             forward([encoded])
@@ -30,13 +42,13 @@ extension Shard {
     public var topologyLeader: NodeID? { replicas[.topology]?.knownLeader }
 
     func topologyLeaderChanged(_ leader: NodeID?) {
-        guard leader != nil, !topologyRequests.isEmpty else { return }
-        forward(topologyRequests.encoded)
+        guard leader != nil, !metadata.requests.isEmpty else { return }
+        forward(metadata.requests.encoded)
     }
 
     func topologyPeerLinked(_ peer: NodeID) {
-        guard topologyLeader == peer, !topologyRequests.isEmpty else { return }
-        forward(topologyRequests.encoded)
+        guard topologyLeader == peer, !metadata.requests.isEmpty else { return }
+        forward(metadata.requests.encoded)
     }
 
     private func forward(_ requests: [Bytes]) {
@@ -48,7 +60,7 @@ extension Shard {
         } else {
             // One by one, as together they may be more than an entry holds.
             for request in requests {
-                outboxes[leader]?.outbox.append(.topologyCommands, group: .topology, sizeHint: request.count) {
+                peers.outboxes[leader]?.outbox.append(.topologyCommands, group: .topology, sizeHint: request.count) {
                     $0.write(request)
                 }
             }
@@ -57,7 +69,7 @@ extension Shard {
 
     /// What was held back behind older requests follows them.
     private func forwardDue() {
-        let due = topologyRequests.takeDue()
+        let due = metadata.requests.takeDue()
         if !due.isEmpty { forward(due) }
     }
 
@@ -70,8 +82,8 @@ extension Shard {
     }
 
     func runTopologyTimeouts() {
-        guard topologyRequests.nextDeadline <= now else { return }
-        while let counter = topologyRequests.popExpired(now: now) { output.topologyExpired.append(counter) }
+        guard metadata.requests.nextDeadline <= now else { return }
+        while let counter = metadata.requests.popExpired(now: now) { output.topologyExpired.append(counter) }
         forwardDue()
         considerStores()
     }
@@ -83,7 +95,7 @@ extension Shard {
         if !results.isEmpty { output.topologySteps.append(.entry(entry)) }
         for applied in results {
             if applied.request.node == node && applied.request.incarnation == incarnation {
-                topologyRequests.applied(applied.request.counter)
+                metadata.requests.applied(applied.request.counter)
                 if applied.outcome == .stale, let known = topology.newestProcess(of: node), known > incarnation {
                     output.events.append(.outrun(by: known))
                 }
@@ -121,11 +133,11 @@ extension Shard {
         case .featureLevelRaised(let level):
             output.events.append(.featureLevelRaised(level))
             for peer in peerNodes { announceLed(to: peer) }
-            peersChanged = true
+            peers.haveChanged = true
             policiesChanged()
         case .queueDeleted(let record):
             tellGroupGone(record.group)
-            distantLeaders[record.group] = nil
+            elections.distantLeaders[record.group] = nil
             removeReplica(record.group, at: index)
         case .storeReplaced(let node, let store): storeReplaced(of: node, by: store)
         case .storeRetired(let node, _):
@@ -133,7 +145,7 @@ extension Shard {
             if let metadata = replicas[.topology] { considerMembers(metadata) }
         case .policySet(let policy), .policyCleared(let policy): policiesChanged(in: policy.vhost)
         case .nodeIncarnation(node, incarnation):
-            if !undescribed.isEmpty { hostQueues() }
+            if !origin.undescribed.isEmpty { hostQueues() }
             policiesChanged()
             reportLosses()
         case .replaced:
@@ -150,9 +162,9 @@ extension Shard {
         leave(record, at: topology.lastApplied)
         guard let copy = record.copy(on: node), replicas[record.group] == nil,
             // Which copy a log without the record of its creation was, only the metadata of now can tell.
-            undescribed[record.group] == nil || isMetadataCurrent,
+            origin.undescribed[record.group] == nil || isMetadataCurrent,
             // A start may tell of the past. What was given up then is not there any more.
-            copy.since > 0 || !removedGroups.contains(record.group),
+            copy.since > 0 || !origin.removedGroups.contains(record.group),
             // At the start the disk has its say first.
             replicas[.topology] != nil, let founding = founding(of: record)
         else { return }
@@ -167,7 +179,7 @@ extension Shard {
         else { return }
         removeReplica(record.group, at: index)
         // Its clients here go on elsewhere.
-        if let distant = distantLeaders[record.group] {
+        if let distant = elections.distantLeaders[record.group] {
             output.leaderChanges.append((record.group, distant.node, distant.term))
         }
     }
@@ -210,7 +222,7 @@ extension Shard {
         topology = newer
         for change in changes { perform(change, at: index) }
         // Logs without the record of their creation may have waited for these metadata.
-        if !undescribed.isEmpty { hostQueues() }
+        if !origin.undescribed.isEmpty { hostQueues() }
         if let known {
             for group in groups where !known.contains(group) { replicas[group].map(noteMissed) }
         }
@@ -220,13 +232,13 @@ extension Shard {
             let before = older.store(of: peer) ?? founders.first { $0.node == peer }?.store
             if let before, let store = newer.store(of: peer), store != before { storeReplaced(of: peer, by: store) }
         }
-        if !newer.returningStores.isEmpty { nextStoreLook = min(nextStoreLook, now) }
+        if !newer.returningStores.isEmpty { stores.nextLook = min(stores.nextLook, now) }
         // What was asked for here may be in the snapshot, and then no entry will answer it.
-        let answered = topologyRequests.takeApplied(in: newer)
+        let answered = metadata.requests.takeApplied(in: newer)
         for (request, outcome) in zip(answered, newer.answers(to: answered.map(\.command))) {
             output.topologyApplied.append(TopologyApplied(request: request.id, outcome: outcome, changes: []))
         }
-        if !topologyRequests.isEmpty { forward(topologyRequests.encoded) }
+        if !metadata.requests.isEmpty { forward(metadata.requests.encoded) }
         forwardDue()
         // Other copies must remember the same requests, whether or not anything else changed.
         if newer.lastApplied != older.lastApplied { output.topologySteps.append(.replaced(by: newer)) }

@@ -65,6 +65,6 @@ extension Shard {
         var record = TraceRecord(trace: entry.trace, at: now, step: step, vhost: queue.vhost, queue: queue.name)
         record.index = entry.index
         record.member = member
-        traces.note(record)
+        reports.traces.note(record)
     }
 }

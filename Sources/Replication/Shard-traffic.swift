@@ -22,6 +22,6 @@ extension Shard {
     private func count(_ replica: Replica, _ change: (inout QueueEndings) -> Void) {
         // What an exchange remembers no more is a copy of what its queues got.
         if topology.queue(group: replica.group)?.isHistory ?? false { return }
-        if replica.isVolatile { change(&departures.classic) } else { change(&departures.quorum) }
+        if replica.isVolatile { change(&reports.departures.classic) } else { change(&reports.departures.quorum) }
     }
 }

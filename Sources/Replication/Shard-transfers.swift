@@ -22,7 +22,7 @@ extension Shard {
     }
 
     private func send(_ message: SnapshotMessage, to node: NodeID, of replica: Replica, sizeHint: Int = 64) {
-        outboxes[node]?.outbox.append(.snapshot, group: replica.group, sizeHint: sizeHint) {
+        peers.outboxes[node]?.outbox.append(.snapshot, group: replica.group, sizeHint: sizeHint) {
             message.encode(into: &$0)
         }
     }
@@ -198,7 +198,7 @@ extension Shard {
     private func requestPart(_ replica: Replica, from node: NodeID) {
         guard let incoming = replica.incomingSnapshot, incoming.writing == nil, incoming.isOpen else { return }
         guard barriers.entryBytes < configuration.backlogLimit else {
-            awaitingDisk.insert(replica.group)
+            agenda.awaitingDisk.insert(replica.group)
             return
         }
         send(

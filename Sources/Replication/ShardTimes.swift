@@ -20,7 +20,7 @@ extension Shard {
         leadership.lastProgress = now
         guard let timed = leadership.timed, replica.raft.commit >= timed.index else { return }
         leadership.commitTime = now - timed.since
-        times.commits.note(leadership.commitTime)
+        reports.times.commits.note(leadership.commitTime)
         leadership.timed = nil
     }
 }

@@ -47,20 +47,28 @@ enum SnapshotPurpose {
     case install(SnapshotName, from: NodeID, leaderTerm: Term)
 }
 
+/// The work that was handed out and has not come back.
+struct SnapshotJobs {
+    var nextID: UInt64 = 1
+    var open: [UInt64: (group: GroupID, purpose: SnapshotPurpose)] = [:]
+}
+
 extension Shard {
     /// Does the work here when it is small, and hands it out when it is not.
     func work(_ kind: SnapshotWork.Kind, size: Int, for purpose: SnapshotPurpose, _ replica: Replica) {
-        let work = SnapshotWork(id: nextSnapshotWork, kind: kind)
+        let work = SnapshotWork(id: snapshotJobs.nextID, kind: kind)
         guard size > configuration.inlineStateLimit else { return finish(purpose, work.run(), replica) }
-        nextSnapshotWork += 1
-        snapshotWork[work.id] = (replica.group, purpose)
+        snapshotJobs.nextID += 1
+        snapshotJobs.open[work.id] = (replica.group, purpose)
         output.snapshotWork.append(work)
     }
 
     /// A piece of `ShardOutput.snapshotWork` was done.
     public func snapshotWorked(_ id: UInt64, _ result: SnapshotWorkResult, now: Instant) {
         self.now = now
-        guard let (group, purpose) = snapshotWork.removeValue(forKey: id), let replica = replicas[group] else { return }
+        guard let (group, purpose) = snapshotJobs.open.removeValue(forKey: id), let replica = replicas[group] else {
+            return
+        }
         finish(purpose, result, replica)
     }
 

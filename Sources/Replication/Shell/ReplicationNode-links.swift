@@ -115,8 +115,8 @@ extension ReplicationNode: PeerLinksDelegate {
 
     /// The cluster's nodes are others, or elsewhere: links follow. Where the configuration names a node, that counts.
     func followPeers() {
-        guard shard.peersChanged else { return }
-        shard.peersChanged = false
+        guard shard.peers.haveChanged else { return }
+        shard.peers.haveChanged = false
         guard shard.topology.featureLevel <= .newest else {
             delegate?.failed(
                 "the metadata in \(configuration.directory) are those of a newer release: start the node with that one")
@@ -250,8 +250,8 @@ extension ReplicationNode: PeerLinksDelegate {
 
     /// Lets the heartbeat thread have the digests of this moment.
     func publishDigests() {
-        guard shard.digestsChanged else { return }
-        shard.digestsChanged = false
+        guard shard.peers.haveNewDigests else { return }
+        shard.peers.haveNewDigests = false
         var digests: [NodeID: UInt64] = [:]
         for peer in shard.peerNodes { digests[peer] = shard.ledDigest(for: peer) }
         self.digests.publish(digests)

@@ -1,0 +1,32 @@
+package import Primitives
+
+/// Leaderships on their way back to the nodes that should have them, some at a time.
+package struct LeaderReturns {
+    private static let atOnce = 16
+
+    /// Nodes that are back, by when they have settled.
+    private var nodes = DeadlineQueue<NodeID>()
+    private var groups = Ring<GroupID>()
+    private var nextGroups = Instant.distantFuture
+
+    package init() {}
+
+    package var next: Instant { min(nodes.next, nextGroups) }
+
+    package mutating func expect(_ node: NodeID, at time: Instant) { nodes.insert(node, at: time) }
+
+    package mutating func popNode(due now: Instant) -> NodeID? { nodes.pop(due: now) }
+
+    package mutating func add(_ due: [GroupID], now: Instant) {
+        for group in due { groups.append(group) }
+        nextGroups = min(nextGroups, now)
+    }
+
+    /// Those to hand over now; the next ones come after `pause`.
+    package mutating func takeGroups(due now: Instant, pause: Interval) -> [GroupID] {
+        guard nextGroups <= now else { return [] }
+        let due = (0..<LeaderReturns.atOnce).compactMap { _ in groups.popFirst() }
+        nextGroups = groups.isEmpty ? .distantFuture : now + pause
+        return due
+    }
+}

@@ -1,0 +1,31 @@
+import LogStore
+import Primitives
+
+/// What this start found in its data directory, and what follows from that.
+struct Origin {
+    /// False when this store lost records: then a group that it does not know may be one that it forgot.
+    let mayVote: Bool
+    /// Groups that this store once held and that a committed command removed; replaying their creation changes nothing.
+    let removedGroups: Set<GroupID>
+    /// Recovered groups whose record of creation is damaged; the topology says again who their members are.
+    var undescribed: [GroupID: RecoveredGroup] = [:]
+    var recovery: RecoveryLedger
+    /// See `Shard.holdBack`.
+    var isHeldBack = false
+    /// See `Shard.startsOnAcceptedCopy`.
+    var isOnAcceptedCopy = false
+
+    init(_ recovered: RecoveredStore, now: Instant) {
+        mayVote = recovered.mayVote
+        removedGroups = Set(recovered.removedGroups)
+        recovery = RecoveryLedger(recovered.groups.filter { !$0.isVolatile }, start: now)
+    }
+}
+
+extension Shard {
+    /// What this start read for each group.
+    public var recovery: RecoveryLedger { origin.recovery }
+    /// See `holdBack`.
+    public var isHeldBack: Bool { origin.isHeldBack }
+    var mayVote: Bool { origin.mayVote }
+}

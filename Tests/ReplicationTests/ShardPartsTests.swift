@@ -1,0 +1,72 @@
+import LogStore
+import Primitives
+import Replication
+import Testing
+
+/// The values of a shard that decide something by themselves.
+@Suite struct ShardPartsTests {
+    private let start = Instant.zero + .seconds(1)
+    private let delay = Interval.milliseconds(100)
+
+    @Test func recordsThatNobodyWaitsForStayUntilTheFirstIsDue() {
+        var held = HeldRecords()
+        let stays = [0, 99, 100].enumerated().map { (count, age: UInt64) in
+            held.addUnhurried()
+            return held.holds(count + 1, bytes: 10, now: start + .milliseconds(age), delay: delay)
+        }
+        #expect(stays == [true, true, false] && held.until == .distantFuture)
+    }
+
+    @Test(arguments: [(2, 10), (1, 1 << 20)])
+    func theyLeaveWithOneThatIsWaitedForOrWhenTheyAreLarge(count: Int, bytes: Int) {
+        var held = HeldRecords()
+        held.addUnhurried()
+        let stays = held.holds(count, bytes: bytes, now: start, delay: delay)
+        let nextStays = held.holds(1, bytes: 10, now: start, delay: delay)
+        #expect(!stays && !nextStays)
+    }
+
+    @Test func leadershipsReturnSomeAtATimeWhenTheNodeHasSettled() {
+        var returns = LeaderReturns()
+        returns.expect(NodeID(2), at: start)
+        #expect(returns.next == start)
+        let nodes = [.zero, start, start].map { returns.popNode(due: $0) }
+        #expect(nodes == [nil, NodeID(2), nil])
+        let groups = (1...20).map { GroupID(UInt64($0)) }
+        returns.add(groups, now: start)
+        let taken = [start, start, start + delay].map { returns.takeGroups(due: $0, pause: delay) }
+        #expect(taken == [Array(groups[..<16]), [], Array(groups[16...])])
+        #expect(returns.next == .distantFuture)
+    }
+
+    @Test func aLateCopyNeedsOnlyWhatWasCommittedWhenItsLeaderWasFirstHeard() {
+        var late = LateCopies()
+        let group = GroupID(5)
+        late.insert(group)
+        late.note(group, has: LogIndex(3), of: LogIndex(10))
+        late.note(group, has: LogIndex(9), of: LogIndex(20))
+        #expect(late.groups == [group])
+        late.note(group, has: LogIndex(10), of: LogIndex(30))
+        #expect(late.groups.isEmpty)
+    }
+
+    @Test func theScrubReadsOneGroupAtATimeAndGoesOnBehindDamage() {
+        let places = zip([5, 5, 5, 6] as [UInt64], UInt64(1)...).map { group, index in
+            EntryLocation(
+                group: GroupID(group), index: LogIndex(index), term: Term(1), segment: 1, offset: 0, length: 100,
+                checksum: 0)
+        }
+        var scrub = Scrub()
+        for place in places { scrub.add(place) }
+        let results: [Result<Int, EntryReadFailure>] = [
+            .success(1), .failure(.damaged(places[1])), .success(1), .success(1),
+        ]
+        var (reads, damaged) = ([[UInt64]](), [EntryLocation?]())
+        for result in results {
+            reads.append((scrub.beginRead(bytes: 200) + scrub.beginRead(bytes: 200)).map(\.index.rawValue))
+            damaged.append(scrub.endRead(result))
+        }
+        #expect(reads == [[1, 2], [2, 3], [3], [4]])
+        #expect(damaged == [nil, places[1], nil, nil] && scrub.isEmpty)
+    }
+}
