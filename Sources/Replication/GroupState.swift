@@ -1,67 +1,86 @@
-import Primitives
-import QuorumQueue
-import Topology
+package import Primitives
+package import QuorumQueue
+package import Topology
 
-/// The state machine of a group as snapshots carry it: a queue's, or the cluster's metadata.
-enum GroupState: Sendable {
-    case queue(QueueMachine)
-    case topology(Topology)
+/// The state machine of a group: all that a shard has to know of it to replicate it, keep its log short and recover it.
+///
+/// The same entries must give the same state on every replica, and `apply` must take any bytes. It is a value: large
+/// ones are encoded on another thread, from a copy.
+package protocol GroupState: Sendable {
+    /// What follows from an entry besides the state.
+    associatedtype Effect
 
-    /// Most bytes of a state that a snapshot may have, before compression.
-    static let sizeLimit = 256 << 20
-    /// The same, compressed: LZ4 makes what cannot be compressed a little longer.
-    static let compressedLimit = sizeLimit + sizeLimit / 200
+    /// The state of a group that was just created.
+    static var initial: Self { get }
+    /// Commands that do nothing but bring the time.
+    static var tick: CommandBatch { get }
+    init(snapshot: Bytes) throws(DecodingFailure)
+
+    /// Applies a committed entry. All come, in order, those without commands too.
+    mutating func apply(_ entry: Entry, into effects: inout [Effect])
+    func encodeSnapshot(into writer: inout ByteWriter)
 
     /// The last entry applied.
-    var appliedIndex: LogIndex {
-        switch self {
-        case .queue(let machine): machine.appliedIndex
-        case .topology(let topology): topology.lastApplied
-        }
-    }
-
+    var appliedIndex: LogIndex { get }
+    /// About how many bytes `encodeSnapshot` writes.
+    var approximateSnapshotSize: Int { get }
+    /// The entries up to `appliedIndex` that the state refers to: they stay, and are sent with its snapshots.
+    var liveIndices: [ClosedRange<LogIndex>] { get }
     /// The timestamp of the last entry, as far as the state keeps it.
-    var time: WallTime {
-        switch self {
-        case .queue(let machine): machine.time
-        case .topology: .zero
-        }
-    }
+    var time: WallTime { get }
+    /// When it needs an entry, should none come by itself; the leader proposes `tick` then.
+    var nextTimeout: WallTime? { get }
+    /// False when it has met what only a newer release understands, which a snapshot would lose.
+    var isUnderstood: Bool { get }
+}
 
-    /// The entries up to `appliedIndex` that the state refers to.
-    var liveIndices: [ClosedRange<LogIndex>] {
-        switch self {
-        case .queue(let machine): machine.liveIndices
-        case .topology: []
-        }
-    }
-
-    /// About how many bytes it has before compression.
-    var approximateSize: Int {
-        switch self {
-        case .queue(let machine): machine.approximateSnapshotSize
-        case .topology(let topology): topology.approximateSnapshotSize
-        }
-    }
+extension GroupState {
+    package static var tick: CommandBatch { CommandBatch(headers: Bytes(), bodies: Bytes(), commandCount: 1) }
+    package var liveIndices: [ClosedRange<LogIndex>] { [] }
+    package var time: WallTime { .zero }
+    package var nextTimeout: WallTime? { nil }
+    package var isUnderstood: Bool { true }
 
     /// The canonical bytes as an LZ4 frame; nil when they are more than a snapshot may have.
     func compressed() -> Bytes? {
         var writer = ByteWriter()
-        switch self {
-        case .queue(let machine): machine.encodeSnapshot(into: &writer)
-        case .topology(let topology): topology.encodeSnapshot(into: &writer)
-        }
-        guard writer.count <= GroupState.sizeLimit else { return nil }
+        encodeSnapshot(into: &writer)
+        guard writer.count <= SnapshotLimits.size else { return nil }
         return LZ4Frame.compress(writer.take())
     }
 
-    /// The state of a snapshot of `group`, from this disk or another node's, that must be one at `index`.
-    init(decompressing compressed: Bytes, of group: GroupID, at index: LogIndex) throws {
-        let bytes = try LZ4Frame.decompress(compressed, limit: GroupState.sizeLimit)
-        self =
-            group == .topology
-            ? .topology(try Topology(snapshot: bytes))
-            : .queue(try QueueMachine(snapshot: bytes, settings: QueueSettings()))
+    /// The state of a snapshot, from this disk or another node's, that must be one at `index`.
+    init(decompressing compressed: Bytes, at index: LogIndex) throws {
+        try self.init(snapshot: LZ4Frame.decompress(compressed, limit: SnapshotLimits.size))
         guard appliedIndex == index else { throw DecodingFailure.invalid("snapshot index") }
     }
+}
+
+enum SnapshotLimits {
+    /// Most bytes of a state, before compression.
+    static let size = 256 << 20
+    /// The same, compressed: LZ4 makes what cannot be compressed a little longer.
+    static let compressedSize = size + size / 200
+}
+
+extension QueueMachine: GroupState {
+    package static var initial: QueueMachine { QueueMachine() }
+
+    package static var tick: CommandBatch {
+        var encoder = CommandEncoder()
+        encoder.tick()
+        return encoder.take()
+    }
+
+    package init(snapshot: Bytes) throws(DecodingFailure) {
+        try self.init(snapshot: snapshot, settings: QueueSettings())
+    }
+}
+
+extension Topology: GroupState {
+    package static var initial: Topology { Topology() }
+    package var appliedIndex: LogIndex { lastApplied }
+    package var isUnderstood: Bool { featureLevel <= .newest }
+
+    package mutating func apply(_ entry: Entry, into effects: inout [TopologyApplied]) { effects += apply(entry) }
 }

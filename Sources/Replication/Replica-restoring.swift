@@ -1,8 +1,6 @@
 import LogStore
 import Primitives
-import QuorumQueue
 import Raft
-import Topology
 
 // A replica as the disk has it.
 extension Shard {
@@ -14,10 +12,10 @@ extension Shard {
         losses: [GroupDescriptor.Member] = []
     ) -> Replica {
         var restored = restored
-        var state: GroupState? = group == .topology ? .topology(Topology()) : .queue(QueueMachine())
+        var state: (any GroupState)? = stateType(of: group).initial
         if let snapshot = recovered?.snapshot {
             do {
-                state = try GroupState(decompressing: snapshot.bytes, of: group, at: snapshot.index)
+                state = try stateType(of: group).init(decompressing: snapshot.bytes, at: snapshot.index)
             } catch {
                 // Its log cannot be applied: the replica follows, and a leader's snapshot will make it whole.
                 output.events.append(.snapshotUnreadable(group, "\(error)"))
@@ -49,7 +47,7 @@ extension Shard {
                 base: restored.snapshotIndex, retained: recovered?.retained ?? [],
                 entries: recovered?.usableEntries ?? []),
             snapshotThreshold: threshold + Int(random.next(below: UInt64(max(threshold, 1)))), now: now)
-        if let state { put(state, at: restored.snapshotIndex, into: replica) } else { replica.isStateMissing = true }
+        if let state { put(state, at: restored.snapshotIndex, into: replica) }
         // A loss is noted before anything that shows it can go.
         if noted != doubt || !losses.isEmpty { replica.isNoteStale = true }
         // What is of no account now must not be there when a snapshot covers its index.
@@ -78,7 +76,7 @@ extension Shard {
         }
         for index in recovered.missing { replica.damaged.insert(index, nil) }
         // Index 0, which no log has, asks the leader for a snapshot.
-        if replica.isStateMissing { replica.damaged.insert(.zero, nil) }
+        if replica.machine == nil { replica.damaged.insert(.zero, nil) }
         guard !replica.damaged.isEmpty else { return }
         let isWhole = recovered.usableEntries.count == recovered.entries.count
         replica.damaged.barLeading = recovered.mayVote && isWhole

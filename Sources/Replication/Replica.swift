@@ -1,10 +1,9 @@
 import LogStore
 import Primitives
-import QuorumQueue
 import Raft
 
-/// What this node holds of one group: the consensus core, the recent entries, where the others lie, and, for a queue,
-/// the state machine. It is touched by its shard only.
+/// What this node holds of one group: the consensus core, the recent entries, where the others lie, and the state
+/// machine. It is touched by its shard only.
 final class Replica {
     let group: GroupID
     /// The members at the group's creation.
@@ -25,10 +24,10 @@ final class Replica {
     let identity: GroupDescriptor.Member
     private var node: NodeID { identity.node }
     var raft: RaftCore
-    /// The queue's state; nil for the topology group, whose state the shard holds.
-    var queue: QueueMachine?
-    /// The disk's snapshot was unreadable: nothing can be applied until a leader's has come.
-    var isStateMissing = false
+    /// Nil while the disk's snapshot was unreadable: nothing can be applied until a leader's has come.
+    var machine: (any HostedMachine)? { didSet { queue = machine as? HostedQueue } }
+    /// The same where it is a queue.
+    private(set) var queue: HostedQueue?
 
     var tail: EntryTail
     var locations: EntryLocations
@@ -40,14 +39,6 @@ final class Replica {
     var isCatchingUp = false
     /// What was read from disk for a purpose, and what is being read.
     var windows: [ReadPurpose: ReadWindow] = [:]
-    /// Messages so far, sampled while there are some.
-    var samples = TrafficSamples()
-    /// What a backup reads.
-    var image: QueueImage?
-    /// When somebody was called for its dead letters; nil when somebody has come.
-    var lastDeadLetterCall: Instant?
-    /// The table of the entry that was last delivered from.
-    private var lastTable: (index: LogIndex, term: Term, table: MessageTable)?
 
     /// There from the step in which the core wins until the one in which it steps down.
     var leadership: Leadership?
@@ -147,7 +138,7 @@ final class Replica {
     var quorum: Int { raft.configuration.quorum }
 
     /// The state needs no entry's body any more.
-    var refersToNothing: Bool { queue.map(\.isEmpty) ?? (group == .topology) }
+    var refersToNothing: Bool { machine?.refersToNothing ?? false }
     /// Leader: the last index that every follower is known to have. Otherwise the log's last: nobody waits for it.
     var heldByFollowers: LogIndex {
         guard isLeader else { return raft.lastIndex }
@@ -155,13 +146,6 @@ final class Replica {
     }
     /// Leader only: the last index known to be durable at a follower.
     func match(of node: NodeID) -> LogIndex { raft.progress(of: node)?.match ?? .zero }
-
-    func table(of entry: Entry) -> MessageTable {
-        if let lastTable, lastTable.index == entry.index, lastTable.term == entry.term { return lastTable.table }
-        let table = MessageTable(entry)
-        lastTable = (entry.index, entry.term, table)
-        return table
-    }
 
     func entry(at index: LogIndex, for purpose: ReadPurpose) -> Entry? {
         tail[index] ?? windows[purpose]?[index]

@@ -89,7 +89,7 @@ extension Shard {
 
     /// Applies what is committed, as far as it is in memory and the tick's budget goes.
     func apply(_ replica: Replica, budget: inout Int) {
-        guard !replica.isStateMissing else { return }
+        guard replica.machine != nil else { return }
         let before = replica.applied
         applyCommitted(replica, &budget)
         if replica.isCatchingUp { noteReplay(replica, Int(replica.applied - before)) }
@@ -132,19 +132,13 @@ extension Shard {
         precondition(entry.term == replica.raft.term(at: entry.index), "not the entry that was committed")
         replica.groupTime.adjust(to: entry.header.timestamp, at: now)
         replica.applied = entry.index
-        if replica.group == .topology {
-            applyTopology(entry)
-        } else {
-            effects.removeAll(keepingCapacity: true)
-            // What a start applies happened before.
-            if entry.header.kind == .commands && !replica.isCatchingUp {
-                replica.samples.noteActivity(at: now, replica.sample)
-            }
-            replica.queue?.apply(entry, into: &effects)
-            performEffects(replica)
-        }
+        replica.machine?.apply(entry, of: replica, in: self)
+        awaitTimeout(replica)
         if entry.index == replica.leadership?.noop {
-            startServing(replica)
+            // All may have answered while the log was still being read: no further step of the core would tell.
+            noteCaughtUp(replica)
+            considerMembers(replica)
+            replica.machine?.startServing(replica, in: self)
             // Unless somebody who is drained, too, has just handed it over.
             if isDraining && !replica.raft.isTransferCandidacy { handOver(replica) }
         }

@@ -43,7 +43,7 @@ extension Shard {
     }
 
     func receive(_ message: ClientMessage, group: GroupID, from sender: NodeID) {
-        guard let replica = replicas[group], let machine = replica.queue, let leadership = replica.leadership else {
+        guard let replica = replicas[group], let queue = replica.queue, let leadership = replica.leadership else {
             refuse(message, group: group)
             return
         }
@@ -52,10 +52,10 @@ extension Shard {
             return
         }
         var answers: [(GatewayID, LeaderMessage)] = []
-        let action = leadership.port.receive(message, machine: machine, into: &answers)
+        let action = leadership.port.receive(message, machine: queue.machine, into: &answers)
         if case .propose(let batch) = action { leadership.pending.append(batch) }
         deliver(answers, group: group)
-        proposeOwnCommands(replica)
+        proposeOwnCommands(replica, queue)
         enqueue(replica)
     }
 
@@ -125,29 +125,15 @@ extension Shard {
     // MARK: Leading
 
     /// The no-op of this term is applied: the machine knows everything that was ever confirmed.
-    func startServing(_ replica: Replica) {
-        // All may have answered while the log was still being read: no further step of the core would tell.
-        noteCaughtUp(replica)
-        considerMembers(replica)
-        if replica.group == .topology, let leadership = replica.leadership {
-            let waiting = leadership.pending
-            leadership.pending.removeAll()
-            considerStores()
-            leadership.pending.append(waiting)
-            enqueue(replica)
-            considerFeatureLevel()
-            for peer in peerNodes where !isUp(peer) { awaitReturn(of: peer) }
-        }
+    func startServing(_ replica: Replica, _ queue: HostedQueue) {
         upgrade(replica)
         configure(replica)
-        guard let machine = replica.queue else { return }
-        replica.leadership?.port.caughtUp(machine: machine)
-        proposeOwnCommands(replica)
+        replica.leadership?.port.caughtUp(machine: queue.machine)
+        proposeOwnCommands(replica, queue)
         renewLease(replica)
         announce(replica)
-        let gateways = machine.gatewayNodes.map(\.node)
+        let gateways = queue.machine.gatewayNodes.map(\.node)
         for gateway in gateways + peerNodes.filter({ !gateways.contains($0) }) { reconcileGateway(replica, gateway) }
-        awaitTimeout(replica)
     }
 
     /// Makes the machine agree with what this node knows of another: sessions of a dead process are closed, those of a
@@ -157,7 +143,8 @@ extension Shard {
         if isUp(gateway) { replica.leadership?.port.nodeUp(gateway, into: &calls) }
         deliver(calls, group: replica.group)
         guard isUp(gateway) else { return gatewayLost(replica, gateway) }
-        guard let machine = replica.queue, let current = gateway == node ? incarnation : peers[gateway]?.incarnation
+        guard let machine = replica.queue?.machine,
+            let current = gateway == node ? incarnation : peers[gateway]?.incarnation
         else { return }
         let known = machine.gatewayNodes.first { $0.node == gateway }?.incarnation
         let isNews =
@@ -177,7 +164,7 @@ extension Shard {
     /// A gateway's node is not heard any more: its sessions get no deliveries, and are closed after a while.
     func gatewayLost(_ replica: Replica, _ gateway: NodeID) {
         replica.leadership?.port.linkReset(gateway)
-        guard let machine = replica.queue, mayHaveSession(gateway, replica) else { return }
+        guard let machine = replica.queue?.machine, mayHaveSession(gateway, replica) else { return }
         // What is not applied yet may be this leader's own word that the node is back.
         if hasUnapplied(replica) || !machine.suspendedNodes.contains(gateway) {
             proposeOwn(replica) { $0.gatewayDown(gateway) }
@@ -195,7 +182,7 @@ extension Shard {
     }
 
     private func mayHaveSession(_ gateway: NodeID, _ replica: Replica) -> Bool {
-        guard let machine = replica.queue else { return false }
+        guard let machine = replica.queue?.machine else { return false }
         return mayBeOpening(gateway, replica) || machine.gatewayNodes.contains { $0.node == gateway }
     }
 
@@ -218,29 +205,27 @@ extension Shard {
         }
     }
 
-    private func proposeOwnCommands(_ replica: Replica) {
-        guard let machine = replica.queue, let leadership = replica.leadership else { return }
+    private func proposeOwnCommands(_ replica: Replica, _ queue: HostedQueue) {
         var encoder = CommandEncoder()
-        leadership.port.ownCommands(machine: machine, into: &encoder)
+        replica.leadership?.port.ownCommands(machine: queue.machine, into: &encoder)
         if !encoder.isEmpty { submit(encoder.take(), to: replica) }
     }
 
     // MARK: Effects
 
     /// The effects of an entry, on the leader; on other replicas they are dropped.
-    func performEffects(_ replica: Replica) {
+    func performEffects(_ replica: Replica, _ queue: HostedQueue) {
         guard let leadership = replica.leadership else { return }
         leadership.port.perform(effects)
-        if replica.isServing, replica.queue?.traffic.ended != leadership.counted.ended { noteEndings(replica) }
-        proposeOwnCommands(replica)
-        awaitTimeout(replica)
-        if leadership.lease != nil || replica.queue?.isSealed ?? false { noteUse(replica) }
+        if replica.isServing, queue.machine.traffic.ended != leadership.counted.ended { noteEndings(replica) }
+        proposeOwnCommands(replica, queue)
+        if leadership.lease != nil || queue.machine.isSealed { noteUse(replica) }
     }
 
     /// Sends what the port has collected, as far as bodies are in memory and links take it.
     func flushPort(_ replica: Replica) {
-        guard replica.leadership?.port.needsFlush ?? false else { return }
-        var source = ReplicaBodies(shard: self, replica: replica)
+        guard replica.leadership?.port.needsFlush ?? false, let queue = replica.queue else { return }
+        var source = ReplicaBodies(shard: self, replica: replica, queue: queue)
         var messages: [(GatewayID, LeaderMessage)] = []
         replica.leadership?.port.flush(
             from: &source, isBackedUp: { self.peers[$0]?.isBackedUp ?? false }, byteLimit: configuration.tickBytesLimit,
@@ -325,13 +310,14 @@ extension Shard {
             case .metadata(let asker, let question): tellMetadata(to: asker, question: question)
             case .counts(let gateway, let requestID):
                 // The answer is that it is gone, and comes with the deletion.
-                guard let machine = replica.queue, !isLeft(replica), replica.leadership?.lease?.end ?? .open == .open
+                guard let machine = replica.queue?.machine, !isLeft(replica),
+                    replica.leadership?.lease?.end ?? .open == .open
                 else {
                     return false
                 }
                 deliver([(gateway, .status(requestID: requestID, of: machine))], group: replica.group)
             case .image:
-                guard let machine = replica.queue else { return false }
+                guard let machine = replica.queue?.machine else { return false }
                 takeImage(replica, of: machine, id: context)
             }
             questions.statusReads[context] = nil
@@ -344,6 +330,7 @@ extension Shard {
 struct ReplicaBodies: MessageBodySource {
     let shard: Shard
     let replica: Replica
+    let queue: HostedQueue
 
     mutating func bodies(of delivery: Delivery) -> MessageBodies? {
         guard let entry = replica.entry(at: delivery.index, for: .delivery) else {
@@ -351,7 +338,7 @@ struct ReplicaBodies: MessageBodySource {
             return nil
         }
         let first = Int(delivery.firstOrdinal)
-        return MessageBodies(first..<first + Int(delivery.count), of: replica.table(of: entry), in: entry.bodies)
+        return MessageBodies(first..<first + Int(delivery.count), of: queue.table(of: entry), in: entry.bodies)
     }
 
     func isGone(_ delivery: Delivery) -> Bool {

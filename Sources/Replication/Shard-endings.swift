@@ -67,9 +67,10 @@ extension Shard {
     /// The queue's leader begins to serve, or the metadata say something else of the queue.
     func renewLease(_ replica: Replica) {
         guard replica.isServing, let record = topology.queue(group: replica.group) else { return }
-        let isSealing = replica.leadership?.lease?.end == .sealing && !(replica.queue?.isSealed ?? false)
+        let isSealing = replica.leadership?.lease?.end == .sealing && !(replica.queue?.machine.isSealed ?? false)
         replica.leadership?.lease = QueueLease(
-            of: record, topology.effectiveArguments(of: record), isSealed: replica.queue?.isSealed ?? false, now: now)
+            of: record, topology.effectiveArguments(of: record), isSealed: replica.queue?.machine.isSealed ?? false,
+            now: now)
         guard isSealing, replica.leadership?.lease != nil else { return considerEnd(replica) }
         replica.leadership?.lease?.end = .sealing
         lookAgain(at: replica, at: now + configuration.topologyTimeout)
@@ -80,7 +81,7 @@ extension Shard {
 
     /// An entry was applied, with these effects.
     func noteUse(_ replica: Replica) {
-        guard let machine = replica.queue else { return }
+        guard let machine = replica.queue?.machine else { return }
         if machine.isSealed && replica.leadership?.lease?.end != .deleting { return renewLease(replica) }
         let stays = effects.contains(.stays)
         if stays {
@@ -101,7 +102,7 @@ extension Shard {
     /// Whether the last consumer of an auto-delete queue has left, or the queue is sealed. It goes as soon as the
     /// metadata can say so, and is no more for whoever asks from now on.
     func isLeft(_ replica: Replica) -> Bool {
-        guard let machine = replica.queue else { return false }
+        guard let machine = replica.queue?.machine else { return false }
         if machine.isSealed { return true }
         guard let lease = replica.leadership?.lease, lease.isAutoDelete else { return false }
         return machine.attachments > 0 && machine.consumerCount == 0
@@ -109,7 +110,9 @@ extension Shard {
 
     /// Has the queue deleted if its end has come, or looks at it again when that may be.
     private func considerEnd(_ replica: Replica) {
-        guard let lease = replica.leadership?.lease, lease.end == .open, let machine = replica.queue else { return }
+        guard let lease = replica.leadership?.lease, lease.end == .open, let machine = replica.queue?.machine else {
+            return
+        }
         if !isLeft(replica) {
             guard let expiry = lease.expiry else { return }
             let end = (machine.consumerCount > 0 ? now : lease.lastUse) + expiry

@@ -75,7 +75,7 @@ extension Shard {
     func takeImage(_ replica: Replica, of machine: QueueMachine, id: UInt64) {
         dropImage(of: replica)
         let stretches = machine.liveStretches
-        replica.image = QueueImage(
+        replica.queue?.image = QueueImage(
             id: id, stretches: stretches, logSize: replica.locations.byteCount, lastUse: now)
         timers.images.insert(replica.group, at: now + QueueImage.patience)
         output.images.append((id, .opened(id, messages: stretches.reduce(0) { $0 + Int($1.count) })))
@@ -88,7 +88,7 @@ extension Shard {
     public func readImage(_ id: UInt64, of group: GroupID, from place: Int, now: Instant) -> UInt64 {
         self.now = now
         let question = nextQuestion()
-        guard let replica = replicas[group], let image = replica.image, image.id == id,
+        guard let replica = replicas[group], let image = replica.queue?.image, image.id == id,
             0...image.stretches.count ~= place
         else { return refuseImage(question) }
         guard image.reading == nil else {
@@ -113,12 +113,12 @@ extension Shard {
             }
             reading.stretches = place..<reading.stretches.upperBound + 1
         }
-        replica.image?.lastUse = now
-        replica.image?.reading = reading
+        replica.queue?.image?.lastUse = now
+        replica.queue?.image?.reading = reading
         if locations.isEmpty {
             imageRead(nil, .success([]), replica)
         } else {
-            replica.image?.reading?.read = request(locations, of: group, for: .image)
+            replica.queue?.image?.reading?.read = request(locations, of: group, for: .image)
         }
         return question
     }
@@ -127,9 +127,10 @@ extension Shard {
     ///
     /// - Parameter read: its number; one of an earlier image is of no use any more.
     func imageRead(_ read: UInt64?, _ result: Result<[Entry], EntryReadFailure>, _ replica: Replica) {
-        guard let image = replica.image, var reading = image.reading, reading.read == read else { return }
-        replica.image?.reading = nil
-        replica.image?.lastUse = now
+        guard let queue = replica.queue, let image = queue.image, var reading = image.reading, reading.read == read
+        else { return }
+        replica.queue?.image?.reading = nil
+        replica.queue?.image?.lastUse = now
         switch result {
         case .success(let entries): for entry in entries { reading.entries[entry.index] = entry }
         // Other members are asked for what is damaged; what has moved is found when it is asked for again.
@@ -140,7 +141,7 @@ extension Shard {
         var place = reading.stretches.lowerBound
         for stretch in image.stretches[reading.stretches] {
             guard let entry = reading.entries[stretch.index] else { break }
-            let table = replica.table(of: entry)
+            let table = queue.table(of: entry)
             for ordinal in stretch.ordinals {
                 guard let location = table[ordinal] else { continue }
                 part.messages.append(QueueImagePart.Message(body: entry.bodies[location.range], due: stretch.due))
@@ -154,7 +155,7 @@ extension Shard {
 
     /// Whether somebody reads an image, whose entries have to stay.
     func isImaged(_ replica: Replica) -> Bool {
-        guard let image = replica.image else { return false }
+        guard let image = replica.queue?.image else { return false }
         if replica.locations.byteCount - image.logSize < QueueImage.growthLimit { return true }
         dropImage(of: replica)
         return false
@@ -162,15 +163,15 @@ extension Shard {
 
     func runImageExpiries() {
         while let group = timers.images.pop(due: now) {
-            guard let replica = replicas[group], let image = replica.image else { continue }
+            guard let replica = replicas[group], let image = replica.queue?.image else { continue }
             let end = image.lastUse + QueueImage.patience
             if end <= now { dropImage(of: replica) } else { timers.images.insert(group, at: end) }
         }
     }
 
     func dropImage(of replica: Replica) {
-        if let reading = replica.image?.reading { refuseImage(reading.question) }
-        replica.image = nil
+        if let reading = replica.queue?.image?.reading { refuseImage(reading.question) }
+        replica.queue?.image = nil
     }
 
     /// - Returns: the question.

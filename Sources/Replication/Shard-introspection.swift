@@ -108,7 +108,7 @@ extension Shard {
 
     /// Puts a bug in; see `QueueBug`.
     package func plant(_ bug: QueueBug) {
-        for group in groups { replicas[group]?.queue?.bug = bug }
+        for group in groups { replicas[group]?.queue?.machine.bug = bug }
     }
 
     /// Takes any store of a node for the member, from now on.
@@ -140,13 +140,13 @@ extension Shard {
 
     /// Bytes of the entries that hold messages which the group's queue still has.
     package func neededBytes(of group: GroupID) -> Int {
-        guard let replica = replicas[group], let machine = replica.queue else { return 0 }
+        guard let replica = replicas[group], let machine = replica.machine?.state else { return 0 }
         return replica.locations.byteCount(in: machine.liveIndices)
     }
 
     /// The entries that the group's machine refers to and that are neither in memory nor on the disk.
     package func missingEntries(of group: GroupID) -> [LogIndex] {
-        guard let replica = replicas[group], let machine = replica.queue else { return [] }
+        guard let replica = replicas[group], let machine = replica.machine?.state else { return [] }
         var missing: [LogIndex] = []
         for range in machine.liveIndices {
             for index in range.lowerBound.rawValue...range.upperBound.rawValue {
@@ -176,7 +176,7 @@ extension Shard {
     package func isOwed(_ location: EntryLocation) -> Bool { replicas[location.group]?.isOwed(location.index) ?? false }
 
     /// The queue's state machine.
-    package func machine(of group: GroupID) -> QueueMachine? { replicas[group]?.queue }
+    package func machine(of group: GroupID) -> QueueMachine? { replicas[group]?.queue?.machine }
 }
 
 extension Replica {

@@ -12,14 +12,14 @@ extension Shard {
 
     /// This node begins to lead a queue, or other nodes have it now.
     func announce(_ replica: Replica) {
-        guard !replica.isVolatile, replica.group != .topology else { return }
+        guard !replica.isVolatile, replica.queue != nil else { return }
         for peer in peerNodes where replica.descriptor.member(peer) == nil { tell(peer, of: [replica]) }
     }
 
     /// A peer may know nothing of what is led here.
     func announceLed(to peer: NodeID) {
         let led = groups.compactMap { replicas[$0] }.filter { replica in
-            replica.isServing && !replica.isVolatile && replica.group != .topology
+            replica.isServing && !replica.isVolatile && replica.queue != nil
                 && replica.descriptor.member(peer) == nil
         }
         tell(peer, of: led)

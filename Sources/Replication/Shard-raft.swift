@@ -234,7 +234,8 @@ extension Shard {
         if role == .leader {
             note(.elected(replica.group, replica.raft.term), of: replica)
             if !replica.isVolatile { reports.times.elections.note(now - replica.election.campaignedAt) }
-            replica.leadership = Leadership(term: replica.raft.term, traffic: replica.sample.traffic, now: now)
+            replica.leadership = Leadership(
+                term: replica.raft.term, traffic: replica.queue?.machine.traffic ?? QueueTraffic(), now: now)
             // Before anything that clients say.
             upgrade(replica)
             configure(replica)

@@ -1,6 +1,5 @@
 import LogStore
 import Primitives
-import QuorumQueue
 import Raft
 
 /// Damage that a shard has met since the start.
@@ -199,7 +198,7 @@ extension Shard {
 extension Replica {
     /// Whether the machine cannot get to `index` by the log.
     func isStuck(before index: LogIndex) -> Bool {
-        applied < index && index <= raft.commit && (isStateMissing || damaged.contains(applied.next))
+        applied < index && index <= raft.commit && (machine == nil || damaged.contains(applied.next))
     }
 
     /// Whether the machine or a follower may ask for the entry: at or below the base only what is still referred to.
@@ -207,6 +206,6 @@ extension Replica {
 
     /// Whether the machine needs the entry.
     func refersTo(_ index: LogIndex) -> Bool {
-        queue?.liveIndices.contains { $0.contains(index) } ?? false
+        machine?.state.liveIndices.contains { $0.contains(index) } ?? false
     }
 }

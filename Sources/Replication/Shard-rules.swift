@@ -12,7 +12,7 @@ extension Shard {
 
     /// Has the machine behave as the newest version that all nodes know.
     func upgrade(_ replica: Replica) {
-        guard topology.isEnabled(.queueRules2), let machine = replica.queue else { return }
+        guard topology.isEnabled(.queueRules2), let machine = replica.queue?.machine else { return }
         let newest: UInt32 = topology.isEnabled(.queueRules4) ? 4 : topology.isEnabled(.queueRules3) ? 3 : 2
         guard max(machine.version, replica.leadership?.proposedVersion ?? 0) < newest else { return }
         replica.leadership?.proposedVersion = newest
@@ -23,7 +23,9 @@ extension Shard {
     func configure(_ replica: Replica) {
         guard isMetadataCurrent, let record = topology.queue(group: replica.group) else { return }
         let rules = QueueRules(topology.effectiveArguments(of: record), of: record)
-        guard let known = replica.leadership?.proposedRules ?? replica.queue?.rules, known != rules else { return }
+        guard let known = replica.leadership?.proposedRules ?? replica.queue?.machine.rules, known != rules else {
+            return
+        }
         replica.leadership?.proposedRules = rules
         proposeOwn(replica) { $0.configure(rules, asOf: topology.lastApplied) }
     }
@@ -51,21 +53,21 @@ extension Shard {
     func awaitTimeout(_ replica: Replica) {
         guard replica.isServing else { return }
         var deadline = Instant.distantFuture
-        if let due = replica.queue?.nextTimeout {
+        if let due = replica.machine?.nextTimeout {
             let present = time(of: replica).milliseconds
             let rest = Interval(
                 nanoseconds: min(due.milliseconds - min(present, due.milliseconds), 1 << 40) * 1_000_000)
             deadline = now + max(rest, Shard.leastTimeout)
         }
-        if replica.queue?.lacksDeadLetterConsumer ?? false {
+        if replica.queue?.machine.lacksDeadLetterConsumer ?? false {
             // Their way is in the metadata.
-            if isMetadataCurrent, replica.lastDeadLetterCall.map({ now - $0 >= Shard.deadLetterCall }) ?? true {
-                replica.lastDeadLetterCall = now
+            if isMetadataCurrent, replica.queue?.lastDeadLetterCall.map({ now - $0 >= Shard.deadLetterCall }) ?? true {
+                replica.queue?.lastDeadLetterCall = now
                 output.deadLettersWaiting.append(replica.group)
             }
             deadline = min(deadline, now + Shard.deadLetterCall)
         } else {
-            replica.lastDeadLetterCall = nil
+            replica.queue?.lastDeadLetterCall = nil
         }
         guard deadline < replica.listed.timeoutAt else { return }
         replica.listed.timeoutAt = deadline
@@ -77,9 +79,9 @@ extension Shard {
             guard let replica = replicas[group], replica.listed.timeoutAt <= now else { continue }
             replica.listed.timeoutAt = .distantFuture
             guard replica.isServing else { continue }
-            if let due = replica.queue?.nextTimeout, due <= time(of: replica) {
+            if let due = replica.machine?.nextTimeout, due <= time(of: replica) {
                 // Applied, it comes back here.
-                proposeOwn(replica) { $0.tick() }
+                submit(stateType(of: group).tick, to: replica)
             } else {
                 awaitTimeout(replica)
             }

@@ -66,7 +66,8 @@ extension Shard {
         stayActive(replica)
         if replica.applied > replica.locations.base {
             takeSnapshotNow(replica)
-        } else if replica.snapshots.writing == nil, replica.incomingSnapshot == nil, let state = state(of: replica) {
+        } else if replica.snapshots.writing == nil, replica.incomingSnapshot == nil, let state = replica.machine?.state
+        {
             takeSnapshot(replica, state, live: state.liveIndices)
         }
         if replica.snapshots.writing != nil { replica.snapshots.isNeeded = false }

@@ -1,8 +1,6 @@
 public import LogStore
 public import Primitives
-import QuorumQueue
 import Raft
-import Topology
 
 /// A snapshot of this replica's own, on its way to the disk.
 struct OwnSnapshot {
@@ -32,18 +30,20 @@ extension Shard {
         stayActive(replica)
         guard replica.snapshots.writing == nil,
             replica.snapshots.policy.isDue(byteCount: byteCount, applied: replica.applied, now: now),
-            canTakeSnapshot(replica), let state = state(of: replica)
+            canTakeSnapshot(replica), let state = replica.machine?.state
         else { return }
         let live = state.liveIndices
         let isWorth = replica.snapshots.policy.check(
             byteCount: byteCount, liveBytes: replica.locations.byteCount(in: live),
-            snapshotSize: state.approximateSize, applied: replica.applied, now: now)
+            snapshotSize: state.approximateSnapshotSize, applied: replica.applied, now: now)
         if isWorth { takeSnapshot(replica, state, live: live) }
     }
 
     /// Takes a snapshot, worth it or not.
     func takeSnapshotNow(_ replica: Replica) {
-        guard replica.snapshots.writing == nil, canTakeSnapshot(replica), let state = state(of: replica) else { return }
+        guard replica.snapshots.writing == nil, canTakeSnapshot(replica), let state = replica.machine?.state else {
+            return
+        }
         takeSnapshot(replica, state, live: state.liveIndices)
     }
 
@@ -51,14 +51,13 @@ extension Shard {
     private func canTakeSnapshot(_ replica: Replica) -> Bool {
         replica.applied > replica.locations.base && replica.applied < replica.locations.end
             && replica.incomingSnapshot == nil && !isSendingSnapshot(replica) && !isImaged(replica)
-            // What a newer release wrote is not understood here, and must not be lost by a snapshot.
-            && (replica.group != .topology || topology.featureLevel <= .newest)
+            && replica.machine?.state.isUnderstood ?? false
     }
 
-    func takeSnapshot(_ replica: Replica, _ state: GroupState, live: [ClosedRange<LogIndex>]) {
+    func takeSnapshot(_ replica: Replica, _ state: any GroupState, live: [ClosedRange<LogIndex>]) {
         guard let term = replica.raft.term(at: replica.applied) else { return }
         replica.snapshots.writing = OwnSnapshot(index: replica.applied, term: term, live: live)
-        work(.encode(state), size: state.approximateSize, for: .own(replica.applied), replica)
+        work(.encode(state), size: state.approximateSnapshotSize, for: .own(replica.applied), replica)
     }
 
     /// The state of a snapshot of this node's own is encoded: it goes to the disk, unless a leader's has come between.

@@ -5,11 +5,10 @@ import Raft
 // most syncs and wake-ups. Where the quorum is slow it gets them sooner, and takes the slow one's place. Where that
 // happens time after time, as everybody is busy, all get all entries at once, which makes fewer messages.
 extension Shard {
-    /// Who gets the next entry at once. The topology's all do, as every node's clients wait for them; so do those of
-    /// large entries, of which there are few to save.
+    /// Who gets the next entry at once. All get large ones, of which there are few to save.
     func recipients(_ replica: Replica) -> RaftCore.Recipients {
         let isLarge = replica.leadership?.pending.byteCount ?? 0 >= configuration.spareBytesLimit / 2
-        guard replica.group != .topology, replica.isServing, !isLarge else { return .all }
+        guard replica.machine?.isUrgent == false, replica.isServing, !isLarge else { return .all }
         return replica.thrift.recipients(at: now)
     }
 

@@ -41,6 +41,18 @@ extension Shard {
     /// Who leads the topology group, as far as this node knows.
     public var topologyLeader: NodeID? { replicas[.topology]?.knownLeader }
 
+    /// This node leads the group and has applied everything.
+    func startServingTopology(_ replica: Replica) {
+        guard let leadership = replica.leadership else { return }
+        let waiting = leadership.pending
+        leadership.pending.removeAll()
+        considerStores()
+        leadership.pending.append(waiting)
+        enqueue(replica)
+        considerFeatureLevel()
+        for peer in peerNodes where !isUp(peer) { awaitReturn(of: peer) }
+    }
+
     func topologyLeaderChanged(_ leader: NodeID?) {
         guard leader != nil, !metadata.requests.isEmpty else { return }
         forward(metadata.requests.encoded)
@@ -91,7 +103,8 @@ extension Shard {
     // MARK: Applying
 
     func applyTopology(_ entry: Entry) {
-        let results = topology.apply(entry)
+        var results: [TopologyApplied] = []
+        topology.apply(entry, into: &results)
         if !results.isEmpty { output.topologySteps.append(.entry(entry)) }
         for applied in results {
             if applied.request.node == node && applied.request.incarnation == incarnation {

@@ -5,14 +5,14 @@ import Topology
 extension Shard {
     /// Adds what has left a queue since it was looked at last.
     func noteEndings(_ replica: Replica) {
-        guard let traffic = replica.queue?.traffic, let leadership = replica.leadership else { return }
+        guard let traffic = replica.queue?.machine.traffic, let leadership = replica.leadership else { return }
         count(replica) { $0.add(traffic.endings, since: leadership.counted.endings) }
         leadership.counted = traffic
     }
 
     /// A queue goes with all that it has.
     func noteDeleted(_ replica: Replica) {
-        guard replica.isServing, let machine = replica.queue else { return }
+        guard replica.isServing, let machine = replica.queue?.machine else { return }
         let waiting = machine.messagesReady + machine.messagesDelayed + machine.messagesDead
         let left = waiting + machine.messagesUnacknowledged
         count(replica) { $0.deleted += UInt64(left) }

@@ -1,6 +1,5 @@
 import LogStore
 import Primitives
-import QuorumQueue
 import Raft
 
 // Snapshots on their way from a leader to a follower whose next entry the leader's log does not hold any more.
@@ -44,13 +43,13 @@ extension Shard {
         if !isSendingSnapshot(replica) {
             // Whoever takes it must find its continuation here.
             guard replica.applied < replica.locations.end, replica.applied >= replica.locations.base,
-                let term = replica.raft.term(at: replica.applied), let state = state(of: replica)
+                let term = replica.raft.term(at: replica.applied), let state = replica.machine?.state
             else { return }
             let name = SnapshotName(index: replica.applied, term: term)
             replica.leadership?.outgoingSnapshot = OutgoingSnapshot(
                 name: name, live: state.liveIndices, configuration: configuration(of: replica, at: name.index),
                 lastProgress: now)
-            work(.encode(state), size: state.approximateSize, for: .offer(name), replica)
+            work(.encode(state), size: state.approximateSnapshotSize, for: .offer(name), replica)
         }
         guard let outgoing = replica.leadership?.outgoingSnapshot else { return }
         guard let state = outgoing.state else {
@@ -273,12 +272,13 @@ extension Shard {
         guard let state = replica.incomingSnapshot?.state else { return }
         replica.incomingSnapshot?.isDecoding = true
         work(
-            .decode(state, of: replica.group, at: name.index), size: state.count,
+            .decode(state, as: stateType(of: replica.group), at: name.index), size: state.count,
             for: .install(name, from: node, leaderTerm: replica.raft.term), replica)
     }
 
     /// A snapshot is here and is one: its records go to the disk, and with the last of them it becomes current.
-    func install(_ state: GroupState, _ name: SnapshotName, _ replica: Replica, from node: NodeID, leaderTerm: Term) {
+    func install(_ state: any GroupState, _ name: SnapshotName, _ replica: Replica, from node: NodeID, leaderTerm: Term)
+    {
         guard var incoming = replica.incomingSnapshot, incoming.name == name, incoming.isDecoding else { return }
         // The log went on meanwhile, and was compacted behind it.
         guard name.index > replica.locations.base else { return dropIncomingSnapshot(replica) }
@@ -405,16 +405,6 @@ extension Shard {
         if let placed = incoming.configuration { replica.descriptors[placed.index] = placed.descriptor }
         configurationChanged(replica)
         writeNote(replica)
-    }
-
-    /// Makes a snapshot's state the replica's.
-    func put(_ state: GroupState, at index: LogIndex, into replica: Replica) {
-        replica.isStateMissing = false
-        replica.groupTime.adjust(to: state.time, at: now)
-        switch state {
-        case .queue(let machine): replica.queue = machine
-        case .topology(let topology): replaceTopology(by: topology, at: index)
-        }
     }
 
     /// The log got as far as the snapshot by itself: nobody will complete the transfer.

@@ -246,8 +246,7 @@ public final class Shard {
             if group == .topology { metadataAdvanced() }
             flushPort(replica)
             if replica.refersToNothing && !(replica.leadership?.port.isPostponed ?? false) { dropUnneeded(replica) }
-            // Every node waits for its copy of the topology, so its followers learn of a commit at once.
-            if group == .topology && replica.raft.needsCommitBroadcast {
+            if replica.machine?.isUrgent ?? false, replica.raft.needsCommitBroadcast {
                 step(replica) { $0.broadcastCommit(into: &$1) }
             }
             let isUnfinished =

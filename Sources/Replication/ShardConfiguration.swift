@@ -1,4 +1,5 @@
 public import Primitives
+import Topology
 
 /// The timing and the bounds of a shard.
 public struct ShardConfiguration: Sendable {
@@ -63,6 +64,9 @@ public struct ShardConfiguration: Sendable {
     public var readAhead = 1 << 20
     /// A node's own topology command fails when it was not applied for this long.
     public var topologyTimeout = Interval.seconds(10)
+    /// The state machines of the groups that are no queues. The metadata give out numbers from 1 on, and take a group
+    /// below their last one for a deleted queue.
+    package var machines: [GroupID: any GroupState.Type] = [.topology: Topology.self]
 
     /// The defaults.
     public init() {}

@@ -139,7 +139,7 @@ extension SnapshotMessage {
         case .offer:
             let term = Term(try reader.read())
             let byteCount = Int(clamping: try reader.read(UInt64.self))
-            guard byteCount <= GroupState.compressedLimit else { throw .invalid("snapshot size") }
+            guard byteCount <= SnapshotLimits.compressedSize else { throw .invalid("snapshot size") }
             let live = try SnapshotMessage.ranges(&reader, through: name.index)
             var offer = SnapshotOffer(name: name, leaderTerm: term, byteCount: byteCount, live: live)
             if !reader.isAtEnd { offer.configuration = try SnapshotMessage.configuration(&reader, upTo: name.index) }

@@ -131,7 +131,7 @@ package struct IncomingSnapshot {
 struct SnapshotInstall {
     var leader: NodeID
     var leaderTerm: Term
-    var state: GroupState
+    var state: any GroupState
     var live: [EntryLocation]
     var keepsSuffix: Bool
     /// Appends that came meanwhile: word of a commit is not repeated as long as the link stands.
@@ -141,7 +141,7 @@ struct SnapshotInstall {
     /// Bytes and messages held; what comes beyond is dropped, and sent again as it is not answered.
     private static let heldLimit = (bytes: 4 << 20, messages: 256)
 
-    init(leader: NodeID, leaderTerm: Term, state: GroupState, live: [EntryLocation], keepsSuffix: Bool) {
+    init(leader: NodeID, leaderTerm: Term, state: any GroupState, live: [EntryLocation], keepsSuffix: Bool) {
         self.leader = leader
         self.leaderTerm = leaderTerm
         self.state = state

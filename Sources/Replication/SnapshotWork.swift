@@ -3,8 +3,8 @@ public import Primitives
 /// A state to encode or decode that is too large for the shard's loop: a loop must not stand still for a snapshot.
 public struct SnapshotWork: Sendable {
     enum Kind: Sendable {
-        case encode(GroupState)
-        case decode(Bytes, of: GroupID, at: LogIndex)
+        case encode(any GroupState)
+        case decode(Bytes, as: any GroupState.Type, at: LogIndex)
     }
 
     /// Names the work in `Shard.snapshotWorked`.
@@ -15,9 +15,9 @@ public struct SnapshotWork: Sendable {
     public func run() -> SnapshotWorkResult {
         switch kind {
         case .encode(let state): return SnapshotWorkResult(kind: .encoded(state.compressed()))
-        case .decode(let bytes, let group, let index):
+        case .decode(let bytes, let type, let index):
             do {
-                let state = try GroupState(decompressing: bytes, of: group, at: index)
+                let state = try type.init(decompressing: bytes, at: index)
                 return SnapshotWorkResult(kind: .decoded(state))
             } catch {
                 return SnapshotWorkResult(kind: .unreadable("\(error)"))
@@ -31,7 +31,7 @@ public struct SnapshotWorkResult: Sendable {
     enum Kind: Sendable {
         /// Nil when the state is too large.
         case encoded(Bytes?)
-        case decoded(GroupState)
+        case decoded(any GroupState)
         case unreadable(String)
     }
 
@@ -84,11 +84,5 @@ extension Shard {
             dropIncomingSnapshot(replica)
         default: preconditionFailure("not the result of the work")
         }
-    }
-
-    /// What a snapshot of the group would hold; nil when the disk's was unreadable and no leader's has come yet.
-    func state(of replica: Replica) -> GroupState? {
-        guard !replica.isStateMissing else { return nil }
-        return replica.group == .topology ? .topology(topology) : replica.queue.map { .queue($0) }
     }
 }

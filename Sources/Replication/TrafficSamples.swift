@@ -45,15 +45,6 @@ package struct QueueSample: Hashable, Sendable {
     }
 }
 
-extension Replica {
-    /// The queue as far as it is applied here.
-    var sample: QueueSample {
-        queue.map {
-            QueueSample(traffic: $0.traffic, ready: $0.messagesReady, unacknowledged: $0.messagesUnacknowledged)
-        } ?? QueueSample()
-    }
-}
-
 /// What a queue had had at two moments. They are taken while something happens: a queue at rest costs no time.
 package struct TrafficSamples {
     private static let interval = Interval.seconds(5)

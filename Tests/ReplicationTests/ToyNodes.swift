@@ -116,9 +116,10 @@ final class ToyNodes {
         for node in ToyNodes.nodes { heal(node) }
     }
 
-    /// The groups of a disk that has taken no snapshot, and lost nothing.
+    /// The groups of a disk that has lost nothing, and whose snapshots are of one chunk.
     private func recovered(of node: NodeID) -> [RecoveredGroup] {
         var groups: [GroupID: RecoveredGroup] = [:]
+        var state = Bytes()
         for record in records[node] ?? [] {
             switch record {
             case .groupCreated(let group, let created):
@@ -131,7 +132,15 @@ final class ToyNodes {
             case .configuration(let group, let bytes): groups[group]?.configuration = bytes
             case .entry(let entry): groups[entry.group]?.entries += [ToyNodes.location(of: record)].compactMap { $0 }
             case .groupRemoved(let group, _): groups[group] = nil
-            case .truncate, .snapshotChunk, .snapshotCurrent: break
+            case .snapshotChunk(let chunk): state = chunk.bytes
+            case .snapshotCurrent(let mark):
+                guard var group = groups[mark.group] else { continue }
+                let all = group.retained + group.entries
+                group.snapshot = RecoveredSnapshot(index: mark.index, term: mark.term, bytes: state, live: mark.live)
+                group.retained = all.filter { entry in mark.live.contains { $0.contains(entry.index) } }
+                group.entries = all.filter { $0.index > mark.index }
+                groups[mark.group] = group
+            case .truncate: break
             }
         }
         return groups.values.sorted { $0.group < $1.group }
@@ -303,15 +312,7 @@ final class ToyNodes {
 
     /// The newest snapshot of the topology that a node has written, of one chunk.
     func topologySnapshot(of node: NodeID) -> RecoveredSnapshot? {
-        var found: RecoveredSnapshot?
-        var bytes = Bytes()
-        for record in records[node] ?? [] {
-            if case .snapshotChunk(let chunk) = record, chunk.group == .topology { bytes = chunk.bytes }
-            if case .snapshotCurrent(let mark) = record, mark.group == .topology {
-                found = RecoveredSnapshot(index: mark.index, term: mark.term, bytes: bytes, live: mark.live)
-            }
-        }
-        return found
+        recovered(of: node).first { $0.group == .topology }?.snapshot
     }
 
     func topology(of node: UInt16) -> ReplicaState? { self[node].replicaState(of: .topology) }

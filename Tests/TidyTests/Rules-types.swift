@@ -12,10 +12,8 @@ extension Rules {
         "NodeStatus": 38,
         "QueueClient": 33,
         "RaftCore": 34,
-        "Replica": 76,
         "ReplicationNode": 33,
         "ServerConfiguration": 34,
-        "Shard": 83,
         "SimulatedProcess": 49,
         "Simulation": 32,
     ]

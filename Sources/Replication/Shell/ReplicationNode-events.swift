@@ -93,7 +93,7 @@ extension ReplicationNode {
         case .snapshotTooLarge(let group):
             logger.error(
                 "the queue's state is too large for a snapshot; its log cannot be compacted",
-                metadata: ["group": "\(group)", "limit": "\(GroupState.sizeLimit)"])
+                metadata: ["group": "\(group)", "limit": "\(SnapshotLimits.size)"])
         case .snapshotUnreadable(let group, let reason):
             logger.error(
                 "the snapshot on this disk cannot be read; the replica waits for a leader's",

@@ -1,0 +1,93 @@
+import Primitives
+import QuorumQueue
+import Replication
+import Testing
+import Topology
+
+/// Each byte of a command is added; five seconds after the last one the sum is forgotten.
+private struct Counter: GroupState {
+    static let initial = Counter()
+    var appliedIndex = LogIndex.zero
+    var sum: UInt64 = 0
+    private var end: UInt64 = 0
+
+    var approximateSnapshotSize: Int { 24 }
+    var nextTimeout: WallTime? { sum > 0 ? WallTime(milliseconds: end) : nil }
+
+    mutating func apply(_ entry: Entry, into effects: inout [Never]) {
+        appliedIndex = entry.index
+        if entry.header.timestamp.milliseconds >= end { sum = 0 }
+        guard entry.header.kind == .commands, !entry.headers.isEmpty else { return }
+        for byte in entry.headers.toArray() { sum += UInt64(byte) }
+        end = entry.header.timestamp.milliseconds + 5_000
+    }
+
+    func encodeSnapshot(into writer: inout ByteWriter) {
+        for number in [appliedIndex.rawValue, sum, end] { writer.write(number) }
+    }
+}
+
+extension Counter {
+    init(snapshot: Bytes) throws(DecodingFailure) {
+        self = try snapshot.withUnsafeBytes { buffer throws(DecodingFailure) in
+            var reader = ByteReader(buffer)
+            return try Counter(appliedIndex: LogIndex(reader.read()), sum: reader.read(), end: reader.read())
+        }
+    }
+}
+
+/// A state machine that the module does not know, beside a queue.
+@Suite struct CounterTests {
+    private let group = GroupID(1 << 40)
+
+    private func add(_ count: Int, _ nodes: ToyNodes) {
+        for _ in 0..<count {
+            for shard in nodes.shards { shard.propose(batch("\u{2}"), to: group) }
+            nodes.advance(milliseconds: 1)
+        }
+        nodes.advance(milliseconds: 600)
+    }
+
+    private func sums(_ nodes: ToyNodes) -> [UInt64?] { nodes.shards.map { ($0.state(of: group) as? Counter)?.sum } }
+
+    @Test(arguments: [0, 1 << 20])
+    func aCounterIsReplicatedSnapshottedAndRecovered(inlineStateLimit: Int) throws {
+        var configuration = ToyNodes.snapshotsOften
+        configuration.inlineStateLimit = inlineStateLimit
+        configuration.machines[group] = Counter.self
+        let nodes = ToyNodes(configuration)
+        nodes.found()
+        let founding = GroupDescriptor(members: ToyNodes.members, preferredLeader: NodeID(1))
+        for shard in nodes.shards { shard.create(group, founding, now: nodes.now) }
+        _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: "v")), now: nodes.now)
+        nodes.advance(milliseconds: 50)
+        let queue = try #require(nodes.declareQueue())
+        let client = ToyClient(queue, nodes)
+        client.publish("a")
+        nodes.onLeaderMessage = { _, _, _ in }
+        add(5, nodes)
+        #expect(sums(nodes) == [10, 10, 10])
+
+        // Who was away gets the state, as the entries are gone.
+        nodes.cut(NodeID(3))
+        add(20, nodes)
+        let base = nodes[1].base(of: group)
+        #expect(sums(nodes) == [50, 50, 10] && base > LogIndex(20))
+        nodes.heal(NodeID(3))
+        nodes.advance(milliseconds: 500)
+        #expect(sums(nodes) == [50, 50, 50])
+        #expect(nodes.events[NodeID(3), default: []].contains(.snapshotInstalled(group, base, from: NodeID(1))))
+
+        // All start from their snapshots, before any has read an entry.
+        nodes.restart()
+        #expect(sums(nodes).allSatisfy { (40...50).contains($0 ?? 0) })
+        nodes.readAll()
+        nodes.advance(milliseconds: 500)
+        add(1, nodes)
+        #expect(sums(nodes) == [52, 52, 52])
+        #expect(nodes.shards.map { $0.machine(of: queue.group)?.messagesReady } == [1, 1, 1])
+
+        nodes.advance(milliseconds: 5_000)
+        #expect(sums(nodes) == [0, 0, 0])
+    }
+}
