@@ -60,11 +60,9 @@ extension Shard {
     /// that anybody counts on: who had the queue before keeps it until they are whole.
     private func wasLost(_ queue: QueueRecord) -> Bool {
         guard let copy = queue.copy(on: node), !copy.isLeaving else { return false }
-        // Queues, changes of their members and data directories are numbered by one counter.
-        let birth = GroupID(max(queue.id, copy.since))
-        // One that is back has not what was confirmed while another had its place.
-        if topology.stores(of: node).dropFirst().contains(where: { $0.since >= birth.rawValue }) { return true }
-        return topology.store(of: node, at: birth).map { $0 != store } ?? false
+        // Queues, changes of their members and data directories are numbered by one counter. A directory that is back
+        // counts as a later one: it has not what was confirmed while another had its place.
+        return topology.stores(of: node).dropFirst().contains { $0.since >= max(queue.id, copy.since) }
     }
 
     // MARK: Quorum
