@@ -184,6 +184,16 @@ extension ReplicationNode: PeerLinksDelegate {
         }
     }
 
+    func report(_ event: ShardEvent) {
+        event.log(to: logger, of: shard)
+        switch event {
+        // It is told at the next handshake: to end, or that it gets everything anew.
+        case .foreignStore(let node, _), .wentBack(let node, _): links?.reset(node, .closed)
+        case .outrun(let known): outrun(by: known)
+        default: break
+        }
+    }
+
     /// The data connection to a peer stands; `bootstrap` says what its store knows.
     public func linkUp(_ peer: PeerIdentity, bootstrap: Bytes) {
         if formation != nil {

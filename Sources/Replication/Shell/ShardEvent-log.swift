@@ -1,31 +1,29 @@
 import LogStore
 import Logging
-import PeerLink
 import Primitives
 import Raft
 import Topology
 
-/// What a shard tells, in the log.
-extension ReplicationNode {
-    func report(_ event: ShardEvent) {
-        switch event {
+extension ShardEvent {
+    /// Writes its line.
+    /// - Parameter shard: has told of it, and knows the names.
+    func log(to logger: Logger, of shard: Shard) {
+        switch self {
         case .becameLeader(let group, let term, let before):
-            var metadata = metadata(of: group, in: term)
+            var metadata = shard.logMetadata(of: group, in: term)
             if let before {
                 metadata["after"] = "\(before.node), which \(before.isUp ? "stepped down" : "is lost")"
                 metadata["gap_ms"] = "\(before.gap.nanoseconds / 1_000_000)"
             }
             logger.info("became leader", metadata: metadata)
         case .steppedDown(let group, let term):
-            logger.info("stepped down", metadata: metadata(of: group, in: term))
+            logger.info("stepped down", metadata: shard.logMetadata(of: group, in: term))
         case .malformedMessage(let node, let reason):
             logger.error("malformed message of a peer", metadata: ["node": "\(node)", "reason": "\(reason)"])
         case .foreignStore(let node, let store):
             logger.error(
                 "a peer is on a data directory in whose place another has come; nothing it says counts",
                 metadata: ["node": "\(node)", "store": "\(store)"])
-            // It is told at the next handshake, and ends.
-            links?.reset(node, .closed)
         case .awaitsSurvivors(let nodes):
             logger.warning(
                 """
@@ -36,9 +34,8 @@ extension ReplicationNode {
             logger.error(
                 "a node lacks what it had acknowledged: its data directory was put back, or its disk has lied",
                 metadata: ["node": "\(node)", "store": "\(store)"])
-            // It is told at the next handshake, and gets everything anew.
-            links?.reset(node, .closed)
-        case .outrun(let known): outrun(by: known)
+        // The restart has its own line.
+        case .outrun: break
         case .storeReplaced(let node, let store) where store.isAwaited:
             logger.warning("the cluster goes on without the data directory of node \(node.rawValue), lost for good")
         case .storeReplaced(let node, let store):
@@ -50,14 +47,14 @@ extension ReplicationNode {
                 metadata: ["store": "\(store)"])
         case .rejoined(let queues, let time):
             logger.notice(
-                "node \(configuration.node.rawValue) has all of its \(queues) queues again",
+                "node \(shard.node.rawValue) has all of its \(queues) queues again",
                 metadata: ["ms": "\(time.nanoseconds / 1_000_000)"])
         case .featureLevelRaised(let level):
             let names = ClusterFeature.allCases.filter { $0.level == level }.map(\.rawValue).joined(separator: ", ")
             logger.notice("all nodes run a release that knows these features: \(names)")
         case .membersChanged(let group, let index):
             let (leader, term) = shard.leader(of: group)
-            var metadata = metadata(of: group, in: term)
+            var metadata = shard.logMetadata(of: group, in: term)
             metadata["index"] = "\(index)"
             metadata["members"] = "\(shard.status(of: group)?.members ?? [])"
             logger.log(level: leader == shard.node ? .info : .debug, "members changed", metadata: metadata)
@@ -104,10 +101,12 @@ extension ReplicationNode {
                 metadata: ["group": "\(group)", "violation": "\(violation)"])
         }
     }
+}
 
+extension Shard {
     /// A group as people know it.
-    private func metadata(of group: GroupID, in term: Term) -> Logger.Metadata {
-        let queue = shard.topology.queue(group: group)
+    fileprivate func logMetadata(of group: GroupID, in term: Term) -> Logger.Metadata {
+        let queue = topology.queue(group: group)
         let name = group == .topology ? "the cluster's metadata" : queue?.name ?? ""
         return ["queue": "\(name)", "vhost": "\(queue?.vhost ?? "")", "group": "\(group)", "term": "\(term)"]
     }
