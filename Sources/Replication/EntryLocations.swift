@@ -168,12 +168,17 @@ extension [EntryLocation] {
     fileprivate var byteCount: Int { reduce(0) { $0 + Int($1.length) } }
 
     /// Of locations ascending by index: the place of the first from `index` on.
-    func firstPlace(from index: LogIndex) -> Int {
+    func firstPlace(from index: LogIndex) -> Int { firstPlace { $0.index >= index } }
+}
+
+extension Array {
+    /// Where the elements begin of which `isBehind` holds; they must be the last ones.
+    func firstPlace(where isBehind: (Element) -> Bool) -> Int {
         var low = 0
         var high = count
         while low < high {
             let middle = (low + high) / 2
-            if self[middle].index < index { low = middle + 1 } else { high = middle }
+            if isBehind(self[middle]) { high = middle } else { low = middle + 1 }
         }
         return low
     }

@@ -83,12 +83,7 @@ public struct RecoveryLedger: Sendable {
     }
 
     private func place(of group: GroupID) -> Int? {
-        var low = 0
-        var high = groups.count
-        while low < high {
-            let middle = (low + high) / 2
-            if groups[middle].group < group { low = middle + 1 } else { high = middle }
-        }
+        let low = groups.firstPlace { $0.group >= group }
         return low < groups.count && groups[low].group == group ? low : nil
     }
 }

@@ -211,12 +211,7 @@ struct ReadWindow {
         // Mostly there are no gaps.
         let distance = Int(clamping: index - first)
         if distance < entries.count && entries[distance].index == index { return entries[distance] }
-        var low = 0
-        var high = min(distance, entries.count)
-        while low < high {
-            let middle = (low + high) / 2
-            if entries[middle].index < index { low = middle + 1 } else { high = middle }
-        }
+        let low = entries.firstPlace { $0.index >= index }
         return low < entries.count && entries[low].index == index ? entries[low] : nil
     }
 

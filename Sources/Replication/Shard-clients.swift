@@ -175,9 +175,8 @@ extension Shard {
 
     /// The process of a node has ended: the queues led here need not wait for its sessions.
     func expireSessions(of gateway: NodeID) {
-        for group in groups {
-            guard let replica = replicas[group], replica.isServing, mayHaveSession(gateway, replica) else { continue }
-            timers.sessions.insert(SessionExpiry(group: group, node: gateway), at: now)
+        for replica in allReplicas where replica.isServing && mayHaveSession(gateway, replica) {
+            timers.sessions.insert(SessionExpiry(group: replica.group, node: gateway), at: now)
         }
     }
 
@@ -238,8 +237,7 @@ extension Shard {
         self.now = now
         guard peers[peer]?.isBackedUp ?? isBackedUp != isBackedUp else { return }
         peers[peer]?.isBackedUp = isBackedUp
-        for group in groups {
-            guard let replica = replicas[group], replica.isLeader else { continue }
+        for replica in allReplicas where replica.isLeader {
             if replica.peers.contains(peer) { step(replica) { $0.setPaused(peer, isBackedUp, into: &$1) } }
             if !isBackedUp { enqueue(replica) }
         }

@@ -45,14 +45,12 @@ extension Shard {
     /// Those that still have to wait say so again.
     private func proposeWaiting() {
         agenda.clockAwaitedUntil = .distantFuture
-        for group in groups {
-            if let replica = replicas[group], replica.hasPending { enqueue(replica) }
-        }
+        for replica in allReplicas where replica.hasPending { enqueue(replica) }
     }
 
     /// Whether some group's entries have the time of this node's clock alone, as no majority was heard.
     package var goesByOwnClock: Bool {
-        !clock.isKnown && groups.contains { group in replicas[group].map { $0.isLeader && knowsTime($0) } ?? false }
+        !clock.isKnown && allReplicas.contains { $0.isLeader && knowsTime($0) }
     }
 
     /// Milliseconds that this node's clock is ahead of most nodes' clocks; negative when it is behind.

@@ -24,9 +24,7 @@ extension Shard {
     public func handOver(now: Instant) {
         self.now = now
         elections.isDraining = true
-        for group in groups {
-            if let replica = replicas[group], replica.isLeader { handOver(replica) }
-        }
+        for replica in allReplicas where replica.isLeader { handOver(replica) }
     }
 
     func handOver(_ replica: Replica) {
@@ -38,13 +36,11 @@ extension Shard {
         self.now = now
         guard isDraining else { return }
         elections.isDraining = false
-        for group in groups {
-            if let replica = replicas[group], replica.knownLeader == nil { scheduleFirstCampaign(replica) }
-        }
+        for replica in allReplicas where replica.knownLeader == nil { scheduleFirstCampaign(replica) }
     }
 
     /// Groups with other members that this node leads.
-    public var ledGroups: Int { groups.count { replicas[$0].map { $0.isLeader && !$0.isAlone } ?? false } }
+    public var ledGroups: Int { allReplicas.count { $0.isLeader && !$0.isAlone } }
 
     /// The voter that would go on best, of those that are to stay.
     func bestSuccessor(of replica: Replica, among intention: GroupDescriptor? = nil) -> NodeID? {

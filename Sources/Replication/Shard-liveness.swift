@@ -30,8 +30,7 @@ extension Shard {
         }
         // Whatever the last connection had too much of is gone.
         setBackedUp(node, false, now: now)
-        for group in groups {
-            guard let replica = replicas[group] else { continue }
+        for replica in allReplicas {
             if replica.isServing { reconcileGateway(replica, node) }
             if isNewProcess && replica.isLeader {
                 replica.raft.peerRestarted(node, isSameStore: isSameStore)
@@ -59,8 +58,7 @@ extension Shard {
         guard peers[node] != nil else { return }
         peers[node]?.isLinked = false
         survivors.logEnds[node] = nil
-        for group in groups {
-            guard let replica = replicas[group] else { continue }
+        for replica in allReplicas {
             // It may have been suspected for something else, and its sessions have gone on nonetheless.
             if replica.isServing && !isUp(node) && replica.leadership?.port.listens(to: node) ?? false {
                 gatewayLost(replica, node)
@@ -85,8 +83,7 @@ extension Shard {
         peers[node]?.incarnation = incarnation
         peers[node]?.mismatch = DigestMismatch()
         awaitLeaderReturn(of: node)
-        for group in groups {
-            guard let replica = replicas[group] else { continue }
+        for replica in allReplicas {
             if replica.peers.contains(node) || replica.knownLeader == node {
                 if isNewProcess && replica.knownLeader == node { leaderSuspected(replica) }
                 if replica.knownLeader == nil && replica.election.campaignAt == nil { scheduleFirstCampaign(replica) }
@@ -108,8 +105,9 @@ extension Shard {
         peers[node]?.isSuspected = true
         clock.forget(node)
         awaitReturn(of: node)
-        let affected = groups.compactMap { replicas[$0] }
-            .sorted { ($1.election.lastActivity, $0.group) < ($0.election.lastActivity, $1.group) }
+        let affected = allReplicas.sorted {
+            ($1.election.lastActivity, $0.group) < ($0.election.lastActivity, $1.group)
+        }
         for replica in affected {
             if replica.knownLeader == node { leaderSuspected(replica) }
             if replica.isLeader && !hearsMajority(replica) { step(replica) { $0.quorumLost(into: &$1) } }
@@ -120,8 +118,7 @@ extension Shard {
     /// This node stood still for so long that others may have replaced it: it drops every leadership it cannot confirm.
     public func nodeStalled(now: Instant) {
         self.now = now
-        for group in groups {
-            guard let replica = replicas[group], replica.isLeader, !replica.isAlone else { continue }
+        for replica in allReplicas where replica.isLeader && !replica.isAlone {
             step(replica) { $0.quorumLost(into: &$1) }
         }
     }
@@ -313,9 +310,7 @@ extension Shard {
         guard isLasting ?? false else { return }
         if peer.isLinked { return inquire(of: node) }
         // It is heard and cannot be asked. It may have stepped down unheard for want of the same link.
-        for group in groups {
-            if let replica = replicas[group], replica.knownLeader == node { leaderSuspected(replica) }
-        }
+        for replica in allReplicas where replica.knownLeader == node { leaderSuspected(replica) }
     }
 
     private static func digest(_ group: GroupID, _ term: Term) -> UInt64 {
@@ -354,14 +349,8 @@ extension Shard {
     }
 
     private func inquire(of node: NodeID) {
-        let believed = groups.compactMap { replicas[$0] }.filter { $0.knownLeader == node }
-        peers.outboxes[node]?.outbox.append(.leadershipInquiry, group: .topology, sizeHint: 16 * believed.count) {
-            writer in
-            for replica in believed {
-                writer.write(replica.group.rawValue)
-                writer.write(replica.election.term.rawValue)
-            }
-        }
+        let believed = allReplicas.filter { $0.knownLeader == node }
+        send(.leadershipInquiry, leaderships: believed.map { ($0.group, $0.election.term) }, to: node)
     }
 
     /// A peer says whom it follows here: what is not led is denied, what is led and not named is announced.
@@ -376,18 +365,9 @@ extension Shard {
                 denied.append((group, term))
             }
         }
-        if !denied.isEmpty {
-            peers.outboxes[node]?.outbox.append(.leadershipDenial, group: .topology, sizeHint: 16 * denied.count) {
-                writer in
-                for (group, term) in denied {
-                    writer.write(group.rawValue)
-                    writer.write(term.rawValue)
-                }
-            }
-        }
-        for group in groups {
-            guard let replica = replicas[group], replica.isLeader, follows(node, replica) else { continue }
-            if !named.contains(group) { retransmit(replica, to: node) }
+        if !denied.isEmpty { send(.leadershipDenial, leaderships: denied, to: node) }
+        for replica in allReplicas where replica.isLeader && follows(node, replica) {
+            if !named.contains(replica.group) { retransmit(replica, to: node) }
         }
     }
 
@@ -398,6 +378,15 @@ extension Shard {
                 continue
             }
             leaderSuspected(replica)
+        }
+    }
+
+    func send(_ kind: PeerMessageKind, leaderships: [(GroupID, Term)], to peer: NodeID) {
+        peers.outboxes[peer]?.outbox.append(kind, group: .topology, sizeHint: 16 * leaderships.count) { writer in
+            for (group, term) in leaderships {
+                writer.write(group.rawValue)
+                writer.write(term.rawValue)
+            }
         }
     }
 

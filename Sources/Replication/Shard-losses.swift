@@ -148,7 +148,7 @@ extension Shard {
 
     /// u64 group, u64 term, u64 index, u8 1 when this node could lead, for each group.
     func tellLogEnds(to peer: NodeID) {
-        let known = groups.compactMap { replicas[$0] }.filter { !$0.isVolatile }
+        let known = allReplicas.filter { !$0.isVolatile }
         peers.outboxes[peer]?.outbox.append(.logEnds, group: .topology, sizeHint: 25 * known.count) { writer in
             for replica in known {
                 writer.write(replica.group.rawValue)

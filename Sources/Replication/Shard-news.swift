@@ -18,7 +18,7 @@ extension Shard {
 
     /// A peer may know nothing of what is led here.
     func announceLed(to peer: NodeID) {
-        let led = groups.compactMap { replicas[$0] }.filter { replica in
+        let led = allReplicas.filter { replica in
             replica.isServing && !replica.isVolatile && replica.queue != nil
                 && replica.descriptor.member(peer) == nil
         }
@@ -28,12 +28,7 @@ extension Shard {
     private func tell(_ peer: NodeID, of led: [Replica]) {
         // An older release takes no such message.
         guard topology.isEnabled(.membership), !led.isEmpty, peers[peer]?.isLinked ?? false else { return }
-        peers.outboxes[peer]?.outbox.append(.leadershipNews, group: .topology, sizeHint: 16 * led.count) { writer in
-            for replica in led {
-                writer.write(replica.group.rawValue)
-                writer.write(replica.raft.term.rawValue)
-            }
-        }
+        send(.leadershipNews, leaderships: led.map { ($0.group, $0.raft.term) }, to: peer)
     }
 
     func received(news content: Bytes, from node: NodeID) throws(DecodingFailure) {

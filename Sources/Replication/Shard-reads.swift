@@ -40,7 +40,6 @@ extension Shard {
             next = location.index.next
         }
         guard locations.first?.index == index else { return }
-        guard !locations.isEmpty else { return }
         window.reading = request(locations, of: replica.group, for: purpose)
         replica.windows[purpose] = window
     }

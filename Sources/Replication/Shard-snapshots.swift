@@ -161,25 +161,15 @@ extension RecoveredGroup {
     private static var lists: [WritableKeyPath<Self, [EntryLocation]>] { [\.entries, \.retained] }
 
     fileprivate func needs(_ location: EntryLocation) -> Bool {
-        RecoveredGroup.lists.contains { place(of: location, in: self[keyPath: $0]) != nil }
+        RecoveredGroup.lists.contains { self[keyPath: $0].place(of: location) != nil }
     }
 
     fileprivate mutating func move(_ location: EntryLocation, to copy: EntryLocation) -> Bool {
         for list in RecoveredGroup.lists {
-            guard let place = place(of: location, in: self[keyPath: list]) else { continue }
+            guard let place = self[keyPath: list].place(of: location) else { continue }
             self[keyPath: list][place] = copy
             return true
         }
         return false
-    }
-
-    private func place(of location: EntryLocation, in list: [EntryLocation]) -> Int? {
-        var low = 0
-        var high = list.count
-        while low < high {
-            let middle = (low + high) / 2
-            if list[middle].index < location.index { low = middle + 1 } else { high = middle }
-        }
-        return low < list.count && list[low] == location ? low : nil
     }
 }

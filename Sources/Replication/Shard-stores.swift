@@ -68,9 +68,7 @@ extension Shard {
             output.events.append(.storeReplaced(node: peer, by: store))
         }
         considerForeign(peer)
-        for group in groups {
-            if let replica = replicas[group] { considerMembers(replica) }
-        }
+        for replica in allReplicas { considerMembers(replica) }
         if let metadata = replicas[.topology], metadata.isLeader, follows(peer, metadata) {
             retransmit(metadata, to: peer)
         }
@@ -226,9 +224,7 @@ extension Shard {
         }
         // What it had acknowledged counts no more, nor does what is still on its way from then.
         peers[identity.node]?.isOverruled = true
-        for group in groups {
-            if let replica = replicas[group], replica.isLeader { replica.raft.peerRestarted(identity.node) }
-        }
+        for replica in allReplicas where replica.isLeader { replica.raft.peerRestarted(identity.node) }
         guard let leader = topologyLeader, leader != identity.node, isUp(leader) else { return .isOlder }
         return .isReplaceable
     }
@@ -263,10 +259,9 @@ extension Shard {
     public func holdBack(now: Instant) {
         self.now = now
         origin.isHeldBack = true
-        for group in groups {
-            guard let replica = replicas[group], !replica.isVolatile else { continue }
+        for replica in allReplicas where !replica.isVolatile {
             replica.raft.forbidVoting()
-            copies.voteless.insert(group)
+            copies.voteless.insert(replica.group)
             if replica.isLeader { step(replica) { $0.quorumLost(into: &$1) } }
         }
     }

@@ -240,7 +240,7 @@ extension Shard {
             for group in groups where !known.contains(group) { replicas[group].map(noteMissed) }
         }
         removeDeleted(at: index)
-        for group in groups { if let replica = replicas[group] { considerMembers(replica) } }
+        for replica in allReplicas { considerMembers(replica) }
         for peer in [node] + peerNodes {
             let before = older.store(of: peer) ?? founders.first { $0.node == peer }?.store
             if let before, let store = newer.store(of: peer), store != before { storeReplaced(of: peer, by: store) }

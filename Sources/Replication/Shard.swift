@@ -88,13 +88,16 @@ public final class Shard {
         hostQueues()
         // In the middle of its way back, wherever that was interrupted.
         if !copies.outsiders.isEmpty { copies.rejoiningSince = now }
-        for group in groups { replicas[group].map(noteMissed) }
+        for replica in allReplicas { noteMissed(replica) }
     }
 
     /// The members that founded the cluster; empty before that.
     public var founders: [GroupDescriptor.Member] { replicas[.topology]?.founding.members ?? [] }
 
     // MARK: Replicas
+
+    /// In the order of their groups; one that goes meanwhile is left out.
+    var allReplicas: some Sequence<Replica> { groups.lazy.compactMap { self.replicas[$0] } }
 
     func addReplica(_ replica: Replica) {
         replicas[replica.group] = replica
@@ -107,17 +110,8 @@ public final class Shard {
         if !replica.raft.mayVoteNow && !replica.isVolatile { copies.voteless.insert(replica.group) }
     }
 
-    /// Where a group stands among the groups, or belongs. Mostly a new one comes last.
-    private func place(of group: GroupID) -> Int {
-        guard let last = groups.last, last >= group else { return groups.count }
-        var low = 0
-        var high = groups.count
-        while low < high {
-            let middle = (low + high) / 2
-            if groups[middle] < group { low = middle + 1 } else { high = middle }
-        }
-        return low
-    }
+    /// Where a group stands among the groups, or belongs.
+    private func place(of group: GroupID) -> Int { groups.firstPlace { $0 >= group } }
 
     private func restore(_ recovered: RecoveredGroup) {
         guard let created = recovered.created, let founding = try? GroupDescriptor(decoding: created) else {
