@@ -169,7 +169,8 @@ extension NodeLog {
         var identity = identity
         identity.retired.insert(range)
         let fits = victim.length == SegmentPreparation<D>.fileSize(configuration.segmentSize)
-        let keep = fits && spares.count < configuration.readySegments && victim.generation < .max
+        let isSuspect = accounts.account(of: victim.segment)?.isSuspect ?? false
+        let keep = fits && !isSuspect && spares.count < configuration.readySegments && victim.generation < .max
         return work(
             .retire(
                 identity, SpareSegment(segment: victim.segment, generation: victim.generation), keep: keep))

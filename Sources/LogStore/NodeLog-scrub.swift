@@ -55,6 +55,7 @@ extension NodeLog {
         var report = ScrubReport(segment: outcome.segment, bytes: outcome.bytes)
         // Of one that was retired meanwhile the file is gone, or has become another segment.
         guard accounts.account(of: outcome.segment) != nil, !scrub.isExcused(outcome) else { return report }
+        if !outcome.records.isEmpty || !outcome.problems.isEmpty { accounts.suspect(outcome.segment) }
         for record in outcome.records {
             if record.kind == .entries {
                 report.entries.append(record.location)

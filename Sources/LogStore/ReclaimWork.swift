@@ -38,7 +38,8 @@ public struct ReclaimWork<D: Disk>: Sendable {
         case survey(UInt32)
         /// Read and verify records.
         case load([PlacedRecord])
-        /// Write the identity, which lists the segment as retired, then give its file up or keep it.
+        /// Write the identity, which lists the segment as retired, then give its file up or, if the device
+        /// gives all of it, keep it.
         case retire(StoreIdentity, SpareSegment, keep: Bool)
     }
 
@@ -99,7 +100,7 @@ public struct ReclaimWork<D: Disk>: Sendable {
         _ identity: StoreIdentity, _ segment: SpareSegment, keep: Bool
     ) throws(LogStoreFailure) -> ReclaimOutcome.Kind {
         try identity.write(to: disk)
-        if keep { return .retired(identity, segment) }
+        if keep && isReadable(segment) { return .retired(identity, segment) }
         do throws(DiskFailure) {
             try disk.remove(SegmentName.name(of: segment.segment))
             try disk.syncDirectory()
@@ -107,5 +108,17 @@ public struct ReclaimWork<D: Disk>: Sendable {
             // It is listed: the next start removes it.
         }
         return .retired(identity, nil)
+    }
+
+    /// A recycled file keeps an unreadable sector until a frame is written over it, and a start that finds the log's
+    /// end before one has to take records for lost. Nobody need have met it, as what is dead is not read.
+    private func isReadable(_ spare: SpareSegment) -> Bool {
+        guard let file = try? disk.open(SegmentName.name(of: spare.segment)) else { return false }
+        defer { disk.close(file) }
+        guard let length = try? disk.length(of: file) else { return false }
+        let step = 64 << 10
+        return stride(from: 0, to: length, by: step).allSatisfy { offset in
+            disk.readPatiently(file, at: offset, count: min(step, length - offset)) != nil
+        }
     }
 }

@@ -45,6 +45,8 @@ public struct SegmentAccount: Sendable {
     var blockedAt: Int?
     /// The file is damaged: what is live goes elsewhere, however much it is.
     var isCondemned = false
+    /// The scrub met damage in it, if only of records: the file does not become another segment.
+    var isSuspect = false
     /// The numbers of its first and last frame; zero as long as they are not known.
     var firstFrame: UInt64 = 0
     var lastFrame: UInt64 = 0
@@ -119,6 +121,8 @@ struct SegmentAccounts: Sendable {
             $0.blockedAt = nil
         }
     }
+
+    mutating func suspect(_ segment: UInt32) { change(segment) { $0.isSuspect = true } }
 
     /// What kept segments from being emptied may have passed.
     mutating func unblock() {

@@ -18,6 +18,13 @@ final class RefusingDisk: Disk {
 
     init(_ memory: MemoryDisk) { self.memory = memory }
 
+    /// A copy of the files, which refuses the same ranges.
+    func clone() -> RefusingDisk {
+        let copy = RefusingDisk(memory.clone())
+        for (name, range) in state.withLock({ $0.refused }) { copy.refuse(name, range) }
+        return copy
+    }
+
     /// From now on no read of that range succeeds.
     func refuse(_ name: String, _ range: Range<Int>) { state.withLock { $0.refused[name] = range } }
 
@@ -71,7 +78,10 @@ final class RefusingDisk: Disk {
     }
     func sync(_ file: File) throws(DiskFailure) { try memory.sync(file) }
     func close(_ file: File) {}
-    func rename(_ name: String, to newName: String) throws(DiskFailure) { try memory.rename(name, to: newName) }
+    func rename(_ name: String, to newName: String) throws(DiskFailure) {
+        try memory.rename(name, to: newName)
+        state.withLock { $0.refused[newName] = $0.refused.removeValue(forKey: name) }
+    }
     func exchange(_ name: String, _ other: String) throws(DiskFailure) { try memory.exchange(name, other) }
     func remove(_ name: String) throws(DiskFailure) { try memory.remove(name) }
     func syncDirectory() throws(DiskFailure) { try memory.syncDirectory() }
