@@ -58,7 +58,8 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-argument-parser", from: "1.8.2"),
         .package(url: "https://github.com/apple/swift-collections", from: "1.6.0"),
         .package(url: "https://github.com/swift-server/swift-service-lifecycle", from: "2.13.0"),
-        .package(url: "https://github.com/hummingbird-project/hummingbird", from: "2.28.1"),
+        // Without the trait that has swift-configuration compiled.
+        .package(url: "https://github.com/hummingbird-project/hummingbird", from: "2.28.1", traits: ["FullFoundation"]),
         .package(url: "https://github.com/HdrHistogram/hdrhistogram-swift", from: "0.2.0"),
     ],
     targets: [
@@ -96,19 +97,25 @@ let package = Package(
             ]),
         module("AMQPClient", ["AMQP", "Primitives", nioCore, nioPosix, nioSSL]),
         module("Bench", ["AMQP", "AMQPClient", "Primitives", nioCore, nioPosix, histogram]),
+        module("Settings", ["Broker", "PeerLink", "Primitives", "QuorumQueue", "Replication", "Topology"]),
+        module("ManagementFormat", ["Primitives"]),
+        module(
+            "ManagementClient",
+            ["ManagementFormat", "Primitives", "Topology", nioCore, nioHTTP1, nioPosix, nioSSL]),
         module("ConsoleFiles", [], resources: [.embedInCode("Files")]),
         module(
             "Management",
             [
-                "AMQP", "Broker", "CPlatform", "ConsoleFiles", "LogStore", "PeerLink", "Primitives", "QuorumQueue",
+                "AMQP", "Broker", "CPlatform", "ConsoleFiles", "LogStore", "ManagementFormat", "PeerLink", "Primitives",
+                "QuorumQueue",
                 "Replication", "Topology",
                 hummingbird, hummingbirdCore, nioCore, nioHTTP1, nioPosix, nioSSL, logging,
             ]),
         .executableTarget(
             name: "warren",
             dependencies: [
-                "AMQPClient", "Bench", "Broker", "CPlatform", "LogStore", "Management", "PeerLink", "Primitives",
-                "QuorumQueue",
+                "Bench", "Broker", "CPlatform", "Settings", "LogStore", "Management", "ManagementClient",
+                "ManagementFormat", "PeerLink", "Primitives", "QuorumQueue",
                 "Replication",
                 "Simulation", "Topology", argumentParser, nioCore, nioPosix, logging, lifecycle, signals,
             ], swiftSettings: settings),
@@ -116,7 +123,8 @@ let package = Package(
         .target(
             name: "FuzzTargets",
             dependencies: [
-                "AMQP", "Broker", "LogStore", "PeerLink", "Primitives", "QueueClient", "QuorumQueue", "Raft",
+                "AMQP", "Broker", "Settings", "LogStore", "PeerLink", "Primitives", "QueueClient", "QuorumQueue",
+                "Raft",
                 "Replication", "Topology",
             ], path: "Tests/FuzzTargets", swiftSettings: settings),
 
@@ -141,12 +149,14 @@ let package = Package(
                 "Broker", "AMQP", "LogStore", "Replication", "Topology", "QuorumQueue", "QueueClient", "Primitives",
                 nioCore, nioEmbedded, nioPosix, logging,
             ]),
+        tests("SettingsTests", ["Settings", "Broker", "Primitives", "Replication", "Topology"]),
         tests("FuzzTests", ["FuzzTargets"], exclude: ["Corpus"]),
         tests("LogStoreTests", ["LogStore", "Primitives"], optimized),
         tests(
             "ManagementTests",
             [
-                "Management", "AMQP", "Broker", "LogStore", "PeerLink", "Replication", "Topology", "Primitives",
+                "Management", "ManagementClient", "ManagementFormat", "AMQP", "Broker", "LogStore", "PeerLink",
+                "Replication", "Topology", "Primitives",
                 nioCore, nioHTTP1, nioPosix,
             ]),
         tests("PeerLinkTests", ["PeerLink", "Primitives", nioCore, nioPosix, nioEmbedded, logging]),

@@ -5,7 +5,7 @@ import QuorumQueue
 /// event loops gave them out, so that an answer finds the way back.
 extension GatewayID {
     /// Event loops that a node may have; their number is all that is read from another node's serial numbers.
-    static let limit = 1 << 8
+    package static let limit = 1 << 8
     private static let shift: UInt64 = 48
 
     /// The event loop that gave out a serial number.

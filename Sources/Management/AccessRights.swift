@@ -1,5 +1,6 @@
 import Broker
 import Hummingbird
+import ManagementFormat
 package import Topology
 
 /// `/api/permissions` and `/api/topic-permissions`, and those of one user or virtual host.

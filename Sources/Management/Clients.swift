@@ -1,5 +1,6 @@
 package import Broker
 import Hummingbird
+package import ManagementFormat
 import Primitives
 import Replication
 import Topology

@@ -3,8 +3,6 @@ import Hummingbird
 /// Answers a request with `?current=true` by the metadata of the cluster and not by those that this node has heard of:
 /// 503 when nobody can say what they are.
 struct CurrentMetadata: RouterMiddleware {
-    static let query = "current=true"
-
     let view: NodeView
 
     func handle(

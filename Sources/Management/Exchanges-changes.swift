@@ -1,6 +1,7 @@
 import AMQP
 import Broker
 import Hummingbird
+import ManagementFormat
 import Topology
 
 /// `PUT` and `DELETE /api/exchanges/VHOST/NAME`.

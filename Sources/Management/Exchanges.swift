@@ -1,5 +1,6 @@
 import Broker
 import Hummingbird
+package import ManagementFormat
 package import Topology
 
 /// `/api/exchanges`.

@@ -1,6 +1,7 @@
 package import Broker
 import Foundation
 package import Hummingbird
+package import ManagementFormat
 import Primitives
 import Replication
 package import Topology

@@ -1,5 +1,6 @@
 package import AMQP
 import Broker
+import ManagementFormat
 import Primitives
 package import Topology
 

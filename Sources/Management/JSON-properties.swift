@@ -1,5 +1,6 @@
 package import AMQP
 import Hummingbird
+package import ManagementFormat
 
 extension JSON {
     /// A message's properties as RabbitMQ shows them: those that are set.

@@ -1,5 +1,6 @@
 import Broker
 import Hummingbird
+import ManagementFormat
 import Topology
 
 /// `/api/vhost-limits` and `/api/user-limits`.

@@ -1,5 +1,6 @@
 import Broker
 import Hummingbird
+import ManagementFormat
 import Primitives
 import Replication
 import Topology

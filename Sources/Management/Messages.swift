@@ -2,6 +2,7 @@ import AMQP
 import Broker
 import Foundation
 import Hummingbird
+package import ManagementFormat
 import Primitives
 import QuorumQueue
 import Topology

@@ -1,6 +1,7 @@
 package import Broker
 import Foundation
 import Hummingbird
+import ManagementFormat
 import PeerLink
 import Primitives
 import Replication

@@ -1,6 +1,7 @@
 import Broker
 import Foundation
 import Hummingbird
+import ManagementFormat
 import Primitives
 import Replication
 import Topology

@@ -1,5 +1,6 @@
 import Broker
 import Hummingbird
+import ManagementFormat
 import Topology
 
 /// `/api/parameters`: operators' policies and limits of virtual hosts as RabbitMQ lists them besides, and what

@@ -1,6 +1,7 @@
 import AMQP
 import Broker
 import Hummingbird
+import ManagementFormat
 import Primitives
 import QuorumQueue
 import Replication

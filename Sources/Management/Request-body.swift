@@ -1,5 +1,6 @@
 import Foundation
 import Hummingbird
+import ManagementFormat
 import NIOCore
 
 extension Request {

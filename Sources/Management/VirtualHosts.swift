@@ -1,5 +1,6 @@
 import Broker
 import Hummingbird
+package import ManagementFormat
 import Primitives
 import Replication
 package import Topology

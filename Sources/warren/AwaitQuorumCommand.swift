@@ -1,5 +1,5 @@
 import ArgumentParser
-import Management
+import ManagementClient
 
 struct AwaitQuorumCommand: NodeCommand {
     static let configuration = CommandConfiguration(

@@ -1,5 +1,7 @@
 import ArgumentParser
 import Management
+import ManagementClient
+import ManagementFormat
 
 struct ClusterCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

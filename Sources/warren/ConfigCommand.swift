@@ -1,6 +1,7 @@
 import ArgumentParser
 import Broker
 import Foundation
+import Settings
 
 struct ConfigCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

@@ -1,6 +1,7 @@
 import ArgumentParser
 import Broker
 import Foundation
+import Settings
 
 /// Where a server's settings come from.
 struct ConfigurationSources: ParsableArguments {

@@ -1,5 +1,5 @@
 import ArgumentParser
-import Management
+import ManagementClient
 
 struct ConnectionCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

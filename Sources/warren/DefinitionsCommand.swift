@@ -1,6 +1,6 @@
 import ArgumentParser
 import Foundation
-import Management
+import ManagementClient
 
 struct DefinitionsCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

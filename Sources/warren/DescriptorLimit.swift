@@ -2,6 +2,7 @@ import Broker
 import Foundation
 import Glibc
 import Logging
+import Settings
 
 extension ServerConfiguration {
     /// Has the system allow the process as many open files and sockets as it may, and admits no more clients than leave

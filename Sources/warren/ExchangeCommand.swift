@@ -1,6 +1,7 @@
 import ArgumentParser
 import Foundation
-import Management
+import ManagementClient
+import ManagementFormat
 
 struct ExchangeCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

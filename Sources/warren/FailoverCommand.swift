@@ -1,7 +1,7 @@
 import ArgumentParser
 package import Bench
 import Foundation
-import Management
+import ManagementClient
 import Primitives
 
 extension FailoverFault: ExpressibleByArgument {}

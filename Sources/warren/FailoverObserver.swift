@@ -1,6 +1,7 @@
 import Bench
 import Foundation
-import Management
+import ManagementClient
+import ManagementFormat
 
 /// Looks into a cluster through its management API.
 struct FailoverObserver: ClusterObserver {

@@ -1,5 +1,6 @@
 import ArgumentParser
-import Management
+import ManagementClient
+import ManagementFormat
 
 /// A command that prints what a path of the API holds: a row for each object, or JSON.
 protocol ListingCommand: NodeCommand {

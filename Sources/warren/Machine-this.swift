@@ -1,6 +1,7 @@
 import Broker
 import Foundation
 import Glibc
+import Settings
 
 extension Machine {
     /// The one that this process runs on.

@@ -1,6 +1,6 @@
 import ArgumentParser
 import Foundation
-import Management
+import ManagementClient
 
 /// How a listing is printed.
 enum ListingFormat: String, ExpressibleByArgument, CaseIterable {

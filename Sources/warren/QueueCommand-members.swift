@@ -1,5 +1,6 @@
 import ArgumentParser
-import Management
+import ManagementClient
+import ManagementFormat
 
 // Which nodes have a queue, and which of them leads it.
 extension QueueCommand {

@@ -1,5 +1,6 @@
 import ArgumentParser
-import Management
+import ManagementClient
+import ManagementFormat
 
 extension QueueCommand {
     struct Peek: NodeCommand {

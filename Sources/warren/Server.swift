@@ -11,6 +11,7 @@ import PeerLink
 import Primitives
 import Replication
 import ServiceLifecycle
+import Settings
 import Topology
 
 /// A node from start to stop: wires the modules together.

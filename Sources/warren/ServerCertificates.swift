@@ -2,6 +2,7 @@ import Broker
 import Logging
 import Management
 import NIOCore
+import Settings
 import UnixSignals
 
 /// The certificates of a server, read before anything listens and again whenever they may have changed.

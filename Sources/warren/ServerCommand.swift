@@ -1,9 +1,8 @@
 import ArgumentParser
-import Broker
 import Glibc
 import Logging
-import Management
 import ServiceLifecycle
+import Settings
 import UnixSignals
 
 struct ServerCommand: AsyncParsableCommand {

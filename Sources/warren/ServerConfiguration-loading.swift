@@ -2,6 +2,7 @@ import Broker
 import Foundation
 import Management
 import PeerLink
+import Settings
 
 extension ServerConfiguration {
     /// The secrets that peers prove to each other. A single node needs none and makes one up.

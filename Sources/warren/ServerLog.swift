@@ -2,7 +2,8 @@ import Broker
 import Foundation
 import Glibc
 import Logging
-import Management
+import ManagementFormat
+import Settings
 
 extension Logger {
     /// Writes where `log.console` and `log.file` say, without ever waiting for it.

@@ -1,5 +1,6 @@
 import ArgumentParser
-import Management
+import ManagementClient
+import ManagementFormat
 
 struct StatusCommand: NodeCommand {
     static let configuration = CommandConfiguration(

@@ -2,7 +2,8 @@ import AMQPClient
 import ArgumentParser
 import Bench
 import Foundation
-import Management
+import ManagementClient
+import ManagementFormat
 
 /// Kinds of faults, separated by commas.
 struct StormFaults: ExpressibleByArgument {

@@ -1,5 +1,5 @@
 import Foundation
-import Management
+import ManagementClient
 
 /// The terminal behind standard input and output while it shows one screen instead of lines. `restore` gives it back.
 struct Terminal {

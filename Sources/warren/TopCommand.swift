@@ -1,6 +1,6 @@
 public import ArgumentParser
 import Foundation
-public import Management
+public import ManagementClient
 import UnixSignals
 
 extension TopView.Order: ExpressibleByArgument {}

@@ -1,6 +1,7 @@
 import ArgumentParser
 import Foundation
-import Management
+import ManagementClient
+import ManagementFormat
 
 struct TraceCommand: NodeCommand {
     static let configuration = CommandConfiguration(

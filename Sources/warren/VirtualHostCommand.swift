@@ -1,5 +1,6 @@
 import ArgumentParser
-import Management
+import ManagementClient
+import ManagementFormat
 
 struct VirtualHostCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

@@ -1,5 +1,5 @@
-import Broker
 import Primitives
+import Settings
 
 extension FuzzTarget {
     /// The text of a configuration file; its last byte stands for the machine's memory.

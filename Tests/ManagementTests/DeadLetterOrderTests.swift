@@ -1,4 +1,5 @@
-import Management
+import ManagementClient
+import ManagementFormat
 import Testing
 
 /// In which order a backup copies queues.

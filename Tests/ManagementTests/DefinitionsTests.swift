@@ -2,6 +2,7 @@ import AMQP
 import Broker
 import Foundation
 import Management
+import ManagementFormat
 import Primitives
 import Testing
 import Topology

@@ -1,6 +1,7 @@
 import AMQP
 import Foundation
 import Management
+import ManagementFormat
 import Primitives
 import Testing
 import Topology

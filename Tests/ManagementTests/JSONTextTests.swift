@@ -1,5 +1,5 @@
 import Foundation
-import Management
+import ManagementFormat
 import Testing
 
 /// Documents as people bring them.

@@ -1,4 +1,5 @@
 import Management
+import ManagementFormat
 import Testing
 
 /// RabbitMQ's parameters of lists.

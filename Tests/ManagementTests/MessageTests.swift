@@ -1,5 +1,6 @@
 import AMQP
 import Management
+import ManagementFormat
 import Primitives
 import Testing
 

@@ -1,4 +1,4 @@
-import Management
+import ManagementClient
 import Testing
 
 @Suite struct RestoreAttemptTests {

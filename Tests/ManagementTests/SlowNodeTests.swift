@@ -1,4 +1,5 @@
-import Management
+import ManagementClient
+import ManagementFormat
 import Testing
 
 /// Nodes that accept a connection and do not answer.

@@ -1,5 +1,6 @@
 import Foundation
-import Management
+import ManagementClient
+import ManagementFormat
 import Testing
 
 /// What `warren top` draws.

@@ -4,18 +4,20 @@ enum Arrows {
     static let order = [
         "CCrypto", "CLZ4", "CPCRE2", "CPlatform", "CRelease", "Primitives", "AMQP", "Raft", "QuorumQueue",
         "QueueClient", "Topology",
-        "LogStore", "PeerLink", "Replication", "Broker", "ConsoleFiles", "Management", "Simulation", "AMQPClient",
+        "LogStore", "PeerLink", "Replication", "Broker", "Settings", "ConsoleFiles", "ManagementFormat", "Management",
+        "ManagementClient", "Simulation", "AMQPClient",
         "Bench", "warren",
     ]
 
     /// Targets that see a broker from outside only, and what of ours they may import.
     static let clientSide: [String: Set<String>] = [
         "AMQPClient": ["Primitives", "AMQP"],
+        "ManagementClient": ["Primitives", "Topology", "ManagementFormat"],
         "Bench": ["Primitives", "AMQP", "AMQPClient"],
     ]
 
     /// No clock, no randomness, no I/O, no threads, no event loop: time and entropy come in as arguments.
-    static let pure: Set = ["Primitives", "AMQP", "Raft", "QuorumQueue", "QueueClient", "Topology"]
+    static let pure: Set = ["Primitives", "AMQP", "Raft", "QuorumQueue", "QueueClient", "Topology", "Settings"]
     /// Pure but for the files in their `Shell` folder.
     static let pureCore: Set = ["LogStore", "PeerLink", "Replication", "Broker"]
 
@@ -30,6 +32,8 @@ enum Arrows {
             "NIOPosix",
             "NIOSSL", "Logging",
         ],
+        "ManagementFormat": ["Foundation"],
+        "ManagementClient": ["Foundation", "NIOCore", "NIOFoundationCompat", "NIOHTTP1", "NIOPosix", "NIOSSL"],
         "Simulation": ["Logging"],
         "AMQPClient": ["NIOCore", "NIOPosix", "NIOSSL"],
         "Bench": ["Histogram", "NIOCore", "NIOPosix", "Glibc", "Musl"],

@@ -19,7 +19,7 @@ public enum ResourceLimit: Hashable, Sendable {
     }
 
     /// Reads a plain decimal number such as `0.6`; nil for anything else and above `limit`.
-    static func relative(_ text: String, upTo limit: Double) -> ResourceLimit? {
+    package static func relative(_ text: String, upTo limit: Double) -> ResourceLimit? {
         guard text.utf8.allSatisfy({ $0 == UInt8(ascii: ".") || (UInt8(ascii: "0")...UInt8(ascii: "9")).contains($0) }),
             let factor = Double(text), factor <= limit
         else { return nil }
@@ -28,7 +28,7 @@ public enum ResourceLimit: Hashable, Sendable {
 
     /// Reads whole bytes with one of RabbitMQ 4's suffixes, in either case: powers of 1,000 as `k` and `kB`, powers of
     /// 1,024 as `Ki` and `KiB`, up to `P`; nil for anything else and above 64 bits.
-    static func absolute(_ text: String) -> ResourceLimit? {
+    package static func absolute(_ text: String) -> ResourceLimit? {
         let digits = text.prefix { $0.isASCII && $0.isNumber }
         guard let number = UInt64(digits), let unit = multiplier(text.dropFirst(digits.count).trimmed.lowercased())
         else { return nil }

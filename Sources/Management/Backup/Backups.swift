@@ -1,5 +1,6 @@
 import Broker
 import Hummingbird
+import ManagementFormat
 import NIOCore
 import Primitives
 import QuorumQueue

@@ -1,15 +1,13 @@
 import Broker
 import Foundation
 import Hummingbird
+import ManagementFormat
 import NIOCore
 import Topology
 
 /// `/api/definitions`: users, virtual hosts and what is in them as one document, out and in.
 struct Definitions {
     let view: NodeView
-
-    /// The parameter of a request that says whether to leave out what cannot be taken.
-    static let skipping = "skip-unsupported"
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("definitions") { request, context in
@@ -60,13 +58,13 @@ struct Definitions {
             content = file
         }
         let definitions = try ImportedDefinitions(content, into: vhost, by: visitor.name)
-        let skips = request.uri.queryParameters.get(Definitions.skipping)
+        let skips = request.uri.queryParameters.get(Queries.skipping)
         let report: DefinitionsReport
         do {
             report = try await DefinitionsImport(view: view, skipsUnsupported: skips == "true").run(definitions)
         } catch let refused as DefinitionsRefused {
             // A single thing is soon mended. Whoever names the parameter may have done so by the command line's option.
-            let cure = skips == nil ? "?\(Definitions.skipping)=true" : Definitions.skipping
+            let cure = skips == nil ? "?\(Queries.skipping)=true" : Queries.skipping
             let advice = refused.refusals.count > 1 ? ". With \(cure) everything else is taken" : ""
             throw HTTPError(.badRequest, message: "\(refused)\(advice)")
         }

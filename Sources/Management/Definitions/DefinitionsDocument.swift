@@ -1,4 +1,5 @@
 import Broker
+package import ManagementFormat
 package import Topology
 
 /// The cluster's metadata as RabbitMQ's definitions. What every virtual host has, what belongs to a connection and what

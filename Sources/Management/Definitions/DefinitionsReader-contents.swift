@@ -1,6 +1,7 @@
 import AMQP
 import Broker
 import Hummingbird
+import ManagementFormat
 import Topology
 
 // What is in virtual hosts.

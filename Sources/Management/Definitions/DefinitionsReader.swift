@@ -1,6 +1,7 @@
 import AMQP
 import Broker
 import Hummingbird
+package import ManagementFormat
 package import Topology
 
 /// Reads the sections of a document, as RabbitMQ from 3.0 on writes them.

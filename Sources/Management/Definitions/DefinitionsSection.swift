@@ -1,3 +1,5 @@
+import ManagementFormat
+
 /// The lists of a document.
 enum DefinitionsSection: String, CaseIterable {
     case users, vhosts, permissions, parameters, policies, queues, exchanges, bindings

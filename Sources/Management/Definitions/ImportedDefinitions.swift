@@ -1,6 +1,7 @@
 import AMQP
 package import Foundation
 import Hummingbird
+package import ManagementFormat
 package import Topology
 
 /// A document of definitions as the changes that bring it about.

@@ -1,4 +1,5 @@
 import Broker
+import ManagementFormat
 import Primitives
 package import Topology
 

@@ -1,5 +1,6 @@
 import Foundation
 import Hummingbird
+import ManagementFormat
 
 /// Writes answers as JSON, members in order of their names, so that equal answers are equal texts. The request gets
 /// what it asks for of them; see `ListQuery`.

@@ -1,4 +1,5 @@
 import Hummingbird
+package import ManagementFormat
 import Topology
 
 /// What a request wants of a list, as RabbitMQ's API takes it: `columns`, `sort`, `sort_reverse`, and pages by `page`,

@@ -1,0 +1,28 @@
+/// A host and a port, as in `listeners.tcp.default`.
+public struct ListenAddress: Hashable, Sendable, CustomStringConvertible {
+    /// Stands for every address of the machine, IPv6 and IPv4.
+    public static let everywhere = "::"
+
+    /// Numeric, or a name to resolve.
+    public var host: String
+    /// 0...65,535.
+    public var port: Int
+
+    /// Names a place.
+    public init(host: String, port: Int) {
+        self.host = host
+        self.port = port
+    }
+
+    /// `host:port`, an IPv6 host in brackets.
+    public var description: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }
+
+    /// Whether the host has this name, one of the two perhaps without its domain.
+    package func isAt(_ name: String) -> Bool {
+        let (own, other) = (host.lowercased(), name.filter { $0 != "[" && $0 != "]" }.lowercased())
+        if own == other { return true }
+        let isNumeric = [own, other].contains { $0.contains(":") || $0.allSatisfy { $0.isNumber || $0 == "." } }
+        guard !isNumeric, !own.contains(".") || !other.contains(".") else { return false }
+        return own.prefix { $0 != "." } == other.prefix { $0 != "." }
+    }
+}

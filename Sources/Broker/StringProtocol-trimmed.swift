@@ -1,0 +1,9 @@
+extension StringProtocol {
+    /// Without white space at its ends.
+    package var trimmed: String {
+        var slice = self[...]
+        while let first = slice.first, first.isWhitespace { slice = slice.dropFirst() }
+        while let last = slice.last, last.isWhitespace { slice = slice.dropLast() }
+        return String(slice)
+    }
+}

@@ -1,0 +1,254 @@
+import Foundation
+import ManagementFormat
+import NIOCore
+import Primitives
+
+/// How much a backup holds.
+public struct BackupSummary: Hashable, Sendable {
+    /// Quorum queues.
+    public var queues = 0
+    /// Messages of all of them.
+    public var messages: UInt64 = 0
+    /// How many messages a queue did not take, as it is full; by queue.
+    public var refused: [String: Int] = [:]
+}
+
+/// Writes a cluster's definitions and the messages of its durable queues into a file while clients go on, and brings
+/// them back. The messages of each queue are those of one moment: all that were confirmed before and not yet
+/// acknowledged.
+public struct ClusterBackup: Sendable {
+    private let client: ManagementClient
+
+    /// - Parameter client: of any node, as an administrator.
+    public init(_ client: ManagementClient) { self.client = client }
+
+    /// How long a queue may give nothing or take nothing.
+    private static let patience = Duration.seconds(60)
+    private static let pause = Duration.milliseconds(200)
+    /// How many images of a queue may be lost, with their leaders mostly.
+    private static let imageLimit = 5
+
+    // MARK: Out
+
+    /// - Parameter path: the file; what is there is replaced once the backup is complete.
+    /// - Throws: `ManagementFailure`, `BackupFailure`.
+    public func write(to path: String) async throws -> BackupSummary {
+        let path = try BackupFile.target(path)
+        var file = try BackupFile(beside: path)
+        do {
+            let summary = try await writeAll(to: &file)
+            try BackupFile.move(file.path, to: path)
+            return summary
+        } catch {
+            unlink(file.path)
+            throw error
+        }
+    }
+
+    private func writeAll(to file: inout BackupFile) async throws -> BackupSummary {
+        let definitions = try await patiently { try await client.definitions(of: nil, isCurrent: true) }
+        try file.append(.definitions(Bytes("\(definitions)")))
+        // Queues with names of the server's are not defined anew, as their clients declare others.
+        let queues = try await listed((definitions["queues"]?.array ?? []).compactMap { QueuePlace($0) })
+            .filter(\.isReplicatedQueue)
+        var summary = BackupSummary()
+        var nodes = NodeClients(client)
+        for queue in DeadLetterOrder(definitions).sort(queues) {
+            guard let count = try await write(queue, to: &file, asking: &nodes) else { continue }
+            summary.queues += 1
+            summary.messages += count
+        }
+        try file.append(.end(messages: summary.messages))
+        try file.finish()
+        return summary
+    }
+
+    /// These queues as the API lists them, without those that were deleted since.
+    private func listed(_ defined: [QueuePlace]) async throws -> [JSON] {
+        var missing = Set(defined)
+        var queues = try await client.list(["queues"]).filter { queue in
+            QueuePlace(queue).map { missing.remove($0) != nil } ?? false
+        }
+        // A list is read in parts, and what is deleted in between moves the others.
+        for queue in defined where missing.contains(queue) {
+            do {
+                queues.append(try await patiently { try await client.get(queue.path, query: Queries.current) })
+            } catch ManagementFailure.refused(status: 404, _) {}
+        }
+        return queues
+    }
+
+    /// Writes the messages of a queue; from the start when its leader is lost in between.
+    ///
+    /// - Returns: how many; nil when the queue was deleted.
+    private func write(
+        _ queue: QueuePlace, to file: inout BackupFile, asking nodes: inout NodeClients
+    ) async throws -> UInt64? {
+        let start = file.offset
+        var deadline = ContinuousClock.now + ClusterBackup.patience
+        var images = 0
+        while true {
+            do {
+                guard let leader = try await nodes.leader(of: queue) else { return nil }
+                let image = try await leader.post(queue.path + ["image"])
+                guard let id = image["image"]?.text, let count = image["messages"]?.integer else {
+                    throw ManagementFailure.malformed("no image")
+                }
+                images += 1
+                try file.append(.queue(vhost: queue.vhost, name: queue.name))
+                try await copy(queue.path + ["image", id], from: leader, to: &file)
+                return UInt64(clamping: count)
+            } catch let failure as ManagementFailure {
+                if file.offset > start { deadline = ContinuousClock.now + ClusterBackup.patience }
+                try file.truncate(to: start)
+                if case .unauthorized = failure { throw failure }
+                nodes.forget()
+                await client.passOver()
+                guard ContinuousClock.now < deadline, images < ClusterBackup.imageLimit else { throw failure }
+            }
+            // Two backups that take each other's images away must not go on in step.
+            try await Task.sleep(for: ClusterBackup.pause * Int.random(in: 1...1 + images * 5))
+        }
+    }
+
+    private func copy(_ image: [String], from leader: ManagementClient, to file: inout BackupFile) async throws {
+        var place: UInt64 = 0
+        repeat {
+            let part = Bytes(try await patiently { try await leader.image(image, from: place) })
+            guard part.count >= 8 else { throw ManagementFailure.malformed("no part of an image") }
+            place = part.withUnsafeBytes { UInt64(littleEndian: $0.loadUnaligned(as: UInt64.self)) }
+            if part.count > 8 { try file.append(.messages(part[8..<part.count])) }
+        } while place != 0
+    }
+
+    /// Asks again while the answer is that it cannot be done now.
+    private func patiently<Answer>(_ ask: () async throws -> Answer) async throws -> Answer {
+        let deadline = ContinuousClock.now + ClusterBackup.patience
+        while true {
+            do {
+                return try await ask()
+            } catch let failure as ManagementFailure {
+                guard case .refused(status: 503, _) = failure, ContinuousClock.now < deadline else { throw failure }
+                await client.passOver()
+            }
+            try await Task.sleep(for: ClusterBackup.pause)
+        }
+    }
+
+    // MARK: In
+
+    /// Takes the definitions in, then puts the messages into their queues, which have to be empty.
+    ///
+    /// - Parameters:
+    ///   - attempt: names an earlier restore of this file that did not come to its end. It goes on: what the queues
+    ///     have from it stays.
+    ///   - onBegin: told the name of a new attempt before anything is changed.
+    /// - Throws: `ManagementFailure` and `BackupFailure`; nothing is changed when the file is damaged, or a queue has
+    ///   messages or other arguments.
+    public func restore(
+        from path: String, attempt: UInt64? = nil, onBegin: (UInt64) -> Void = { _ in }
+    ) async throws -> BackupSummary {
+        let content = try check(path)
+        if let attempt {
+            guard RestoreAttempt(attempt).isMeant(for: content.checksum) else {
+                throw BackupFailure(path, "is not the backup that attempt \(attempt) has begun with")
+            }
+        } else {
+            try await checkQueues(content.queues)
+        }
+        let name = attempt ?? RestoreAttempt(of: content.checksum).number
+        if attempt == nil { onBegin(name) }
+        do {
+            return try await putAll(from: path, name)
+        } catch {
+            throw BackupFailure(
+                description: "\(error). This goes on from there: warren restore \(path) --continue \(name)")
+        }
+    }
+
+    private func putAll(from path: String, _ attempt: UInt64) async throws -> BackupSummary {
+        var file = try BackupFile(reading: path)
+        var summary = BackupSummary()
+        var queue = QueuePlace(vhost: "", name: "")
+        var next: UInt64 = 0
+        var own: JSON?
+        while let section = try file.next() {
+            switch section {
+            case .definitions(let text):
+                guard case .object(var definitions) = try ManagementClient.decode([UInt8](text.toArray())) else {
+                    throw BackupFailure(path, "has no definitions")
+                }
+                let users = definitions["users"]?.array ?? []
+                own = users.first { $0["name"]?.string == client.user }
+                definitions["users"] = .array(users.filter { $0["name"]?.string != client.user })
+                _ = try await client.take(Array("\(JSON.object(definitions))".utf8), into: nil)
+            case .queue(let vhost, let name):
+                queue = QueuePlace(vhost: vhost, name: name)
+                next = 0
+                summary.queues += 1
+            case .messages(let bytes):
+                let messages = bytes.withUnsafeBytes { ByteBuffer(bytes: $0) }
+                // An answer may be lost with its node. The queue drops what is sent again.
+                let answer = try await patiently {
+                    try await client.restore(messages, into: queue.path, query: "publisher=\(attempt)&first=\(next)")
+                }
+                next += UInt64(clamping: answer["messages"]?.integer ?? 0)
+                let refused = Int(clamping: answer["refused"]?.integer ?? 0)
+                if refused > 0 { summary.refused["\(queue)", default: 0] += refused }
+            case .end(let messages): summary.messages = messages
+            }
+        }
+        // Whoever restores needs his password up to here.
+        if let own { _ = try await client.take(Array("\(["users": [own]] as JSON)".utf8), into: nil) }
+        return summary
+    }
+
+    /// Reads all of a file.
+    ///
+    /// - Returns: its queues with their arguments, and a checksum of all that it has.
+    private func check(_ path: String) throws -> (queues: [QueuePlace: JSON], checksum: UInt32) {
+        var file = try BackupFile(reading: path)
+        var arguments: [QueuePlace: JSON] = [:]
+        var queues: [QueuePlace: JSON] = [:]
+        var isComplete = false
+        while let section = try file.next() {
+            switch section {
+            case .definitions(let text):
+                for queue in try ManagementClient.decode([UInt8](text.toArray()))["queues"]?.array ?? [] {
+                    if let place = QueuePlace(queue) { arguments[place] = queue["arguments"] }
+                }
+            case .queue(let vhost, let name):
+                let place = QueuePlace(vhost: vhost, name: name)
+                queues[place] = arguments[place] ?? [:]
+            case .messages: break
+            case .end: isComplete = true
+            }
+        }
+        guard isComplete else { throw BackupFailure(path, "has no end: the backup was interrupted") }
+        return (queues, file.checksum)
+    }
+
+    private func checkQueues(_ queues: [QueuePlace: JSON]) async throws {
+        var filled: [QueuePlace] = []
+        var others: [QueuePlace] = []
+        var nodes = NodeClients(client)
+        for listed in try await client.list(["queues"]) {
+            guard let queue = QueuePlace(listed), let arguments = queues[queue] else { continue }
+            if listed["arguments"] != arguments { others.append(queue) }
+            // A node without a replica of the queue does not know its messages.
+            guard let state = try await patiently({ try await nodes.leader(of: queue)?.get(queue.path) }) else {
+                continue
+            }
+            let counts = ["messages", "messages_delayed", "messages_dlx"].map { state[$0]?.integer }
+            if !counts.allSatisfy({ $0 == 0 }) { filled.append(queue) }
+        }
+        guard others.isEmpty && filled.isEmpty else {
+            let problems = [(filled, "messages: purge them"), (others, "other arguments: delete them")]
+            throw BackupFailure(
+                description: problems.filter { !$0.0.isEmpty }.map { queues, problem in
+                    queues.map(\.description).joined(separator: ", ") + " \(queues.count > 1 ? "have" : "has") "
+                        + problem
+                }.joined(separator: "; ") + ", or restore elsewhere")
+        }
+    }
+}

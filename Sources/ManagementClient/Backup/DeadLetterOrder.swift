@@ -1,0 +1,102 @@
+package import ManagementFormat
+import Topology
+
+/// Which queue of which virtual host.
+package struct QueuePlace: Hashable, Sendable, CustomStringConvertible {
+    package let vhost: String
+    package let name: String
+
+    package init(vhost: String, name: String) {
+        self.vhost = vhost
+        self.name = name
+    }
+
+    /// As the API lists it; nil without a virtual host or a name.
+    init?(_ queue: JSON) {
+        guard let vhost = queue["vhost"]?.string, let name = queue["name"]?.string else { return nil }
+        self.init(vhost: vhost, name: name)
+    }
+
+    var path: [String] { ["queues", vhost, name] }
+    package var description: String { "\(resource)" }
+    fileprivate var resource: TopologyResource { .queue(name, vhost: vhost) }
+}
+
+/// Queues in the order in which a backup copies them: each before those that get its dead letters. Then a message that
+/// goes from one to the other meanwhile is in the backup twice, and not missing. Where queues send each other their
+/// dead letters there is no such order, and one may be missing.
+package struct DeadLetterOrder {
+    private var ways: [TopologyResource: [TopologyResource]] = [:]
+
+    /// - Parameter definitions: of the cluster.
+    package init(_ definitions: JSON) {
+        self.init(bindings: definitions["bindings"]?.array ?? [])
+        let policies = (definitions["policies"]?.array ?? []).filter {
+            $0["definition"]?["alternate-exchange"] != nil && ["exchanges", "all"].contains($0["apply-to"] ?? "all")
+        }
+        for exchange in definitions["exchanges"]?.array ?? [] {
+            guard let vhost = exchange["vhost"]?.string, let name = exchange["name"]?.string else { continue }
+            // Whichever policy is in force: one way more than there is does no harm.
+            let named = policies.filter { policy in
+                policy["vhost"]?.string == vhost && PermissionPattern(policy["pattern"]?.string ?? "").matches(name)
+            }.map { $0["definition"]?["alternate-exchange"] }
+            for alternate in [exchange["arguments"]?["alternate-exchange"]] + named {
+                guard let alternate = alternate?.string else { continue }
+                ways[.exchange(name, vhost: vhost), default: []].append(.exchange(alternate, vhost: vhost))
+            }
+        }
+    }
+
+    /// - Parameter bindings: as definitions have them.
+    package init(bindings: [JSON]) {
+        for binding in bindings {
+            guard let vhost = binding["vhost"]?.string, let source = binding["source"]?.string,
+                let destination = binding["destination"]?.string
+            else { continue }
+            let target =
+                binding["destination_type"] == "exchange"
+                ? TopologyResource.exchange(destination, vhost: vhost) : .queue(destination, vhost: vhost)
+            ways[.exchange(source, vhost: vhost), default: []].append(target)
+        }
+    }
+
+    /// - Parameter queues: as the API lists them.
+    package func sort(_ queues: [JSON]) -> [QueuePlace] {
+        var ways = ways
+        var wanted: [QueuePlace] = []
+        for queue in queues {
+            guard let place = QueuePlace(queue) else { continue }
+            wanted.append(place)
+            if let target = DeadLetterOrder.target(of: queue, at: place) { ways[place.resource] = [target] }
+        }
+        // Depth first, each place behind all that it leads to; backwards, so that queues without dead letters stay in
+        // their order.
+        var left: [TopologyResource] = []
+        var seen: Set<TopologyResource> = []
+        for queue in wanted.reversed() {
+            var path = [(place: queue.resource, next: 0)]
+            guard seen.insert(queue.resource).inserted else { continue }
+            while let (place, next) = path.last {
+                let targets = ways[place] ?? []
+                guard next < targets.count else {
+                    left.append(place)
+                    path.removeLast()
+                    continue
+                }
+                path[path.count - 1].next += 1
+                if seen.insert(targets[next]).inserted { path.append((targets[next], 0)) }
+            }
+        }
+        let known = Dictionary(wanted.map { ($0.resource, $0) }) { first, _ in first }
+        return left.reversed().compactMap { known[$0] }
+    }
+
+    private static func target(of queue: JSON, at place: QueuePlace) -> TopologyResource? {
+        func setting(_ key: String) -> String? {
+            queue["arguments"]?["x-" + key]?.string ?? queue["effective_policy_definition"]?[key]?.string
+        }
+        guard let exchange = setting("dead-letter-exchange") else { return nil }
+        guard exchange.isEmpty else { return .exchange(exchange, vhost: place.vhost) }
+        return setting("dead-letter-routing-key").map { .queue($0, vhost: place.vhost) }
+    }
+}

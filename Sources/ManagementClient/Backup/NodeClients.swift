@@ -1,0 +1,44 @@
+import ManagementFormat
+
+/// Clients that ask one node each. Who and where the nodes are is asked once.
+struct NodeClients {
+    /// Asks any node.
+    private let client: ManagementClient
+    /// By the names of their nodes.
+    private var clients: [String: ManagementClient] = [:]
+    /// A node may have ceased to lead what it is asked for, and who leads then answers sooner.
+    private static let silenceLimit = Duration.seconds(30)
+
+    init(_ client: ManagementClient) { self.client = client }
+
+    /// To be called when a node did not answer: it may be somewhere else now.
+    mutating func forget() { clients = [:] }
+
+    /// A client of the node that leads a queue; nil when the queue was deleted.
+    mutating func leader(of queue: QueuePlace) async throws(ManagementFailure) -> ManagementClient? {
+        let state: JSON
+        do {
+            state = try await client.get(queue.path, query: Queries.current)
+        } catch .refused(status: 404, _) {
+            return nil
+        }
+        guard let leader = state["leader"]?.string else {
+            throw .refused(status: 503, reason: "queue '\(queue.name)' has no leader")
+        }
+        if clients.isEmpty { try await findNodes() }
+        guard let node = clients[leader] else { throw .malformed("node \(leader) has no address") }
+        return node
+    }
+
+    /// A node is best asked where the user has reached it: the address that it gives itself may be behind a proxy, or
+    /// take another protocol.
+    private mutating func findNodes() async throws(ManagementFailure) {
+        for node in try await client.get(["nodes"]).array ?? [] {
+            guard let name = node["name"]?.string, let address = node["management_address"]?.string else { continue }
+            clients[name] = await client.client(for: address, silenceLimit: NodeClients.silenceLimit)
+        }
+        for known in await client.clients(silenceLimit: NodeClients.silenceLimit) {
+            if let name = try? await known.get(["overview"])["node"]?.string { clients[name] = known }
+        }
+    }
+}

@@ -1,0 +1,161 @@
+public import ManagementFormat
+
+/// What `warren status` shows: nodes, leaders and queues as one node sees them, and whether all is well.
+public struct ClusterReport: Sendable {
+    /// `/api/overview`.
+    let overview: JSON
+    /// `/api/nodes`.
+    let nodes: [JSON]
+    /// `/api/queues`.
+    let queues: [JSON]
+
+    /// - Parameters: the API's answers at these paths.
+    package init(overview: JSON, nodes: [JSON], queues: [JSON]) {
+        self.overview = overview
+        self.nodes = nodes
+        self.queues = queues
+    }
+
+    /// Asks the API.
+    public init(_ client: ManagementClient) async throws(ManagementFailure) {
+        overview = try await client.get(["overview"])
+        nodes = try await client.get(["nodes"]).array ?? []
+        queues = try await client.list(["queues"])
+    }
+
+    private var runningNodes: Set<String> {
+        Set(nodes.filter { $0["running"]?.bool == true }.compactMap { $0["name"]?.string })
+    }
+
+    private func nodes(_ state: NodeState) -> [String] {
+        nodes.filter { NodeState($0) == state }.compactMap { $0["name"]?.string }
+    }
+
+    /// Nodes that do not run.
+    public var downNodes: [String] { nodes(.down) }
+
+    /// Nodes that run and serve nobody.
+    public var drainedNodes: [String] { nodes(.drained) }
+
+    /// Nodes that run and cannot do their part, each with the reason in a sentence.
+    public var unreadyNodes: [String] {
+        nodes.compactMap { node in
+            node["not_ready"]?.string.map { "\(node["name"]?.text ?? ""): \($0)" }
+        }
+    }
+
+    /// Pairs of nodes that run and are not linked with each other, each once.
+    public var missingLinks: [String] {
+        nodes.flatMap { node in
+            let name = node["name"]?.text ?? ""
+            return (node["not_linked"]?.array ?? []).map(\.text).filter { name < $0 }.map { "\(name) with \($0)" }
+        }
+    }
+
+    /// Replicated queues without a leader that runs.
+    public var leaderlessQueues: [String] {
+        let running = runningNodes
+        return queues.filter { queue in
+            guard queue.isReplicatedQueue else { return false }
+            return queue["leader"]?.string.map { !running.contains($0) } ?? true
+        }.compactMap { $0["name"]?.string }
+    }
+
+    /// A node's alarms in words; empty without one.
+    private static func alarms(_ node: JSON) -> String {
+        var alarms: [String] = []
+        if node["mem_alarm"]?.bool == true { alarms.append("memory") }
+        if node["disk_free_alarm"]?.bool == true { alarms.append("disk") }
+        return alarms.joined(separator: ", ")
+    }
+
+    /// Every node is up, linked with all others and has its copies of the queues, some serve clients, and every queue
+    /// has a leader. Alarms make publishers wait, and no more.
+    public var isHealthy: Bool {
+        downNodes.isEmpty && drainedNodes.count < nodes.count && missingLinks.isEmpty && unreadyNodes.isEmpty
+            && leaderlessQueues.isEmpty
+    }
+
+    /// One line: what is wrong, or that nothing is.
+    public var verdict: String {
+        if isHealthy {
+            let drained = drainedNodes.isEmpty ? "" : " (out of service: \(drainedNodes.joined(separator: ", ")))"
+            return "\(nodes.count) nodes up\(drained), " + (queues.isEmpty ? "no queues" : "every queue has a leader")
+        }
+        var parts: [String] = []
+        if !downNodes.isEmpty { parts.append("down: " + downNodes.joined(separator: ", ")) }
+        if !missingLinks.isEmpty { parts.append("not linked: " + missingLinks.joined(separator: ", ")) }
+        parts += unreadyNodes
+        let leaderless = leaderlessQueues
+        if !leaderless.isEmpty {
+            let named = leaderless.prefix(10).joined(separator: ", ")
+            parts.append("\(leaderless.count) without a leader: \(named)" + (leaderless.count > 10 ? ", …" : ""))
+        }
+        if parts.isEmpty { return nodes.isEmpty ? "no nodes" : "every node is out of service" }
+        return parts.joined(separator: "; ")
+    }
+
+    /// The nodes, with the number of queues that each leads.
+    public var nodeTable: String {
+        var leads: [String: Int] = [:]
+        for queue in queues {
+            if let leader = queue["leader"]?.string { leads[leader, default: 0] += 1 }
+        }
+        var table = TextTable(["node", "state", "leads", "AMQP", "HTTP", "peers", "metadata", "alarms"])
+        for node in nodes {
+            let name = node["name"]?.string ?? ""
+            table.append([
+                name, NodeState(node).text, "\(leads[name] ?? 0)",
+                node["client_address"]?.text ?? "", node["management_address"]?.text ?? "",
+                node["peer_address"]?.text ?? "", node["cluster_leader"]?.bool == true ? "leader" : "",
+                ClusterReport.alarms(node),
+            ])
+        }
+        return table.text
+    }
+
+    /// A line for each older copy of its data that a node has set aside: what it is, and that it may go one day.
+    private var setAsideLines: [String] {
+        nodes.flatMap { node in
+            (node["set_aside"]?.array ?? []).map { directory in
+                "\(node["name"]?.text ?? "") has set \(directory.text) aside, an older copy of its data that it was "
+                    + "started with. Delete it when nothing is missing."
+            }
+        }
+    }
+
+    /// Clocks that differ by less say nothing to anybody.
+    private static let clockTolerance: Int64 = 2_000
+
+    /// A line for each node whose clock is not that of most others.
+    private var clockLines: [String] {
+        nodes.compactMap { node in
+            guard let error = node["clock_error"]?.integer, abs(error) >= ClusterReport.clockTolerance else {
+                return nil
+            }
+            return "The clock of \(node["name"]?.text ?? "") is \(abs(error) / 1_000) s "
+                + (error > 0 ? "ahead." : "behind.") + " Times to live and delays go by most nodes' clocks."
+        }
+    }
+
+    /// Tables and verdict.
+    public var text: String {
+        var text = "cluster \(overview["cluster_name"]?.text ?? ""), as \(overview["node"]?.text ?? "") sees it\n\n"
+        text += nodeTable + "\n\n"
+        if !setAsideLines.isEmpty { text += setAsideLines.joined(separator: "\n") + "\n\n" }
+        if !clockLines.isEmpty { text += clockLines.joined(separator: "\n") + "\n\n" }
+        if !queues.isEmpty { text += QueueListing.table(queues) + "\n\n" }
+        return text + verdict
+    }
+
+    /// The nodes for programs.
+    public var nodesJSON: JSON { .array(nodes) }
+
+    /// Everything for programs.
+    public var json: JSON {
+        [
+            "cluster_name": overview["cluster_name"] ?? .null, "node": overview["node"] ?? .null,
+            "nodes": .array(nodes), "queues": .array(queues), "healthy": .bool(isHealthy), "verdict": .string(verdict),
+        ]
+    }
+}

@@ -1,0 +1,334 @@
+import Foundation
+public import ManagementFormat
+import NIOCore
+import NIOHTTP1
+import NIOPosix
+import NIOSSL
+
+/// Why a node's management API did not do what was asked.
+public enum ManagementFailure: Error, CustomStringConvertible {
+    /// No node answered; one line for each with the reason.
+    case unreachable([String])
+    /// User or password are wrong, or the user is no management user.
+    case unauthorized(NodeAddress)
+    /// Another status than 2xx: the reason as the node gave it.
+    case refused(status: Int, reason: String)
+    /// The answer is not what the API says.
+    case malformed(String)
+
+    /// One line.
+    public var description: String {
+        switch self {
+        case .unreachable(let reasons): "no node answers: " + reasons.joined(separator: "; ")
+        case .unauthorized(let node): "\(node) refuses user or password"
+        case .refused(let status, let reason): reason.isEmpty ? "refused with HTTP status \(status)" : reason
+        case .malformed(let what): "unexpected answer: \(what)"
+        }
+    }
+}
+
+/// Speaks to the management API of the first node that answers, and stays with that node.
+public actor ManagementClient {
+    private var nodes: [NodeAddress]
+    /// Who asks.
+    let user: String
+    private let authorization: String
+    private let trust: ServerTrust
+    /// Made for the first node that speaks HTTPS.
+    private var tls: NIOSSLContext?
+    /// One thread for all clients of the process.
+    private static let loop: any EventLoop = MultiThreadedEventLoopGroup(numberOfThreads: 1).next()
+
+    /// How long a node that has accepted may be silent unless told: one that is busy takes its time, and one that takes
+    /// definitions in makes thousands of changes.
+    public static let silenceLimit = Duration.seconds(600)
+    private let silenceLimit: Duration
+    private let onSilence: (@Sendable ([NodeAddress]) -> Void)?
+
+    /// What a request does to the cluster.
+    private enum Effect {
+        case none, change
+        /// A change that takes as long as it is large.
+        case definitions
+        /// What must not be done by two nodes.
+        case once
+
+        /// How long a node is silent before the next is asked as well. A change may have to wait for an election.
+        var patience: Duration? {
+            switch self {
+            case .none: .seconds(1)
+            case .change: .seconds(10)
+            case .definitions: ManagementClient.silenceLimit
+            case .once: nil
+            }
+        }
+    }
+
+    /// - Parameters:
+    ///   - nodes: in the order in which they are asked; not empty.
+    ///   - trust: whose certificates are believed, where a node speaks HTTPS.
+    ///   - silenceLimit: how long a node that has accepted may be silent.
+    ///   - onSilence: told when these nodes have accepted and not answered for some seconds.
+    public init(
+        nodes: [NodeAddress], user: String, password: String, trust: ServerTrust = .system,
+        silenceLimit: Duration = ManagementClient.silenceLimit, onSilence: (@Sendable ([NodeAddress]) -> Void)? = nil
+    ) {
+        self.nodes = nodes
+        self.user = user
+        self.trust = trust
+        self.silenceLimit = silenceLimit
+        self.onSilence = onSilence
+        authorization = "Basic " + Data("\(user):\(password)".utf8).base64EncodedString()
+    }
+
+    private init(
+        _ node: NodeAddress, _ user: String, _ authorization: String, _ trust: ServerTrust, silenceLimit: Duration
+    ) {
+        nodes = [node]
+        self.user = user
+        self.authorization = authorization
+        self.trust = trust
+        self.silenceLimit = silenceLimit
+        onSilence = nil
+    }
+
+    /// What a path holds.
+    ///
+    /// - Parameter query: behind the question mark, percent-encoded; empty for none.
+    public func get(_ path: [String], query: String = "") async throws(ManagementFailure) -> JSON {
+        try await ManagementClient.decode(getData(path, query: query))
+    }
+
+    /// What a path holds, as the node sent it.
+    public func getData(_ path: [String], query: String = "") async throws(ManagementFailure) -> [UInt8] {
+        try await ask(.GET, path, query: query, .none)
+    }
+
+    /// What a list holds. It is read in pages, so that the node does other things in between.
+    public func list(_ path: [String]) async throws(ManagementFailure) -> [JSON] {
+        for _ in 0..<3 {
+            if let items = try await pages(of: path) { return items }
+        }
+        // It never stands still: in one piece it is that of one moment.
+        return try await get(path).array ?? []
+    }
+
+    /// Nil when the list changed meanwhile, so that something may have gone from one page to another.
+    private func pages(of path: [String]) async throws(ManagementFailure) -> [JSON]? {
+        var items: [JSON] = []
+        var count: JSON?
+        var number: Int64 = 1
+        while true {
+            let page: JSON
+            do {
+                page = try await get(path, query: "page=\(number)&page_size=\(ManagementClient.pageSize)")
+            } catch .refused(status: 400, _) where number > 1 {
+                // There is no such page any more.
+                return nil
+            }
+            if let all = page.array { return all }
+            guard count == nil || page["total_count"] == count else { return nil }
+            count = page["total_count"]
+            items += page["items"]?.array ?? []
+            guard number < page["page_count"]?.integer ?? 0 else { return items }
+            number += 1
+        }
+    }
+
+    /// The largest that there is.
+    private static let pageSize = 500
+
+    /// Creates what a path names.
+    public func put(_ path: [String], _ body: JSON) async throws(ManagementFailure) {
+        _ = try await ask(.PUT, path, body: "\(body)", .change)
+    }
+
+    /// Has a path do what it says.
+    ///
+    /// - Parameter isOnce: what one node may have done is asked of no other.
+    /// - Returns: the answer, null for none.
+    @discardableResult
+    public func post(
+        _ path: [String], _ body: JSON = [:], isOnce: Bool = false
+    ) async throws(ManagementFailure) -> JSON {
+        let answer = try await ask(.POST, path, body: "\(body)", isOnce ? .once : .change)
+        return answer.isEmpty ? .null : try ManagementClient.decode(answer)
+    }
+
+    /// Deletes what a path names, or what `body` says of it.
+    public func delete(_ path: [String], _ body: JSON? = nil) async throws(ManagementFailure) {
+        _ = try await ask(.DELETE, path, body: body.map { "\($0)" } ?? "", .change)
+    }
+
+    /// The definitions of a cluster, or of one virtual host.
+    ///
+    /// - Parameter isCurrent: refused with 503 by a node that cannot say whether it has heard of all changes.
+    public func definitions(of vhost: String?, isCurrent: Bool = false) async throws(ManagementFailure) -> JSON {
+        let path = ["definitions"] + [vhost].compactMap { $0 }
+        let query = isCurrent ? Queries.current : ""
+        return try await ManagementClient.decode(ask(.GET, path, query: query, .change))
+    }
+
+    /// Has the next node be asked first from now on: the one that answers cannot help.
+    func passOver() { nodes = Array(nodes.dropFirst() + nodes.prefix(1)) }
+
+    /// A client for each node that this one asks.
+    ///
+    /// - Parameter limit: as for `client`.
+    func clients(silenceLimit limit: Duration) -> [ManagementClient] {
+        nodes.map { ManagementClient($0, user, authorization, trust, silenceLimit: min(limit, silenceLimit)) }
+    }
+
+    /// Has a cluster, or one virtual host, take in definitions.
+    ///
+    /// - Parameters:
+    ///   - definitions: a document.
+    ///   - skipsUnsupported: whether to leave out what cannot be taken, and take the rest.
+    /// - Returns: lines for people on what has no effect, and on what was left out.
+    @discardableResult
+    public func take(
+        _ definitions: [UInt8], into vhost: String?, skipsUnsupported: Bool = false
+    ) async throws(ManagementFailure) -> (kept: [String], skipped: [String]) {
+        let exchange = HTTPExchange(
+            method: .POST,
+            path: try ManagementClient.path(
+                ["definitions"] + [vhost].compactMap { $0 }, query: "\(Queries.skipping)=\(skipsUnsupported)"),
+            headers: ["authorization": authorization], body: ByteBuffer(bytes: definitions))
+        let answer = try await run(exchange, .definitions)
+        // Earlier releases have nothing to say.
+        let report = answer.isEmpty ? .null : try ManagementClient.decode(answer)
+        func lines(_ name: String) -> [String] { report[name]?.array?.compactMap(\.string) ?? [] }
+        return (lines("kept"), lines("skipped"))
+    }
+
+    /// A client that asks one node only.
+    ///
+    /// - Parameters:
+    ///   - address: its HTTP port, as `host:port`; the scheme is that of the nodes that this client asks.
+    ///   - limit: how long it may be silent, where this client has no shorter limit.
+    public func client(for address: String, silenceLimit limit: Duration) -> ManagementClient? {
+        let scheme = nodes.first?.isEncrypted ?? false ? "https" : "http"
+        return NodeAddress("\(scheme)://\(address)").map {
+            ManagementClient($0, user, authorization, trust, silenceLimit: min(limit, silenceLimit))
+        }
+    }
+
+    /// A part of an image of a queue; see `Backups`.
+    func image(_ path: [String], from place: UInt64) async throws(ManagementFailure) -> [UInt8] {
+        try await ask(.GET, path, query: "from=\(place)", .change)
+    }
+
+    /// Puts messages of a backup into a queue; see `Backups`.
+    func restore(
+        _ messages: ByteBuffer, into path: [String], query: String
+    ) async throws(ManagementFailure) -> JSON {
+        let exchange = HTTPExchange(
+            method: .POST, path: try ManagementClient.path(path + ["restore"], query: query),
+            headers: ["authorization": authorization], body: messages, contentType: "application/octet-stream")
+        return try await ManagementClient.decode(run(exchange, .change))
+    }
+
+    /// Whether a health check passes; the reason when it does not.
+    public func check(_ path: [String]) async throws(ManagementFailure) -> (isOk: Bool, reason: String) {
+        do {
+            _ = try await ask(.GET, ["health", "checks"] + path, .none)
+            return (true, "")
+        } catch .refused(503, let reason) {
+            return (false, reason)
+        }
+    }
+
+    /// Deletes what a path names on a condition.
+    ///
+    /// - Parameter query: the condition, such as `if-unused=true`; as for `get`.
+    public func delete(_ path: [String], query: String) async throws(ManagementFailure) {
+        _ = try await ask(.DELETE, path, query: query, .change)
+    }
+
+    /// The ports on which the node that is asked should listen, ascending.
+    public func listenerPorts() async throws(ManagementFailure) -> [Int64] {
+        let overview = try await get(["overview"])
+        var ports: Set<Int64> = []
+        for listener in overview["listeners"]?.array ?? [] where listener["node"] == overview["node"] {
+            if case .integer(let port)? = listener["port"] { ports.insert(port) }
+        }
+        return ports.sorted()
+    }
+
+    static func decode(_ bytes: [UInt8]) throws(ManagementFailure) -> JSON {
+        do {
+            return try JSONText.value(in: Data(bytes))
+        } catch {
+            throw .malformed("no JSON")
+        }
+    }
+
+    private func ask(
+        _ method: HTTPMethod, _ path: [String], query: String = "", body: String = "", _ effect: Effect
+    ) async throws(ManagementFailure) -> [UInt8] {
+        try await run(
+            HTTPExchange(
+                method: method, path: try ManagementClient.path(path, query: query),
+                headers: ["authorization": authorization], body: ByteBuffer(string: body)), effect)
+    }
+
+    /// - Throws: for an empty part: without it the path would name something else.
+    private static func path(_ path: [String], query: String = "") throws(ManagementFailure) -> String {
+        guard !path.contains("") else { throw .refused(status: 400, reason: "a name is empty") }
+        return "/api/" + path.map(\.escaped).joined(separator: "/") + (query.isEmpty ? "" : "?" + query)
+    }
+
+    private func run(_ exchange: HTTPExchange, _ effect: Effect) async throws(ManagementFailure) -> [UInt8] {
+        let tls = Result { nodes.contains(where: \.isEncrypted) ? try context() : nil }
+        let limit = TimeAmount(silenceLimit)
+        let inquiry = NodeInquiry(
+            ask: { node async throws(HTTPExchangeFailure) in
+                var context: NIOSSLContext?
+                if node.isEncrypted {
+                    do { context = try tls.get() } catch { throw .notAsked("\(error)") }
+                }
+                return try await exchange.run(at: node, tls: context, silence: limit, on: ManagementClient.loop)
+            }, patience: effect.patience, onSilence: onSilence)
+        switch await inquiry.run(nodes) {
+        case .failed(let reasons): throw .unreachable(reasons)
+        case .answered(let node, let answer, let mayBeRepeated):
+            // Those before it come last: they may be back when the others fail.
+            if let place = nodes.firstIndex(of: node) { nodes = Array(nodes[place...] + nodes[..<place]) }
+            // What another node has deleted before its answer came is what was asked for.
+            if mayBeRepeated && exchange.method == .DELETE && answer.status == 404 { return [] }
+            return try ManagementClient.content(of: answer, from: node, to: exchange)
+        }
+    }
+
+    private static func content(
+        of answer: HTTPAnswer, from node: NodeAddress, to exchange: HTTPExchange
+    ) throws(ManagementFailure) -> [UInt8] {
+        let bytes = [UInt8](answer.body.readableBytesView)
+        if (200..<300).contains(answer.status) { return bytes }
+        let reason = ManagementClient.reason(in: bytes)
+        // The same status stands for what a user may not do.
+        if answer.status == 401 && (reason.isEmpty || reason == "Login failed") { throw .unauthorized(node) }
+        if answer.status == 404 && reason == "Not Found" {
+            let path = exchange.path.prefix { $0 != "?" }.dropFirst("/api/".count)
+            throw .refused(status: 404, reason: "not found: \(path.removingPercentEncoding ?? String(path))")
+        }
+        throw .refused(status: Int(answer.status), reason: reason)
+    }
+
+    private func context() throws -> NIOSSLContext {
+        if let tls { return tls }
+        let context = try trust.makeContext()
+        tls = context
+        return context
+    }
+
+    /// The reason in a refusal: RabbitMQ's `reason`, or the framework's `error.message`.
+    static func reason(in body: [UInt8]) -> String {
+        guard let value = try? decode(body) else { return "" }
+        let reason = value["reason"]?.string ?? value["error"]?["message"]?.string ?? value["error"]?.string ?? ""
+        let queues = (value["queues"]?.array ?? []).compactMap { $0["readable_name"]?.string }
+        guard !queues.isEmpty else { return reason }
+        let more = queues.count > 10 ? " and \(queues.count - 10) more" : ""
+        return "\(reason): \(queues.prefix(10).joined(separator: ", "))\(more)"
+    }
+}

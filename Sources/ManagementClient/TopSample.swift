@@ -1,0 +1,70 @@
+package import ManagementFormat
+
+/// What `warren top` learns of a cluster at one moment.
+public struct TopSample: Sendable {
+    let overview: JSON
+    let nodes: [JSON]
+    let queues: [JSON]
+    /// Seconds on a clock that only goes forward.
+    let time: Double
+
+    /// - Parameters: the API's answers at `overview`, `nodes` and `queues`; seconds on a clock that only goes forward.
+    package init(overview: JSON, nodes: [JSON], queues: [JSON], time: Double) {
+        self.overview = overview
+        self.nodes = nodes
+        self.queues = queues
+        self.time = time
+    }
+
+    /// Asks the API.
+    public init(_ client: ManagementClient, clock: ContinuousClock.Instant) async throws(ManagementFailure) {
+        overview = try await client.get(["overview"])
+        nodes = try await client.get(["nodes"]).array ?? []
+        queues = try await client.list(["queues"])
+        let age = clock.duration(to: .now).components
+        time = Double(age.seconds) + Double(age.attoseconds) / 1e18
+    }
+
+    /// The node that was asked: only counters of the same one can be compared.
+    var node: JSON? { overview["node"] }
+}
+
+/// How much a counter grew in a second, from one sample to the next.
+struct TopRates {
+    /// By the counters' names.
+    private var counters: [String: Double] = [:]
+    private var earlier: [String: Double] = [:]
+    private var seconds = 0.0
+    private var time = 0.0
+    private var node: JSON?
+
+    /// Notes the counters of a sample.
+    mutating func take(_ sample: TopSample) {
+        earlier = sample.node == node ? counters : [:]
+        seconds = sample.time - time
+        time = sample.time
+        node = sample.node
+        counters = [:]
+        for queue in sample.queues {
+            for name in ["publish", "deliver_get"] { note(queue["message_stats"]?[name], TopRates.key(queue, name)) }
+        }
+        for link in sample.nodes.flatMap({ $0["cluster_links"]?.array ?? [] }) {
+            for name in ["recv_bytes", "send_bytes"] { note(link[name], TopRates.key(link, name)) }
+        }
+    }
+
+    private mutating func note(_ value: JSON?, _ key: String) {
+        if let value = value?.integer { counters[key] = Double(value) }
+    }
+
+    /// Nil before two samples know the counter, and when it began anew.
+    func rate(_ object: JSON, _ name: String) -> Double? {
+        let key = TopRates.key(object, name)
+        guard let now = counters[key], let before = earlier[key], now >= before, seconds > 0 else { return nil }
+        return (now - before) / seconds
+    }
+
+    private static func key(_ object: JSON, _ name: String) -> String {
+        "\(name)\0\(object["vhost"]?.text ?? "")\0\(object["name"]?.text ?? "")"
+    }
+}

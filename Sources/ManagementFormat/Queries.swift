@@ -1,0 +1,22 @@
+import Foundation
+
+/// Parameters of requests that RabbitMQ's API does not have.
+package enum Queries {
+    /// The answer goes by the cluster's metadata, and not by those that the node has heard of.
+    package static let current = "current=true"
+    /// Whether an import leaves out what cannot be taken.
+    package static let skipping = "skip-unsupported"
+}
+
+extension String {
+    /// Percent-encoded so that it is one part of a path.
+    package var escaped: String {
+        addingPercentEncoding(withAllowedCharacters: .unreserved) ?? self
+    }
+}
+
+extension CharacterSet {
+    /// RFC 3986, 2.3.
+    fileprivate static let unreserved = CharacterSet(
+        charactersIn: "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~")
+}

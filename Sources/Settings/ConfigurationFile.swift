@@ -1,0 +1,106 @@
+public import Broker
+
+/// Reads `key = value` lines by the rules of RabbitMQ's `rabbitmq.conf`.
+public enum ConfigurationFile {
+    /// What a line says.
+    package enum Entry {
+        case setting(Setting)
+        /// Another file, or several by a pattern, to be read in this place.
+        case include(String, origin: String)
+    }
+
+    /// The settings of a file in order.
+    ///
+    /// - Throws: at the first line that is neither empty, a comment nor a setting.
+    public static func parse(_ text: String, name: String) throws(ConfigurationError) -> [Setting] {
+        var problems: [ConfigurationError] = []
+        let settings = read(text, name: name, problems: &problems)
+        if let problem = problems.first { throw problem }
+        return settings
+    }
+
+    /// The settings of a file in order, without those of files that it includes.
+    ///
+    /// - Parameter problems: gets an error for each line that is neither empty, a comment nor a setting.
+    public static func read(_ text: String, name: String, problems: inout [ConfigurationError]) -> [Setting] {
+        entries(Array(text.utf8), name: name, problems: &problems).compactMap { entry in
+            guard case .setting(let setting) = entry else { return nil }
+            return setting
+        }
+    }
+
+    /// What a file says, in order.
+    package static func entries(_ bytes: [UInt8], name: String, problems: inout [ConfigurationError]) -> [Entry] {
+        guard let text = ConfigurationText.utf8(bytes) else {
+            problems.append(ConfigurationError("\(name): is no text"))
+            return []
+        }
+        guard !ConfigurationText.isErlang(text) else {
+            problems.append(
+                ConfigurationError(
+                    "\(name): holds Erlang terms, as RabbitMQ's advanced.config and rabbitmq.config do; what they set "
+                        + "has to be written as in rabbitmq.conf, 'key = value'"))
+            return []
+        }
+        var lines = ConfigurationLines(text, name: name)
+        var entries: [Entry] = []
+        while let line = lines.next() {
+            do throws(ConfigurationError) {
+                if let entry = try lines.entry(line) { entries.append(entry) }
+            } catch {
+                problems.append(error)
+            }
+        }
+        return entries
+    }
+
+    /// The settings that environment variables make: `WARREN_` and a known key in upper case with dots as underscores.
+    /// Those by which RabbitMQ's server makes its first user count below them.
+    public static func environment(_ variables: [String: String], keys: [String]) -> [Setting] {
+        let others = ["USER", "PASS", "VHOST"].compactMap { part -> Setting? in
+            let name = "RABBITMQ_DEFAULT_\(part)"
+            return variables[name].map { Setting(key: "default_\(part.lowercased())", value: $0, origin: name) }
+        }
+        return others
+            + keys.compactMap { key in
+                let name = variable(for: key)
+                return variables[name].map { Setting(key: key, value: $0, origin: name) }
+            }
+    }
+
+    private static func variable(for key: String) -> String {
+        "WARREN_" + key.uppercased().map { $0 == "." ? "_" : String($0) }.joined()
+    }
+
+    /// A line for each variable that looks like a setting and is none: `WARREN_DEFAULT_PASSWORD`. Others with such a
+    /// beginning are somebody else's.
+    public static func strangers(_ variables: [String: String], keys: [String]) -> [String] {
+        let known = Set(keys.map(variable))
+        return variables.keys.filter { $0.hasPrefix("WARREN_") && !known.contains($0) }.sorted().compactMap { name in
+            let beginning = known.filter { name.hasPrefix($0) }.max { $0.count < $1.count }
+            let near = beginning ?? name.nearest(of: known.sorted())
+            return near.map { "\(name) has no effect: there is \($0)" }
+        }
+    }
+
+    /// One `--set key=value`.
+    ///
+    /// - Throws: when there is no `=`.
+    public static func argument(_ text: String) throws(ConfigurationError) -> Setting {
+        guard let equals = text.firstIndex(of: "=") else {
+            throw ConfigurationError("--set: expected key=value, found '\(beginning(of: text))'")
+        }
+        return Setting(
+            key: unescaped(text[..<equals].trimmed), value: text[text.index(after: equals)...].trimmed,
+            origin: "--set")
+    }
+
+    /// As much of a mistyped line as can be a key: what follows may be a password.
+    static func beginning(of text: String) -> String {
+        let key = text.prefix { $0.isLetter || $0.isNumber || "._-".contains($0) }
+        return key.count == text.count ? text : "\(key)…"
+    }
+
+    /// A key without the backslashes before its dots.
+    static func unescaped(_ key: String) -> String { key.replacing("\\.", with: ".") }
+}

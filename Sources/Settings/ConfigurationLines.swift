@@ -1,0 +1,142 @@
+import Broker
+
+/// The lines of a configuration file, and what stands in them: the grammar of RabbitMQ's `rabbitmq.conf`.
+///
+/// A value ends at its line's end or at a `#`. One in single quotes ends at the next of them, one in three single
+/// quotes at the next three, whatever stands between them: also line ends.
+struct ConfigurationLines {
+    private let text: [UInt8]
+    private let name: String
+    private var position = 0
+    private var number = 0
+
+    /// - Parameters:
+    ///   - text: UTF-8; at least what counts of it.
+    ///   - name: the file's, for messages.
+    init(_ text: [UInt8], name: String) {
+        self.text = text
+        self.name = name
+    }
+
+    private static let quote = UInt8(ascii: "'")
+    private static let hash = UInt8(ascii: "#")
+
+    /// The place of the next line without its end; nil behind the last. Lines end in LF, CR LF or CR.
+    mutating func next() -> Range<Int>? {
+        guard position < text.count else { return nil }
+        let line = position..<end(from: position)
+        move(to: line.upperBound)
+        return line
+    }
+
+    /// Goes on behind the line that `place` is in.
+    private mutating func move(to place: Int) {
+        while position < text.count {
+            let end = end(from: position)
+            let isPair = end + 1 < text.count && text[end] == UInt8(ascii: "\r") && text[end + 1] == UInt8(ascii: "\n")
+            position = min(end + (isPair ? 2 : 1), text.count)
+            number += 1
+            if end >= place { return }
+        }
+    }
+
+    private func end(from start: Int) -> Int {
+        text[start...].firstIndex { $0 == UInt8(ascii: "\n") || $0 == UInt8(ascii: "\r") } ?? text.count
+    }
+
+    /// What a line says; nil for nothing.
+    ///
+    /// - Throws: when it is neither empty, a comment nor a setting.
+    mutating func entry(_ line: Range<Int>) throws(ConfigurationError) -> ConfigurationFile.Entry? {
+        let origin = "\(name):\(number)"
+        // Files that were joined have their marks within.
+        let start = text[line].starts(with: [0xEF, 0xBB, 0xBF]) ? line.lowerBound + 3 : line.lowerBound
+        let comment = text[start..<line.upperBound].firstIndex(of: ConfigurationLines.hash) ?? line.upperBound
+        let content = String(decoding: text[start..<comment], as: UTF8.self).trimmed
+        if content.isEmpty { return nil }
+        guard let equals = text[start..<line.upperBound].firstIndex(of: UInt8(ascii: "=")), equals < comment else {
+            if let path = included(content) { return .include(path, origin: origin) }
+            throw ConfigurationError(
+                "\(origin): expected 'key = value', found '\(ConfigurationFile.beginning(of: content))'")
+        }
+        let key = String(decoding: text[start..<equals], as: UTF8.self).trimmed
+        guard !key.isEmpty else { throw ConfigurationError("\(origin): a key is missing before '='") }
+        let value = value(from: equals + 1, to: line.upperBound)
+        let loose = ConfigurationLines.loose(String(decoding: text[equals + 1..<line.upperBound], as: UTF8.self))
+        var setting = Setting(key: ConfigurationFile.unescaped(key), value: value.text ?? loose, origin: origin)
+        setting.isFromFile = true
+        guard String(validating: text[start..<value.end], as: UTF8.self) != nil else {
+            throw ConfigurationError("\(origin): \(setting.key): not in UTF-8; save the file in that encoding")
+        }
+        if setting.value != loose {
+            let difference: LooseReading.Difference =
+                value.end > line.upperBound ? .lines : setting.value.first == "\"" ? .quotes : .hash
+            setting.loose = LooseReading(value: loose, difference: difference)
+        }
+        if value.end > line.upperBound { move(to: value.end) }
+        return .setting(setting)
+    }
+
+    /// The path behind `include`.
+    private func included(_ content: String) -> String? {
+        let word = "include"
+        guard content.hasPrefix(word), content.dropFirst(word.count).first?.isWhitespace == true else { return nil }
+        return content.dropFirst(word.count).trimmed
+    }
+
+    /// A value and where it ends. The text is nil where a quote ends before the value does, which RabbitMQ refuses.
+    private func value(from start: Int, to lineEnd: Int) -> (text: String?, end: Int) {
+        let first = text[start..<lineEnd].firstIndex { !ConfigurationLines.isBlank($0) } ?? lineEnd
+        let quotes = text[first..<lineEnd].prefix { $0 == ConfigurationLines.quote }.count
+        for count in [3, 1] where quotes >= count {
+            guard let close = closing(count, from: first + count), isEnd(close + count) else { continue }
+            let content = String(decoding: text[first + count..<close], as: UTF8.self)
+            guard count == 3 else { return (content, close + count) }
+            return (ConfigurationLines.withoutEdges(content), close + count)
+        }
+        let end = text[first..<lineEnd].firstIndex(of: ConfigurationLines.hash) ?? lineEnd
+        let closesEarly = quotes > 0 && text[(first + 1)..<lineEnd].contains(ConfigurationLines.quote)
+        return (closesEarly ? nil : String(decoding: text[first..<end], as: UTF8.self).trimmed, end)
+    }
+
+    /// The next `count` quotes.
+    private func closing(_ count: Int, from start: Int) -> Int? {
+        var place = start
+        while place + count <= text.count {
+            guard let next = text[place...].firstIndex(of: ConfigurationLines.quote) else { return nil }
+            if text[next...].prefix(count).count(where: { $0 == ConfigurationLines.quote }) == count { return next }
+            place = next + 1
+        }
+        return nil
+    }
+
+    /// Whether nothing but blanks and a comment follow in the line.
+    private func isEnd(_ place: Int) -> Bool {
+        guard let next = text[place...].first(where: { !ConfigurationLines.isBlank($0) }) else { return true }
+        return [UInt8(ascii: "\n"), UInt8(ascii: "\r"), ConfigurationLines.hash].contains(next)
+    }
+
+    private static func isBlank(_ byte: UInt8) -> Bool { byte == UInt8(ascii: " ") || byte == UInt8(ascii: "\t") }
+
+    /// What stands in three quotes, without the line ends next to them.
+    private static func withoutEdges(_ content: String) -> String {
+        var slice = content[...]
+        while let first = slice.first, first.isNewline || first == "'" { slice = slice.dropFirst() }
+        while let last = slice.last, last.isNewline || last == "'" { slice = slice.dropLast() }
+        return String(slice)
+    }
+
+    /// The rest of a line as somebody reads it who knows double quotes, and comments only behind a blank.
+    private static func loose(_ rest: String) -> String {
+        let value = rest.trimmed
+        if let quote = value.first, quote == "'" || quote == "\"", value.count >= 2 {
+            let inside = value.dropFirst()
+            if let end = inside.firstIndex(of: quote), inside[inside.index(after: end)...].trimmed.first == "#" {
+                return String(inside[..<end])
+            }
+            if value.last == quote { return String(inside.dropLast()) }
+        }
+        guard let comment = value.firstRange(of: " #") else { return value }
+        return value[..<comment.lowerBound].trimmed
+    }
+}

@@ -1,0 +1,139 @@
+public import Broker
+
+/// Reads configuration files with all that they refer to: `include PATH`, `$(<FILE)`, `$(KEY)`, `$(VARIABLE)`.
+public struct ConfigurationReader {
+    /// The bytes of a file; nil when it cannot be read.
+    private let file: (String) -> [UInt8]?
+    /// The names in a directory; nil when there is none.
+    private let names: (String) -> [String]?
+    private let variables: [String: String]
+
+    /// Files that include each other, and values that refer to each other, end here.
+    private static let depth = 10
+    /// No value is longer, in bytes.
+    private static let length = 64 << 10
+
+    /// A reader of files and environment variables.
+    public init(
+        file: @escaping (String) -> [UInt8]?, names: @escaping (String) -> [String]?, variables: [String: String]
+    ) {
+        self.file = file
+        self.names = names
+        self.variables = variables
+    }
+
+    /// The settings of files in their order.
+    ///
+    /// - Parameter problems: gets an error for each file that cannot be read, each line that is no setting, and each
+    ///   value that refers to nothing.
+    public func settings(of files: [String], problems: inout [ConfigurationError]) -> [Setting] {
+        var settings: [Setting] = []
+        for file in files { settings += read(file, asked: file, depth: 0, problems: &problems) }
+        let values = Dictionary(settings.map { ($0.key, $0) }) { $1 }
+        return settings.map { setting in
+            do throws(ConfigurationError) {
+                return try resolved(setting, values, beneath: [])
+            } catch {
+                problems.append(error)
+                return setting
+            }
+        }
+    }
+
+    private func read(
+        _ path: String, asked: String, depth: Int, problems: inout [ConfigurationError]
+    ) -> [Setting] {
+        guard let bytes = file(path) else {
+            problems.append(ConfigurationError("\(asked): cannot be read"))
+            return []
+        }
+        return ConfigurationFile.entries(bytes, name: path, problems: &problems).flatMap { entry -> [Setting] in
+            switch entry {
+            case .setting(let setting): return [setting]
+            case .include(let pattern, let origin):
+                guard depth < ConfigurationReader.depth else {
+                    problems.append(ConfigurationError("\(origin): include \(pattern): the files include each other"))
+                    return []
+                }
+                return files(pattern, beside: path).flatMap {
+                    read($0, asked: "\(origin): include \(pattern)", depth: depth + 1, problems: &problems)
+                }
+            }
+        }
+    }
+
+    /// The files of a path whose last part may be a pattern; a path without one is taken as it is.
+    private func files(_ pattern: String, beside file: String) -> [String] {
+        let path = pattern.hasPrefix("/") ? pattern : ConfigurationReader.directory(of: file) + pattern
+        guard path.contains("*") else { return [path] }
+        let directory = ConfigurationReader.directory(of: path)
+        let name = String(path.dropFirst(directory.count))
+        return (names(directory.isEmpty ? "." : directory) ?? []).filter {
+            !$0.hasPrefix(".") && KeyPattern(name).matches($0)
+        }.sorted().map { directory + $0 }
+    }
+
+    /// With the slash at its end; empty for the working directory.
+    private static func directory(of path: String) -> String {
+        path.lastIndex(of: "/").map { String(path[...$0]) } ?? ""
+    }
+
+    // MARK: Values
+
+    /// A setting with the values that its own refers to.
+    ///
+    /// - Parameter beneath: the keys whose values led here.
+    private func resolved(
+        _ setting: Setting, _ values: [String: Setting], beneath: [String]
+    ) throws(ConfigurationError) -> Setting {
+        guard setting.value.contains("$("), ServerConfiguration.isTakenOver(setting.key) else { return setting }
+        var result = setting
+        result.value = try text(setting.value, of: setting, values, beneath: beneath)
+        if let loose = setting.loose {
+            result.loose?.value = try text(loose.value, of: setting, values, beneath: beneath)
+        }
+        return result
+    }
+
+    private func text(
+        _ value: String, of setting: Setting, _ values: [String: Setting], beneath: [String]
+    ) throws(ConfigurationError) -> String {
+        var result = ""
+        var rest = value[...]
+        while let start = rest.firstRange(of: "$("), let end = rest[start.upperBound...].firstIndex(of: ")") {
+            result += rest[..<start.lowerBound]
+            let name = rest[start.upperBound..<end].trimmed
+            result += try self.value(name, of: setting, values, beneath: beneath)
+            rest = rest[rest.index(after: end)...]
+            guard beneath.count < ConfigurationReader.depth, result.utf8.count < ConfigurationReader.length else {
+                throw ConfigurationError("\(setting.origin): \(setting.key): refers to too much")
+            }
+        }
+        return result + rest
+    }
+
+    private func value(
+        _ name: String, of setting: Setting, _ values: [String: Setting], beneath: [String]
+    ) throws(ConfigurationError) -> String {
+        let place = "\(setting.origin): \(setting.key): $(\(name))"
+        if name.first == "<" {
+            let path = name.dropFirst().trimmed
+            let source = String(setting.origin[..<(setting.origin.lastIndex(of: ":") ?? setting.origin.endIndex)])
+            let file = path.hasPrefix("/") ? path : ConfigurationReader.directory(of: source) + path
+            guard let text = self.file(file).flatMap({ String(validating: $0, as: UTF8.self) }) else {
+                throw ConfigurationError("\(place): \(file) cannot be read")
+            }
+            return text.last?.isNewline == true ? String(text.dropLast()) : text
+        }
+        if let other = values[name] {
+            guard !beneath.contains(name), name != setting.key else {
+                throw ConfigurationError("\(place): leads back to itself")
+            }
+            return try resolved(other, values, beneath: beneath + [setting.key]).value
+        }
+        guard let variable = variables[name] else {
+            throw ConfigurationError("\(place): there is no such key and no such environment variable")
+        }
+        return variable
+    }
+}

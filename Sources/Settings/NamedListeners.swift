@@ -1,0 +1,35 @@
+public import Broker
+
+/// The listeners of a kind: `listeners.tcp.NAME`. The first that is given takes the place of the default.
+public struct NamedListeners: Hashable, Sendable {
+    private(set) var names: [String] = []
+    /// Where to listen, in the order in which they were given.
+    public private(set) var addresses: [ListenAddress] = []
+    /// Something was given.
+    private var hasOwn = false
+
+    /// - Parameter address: where to listen when nothing is given.
+    init(_ address: ListenAddress? = nil) {
+        guard let address else { return }
+        names = ["default"]
+        addresses = [address]
+    }
+
+    mutating func set(_ name: String, _ address: ListenAddress) {
+        if !hasOwn { close() }
+        // Files that are read one after the other may name the same place differently.
+        if let place = names.firstIndex(of: name) ?? addresses.firstIndex(of: address) {
+            names.remove(at: place)
+            addresses.remove(at: place)
+        }
+        names.append(name)
+        addresses.append(address)
+    }
+
+    /// Takes all away.
+    mutating func close() {
+        names = []
+        addresses = []
+        hasOwn = true
+    }
+}

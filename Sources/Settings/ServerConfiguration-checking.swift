@@ -1,0 +1,178 @@
+public import Broker
+
+/// All that is wrong with settings, and what becomes of those that contradict each other.
+extension ServerConfiguration {
+    /// Everything that is wrong with settings, a line each.
+    public static func problems(_ settings: [Setting], on machine: Machine = Machine()) -> [ConfigurationError] {
+        checked(settings, on: machine).problems
+    }
+
+    /// What settings make, and everything that is wrong with them.
+    public static func checked(
+        _ settings: [Setting], on machine: Machine
+    ) -> (configuration: ServerConfiguration, problems: [ConfigurationError]) {
+        var configuration = ServerConfiguration()
+        var problems: [ConfigurationError] = []
+        let settings = settings.withoutOldNames.map(read)
+        for setting in settings {
+            var trial = ServerConfiguration()
+            do throws(ConfigurationError) { try trial.apply(setting) } catch { problems.append(error) }
+        }
+        let counting = configuration.withoutContradictions(last(of: settings))
+        // What is said of the management API's TLS counts above what is said of all.
+        let special = managementTLSSection + "."
+        for setting in counting where !setting.key.hasPrefix(special) { try? configuration.apply(setting) }
+        configuration.settleCiphers(\.tls, &problems)
+        configuration.settleCiphers(\.peerTLS, &problems)
+        configuration.managementTLS = configuration.tls.inherited(by: managementTLSSection)
+        for setting in counting where setting.key.hasPrefix(special) { try? configuration.apply(setting) }
+        configuration.settleInheritedVerification(Set(counting.map(\.key)))
+        configuration.settleCiphers(\.managementTLS, &problems)
+        configuration.broker.clusterName = configuration.clusterName
+        configuration.settle(on: machine, &problems)
+        return (configuration, problems)
+    }
+
+    /// The settings that count: of each key the last one, in the order in which they were made.
+    public static func effective(_ settings: [Setting]) -> [Setting] {
+        var configuration = ServerConfiguration()
+        return configuration.withoutContradictions(last(of: settings.withoutOldNames.map(read))).filter(hasEffect)
+    }
+
+    private static func last(of settings: [Setting]) -> [Setting] {
+        var seen: Set<String> = []
+        return settings.reversed().filter { seen.insert($0.key).inserted }.reversed()
+    }
+
+    /// Whoever asks for no certificates in the management API wants none, whatever `ssl_options` says of clients.
+    /// Without a word about it the API asks as they do, which RabbitMQ's does not: that is said, since the console is
+    /// locked for who has none.
+    private mutating func settleInheritedVerification(_ given: Set<String>) {
+        let key = ServerConfiguration.managementTLSSection + ".fail_if_no_peer_cert"
+        guard managementTLS.requiresCertificate, !given.contains(key) else { return }
+        if !managementTLS.verifiesPeer { return managementTLS.requiresCertificate = false }
+        guard secureManagement != nil, !given.contains("management.ssl.verify") else { return }
+        warnings.append(
+            located("ssl_options.fail_if_no_peer_cert holds for the management API as well; \(key) = false ends that")
+                .description)
+    }
+
+    private mutating func settleCiphers(
+        _ options: WritableKeyPath<ServerConfiguration, TLSOptions>, _ problems: inout [ConfigurationError]
+    ) {
+        do throws(ConfigurationError) {
+            guard let warning = try self[keyPath: options].settleCiphers() else { return }
+            warnings.append(located(warning).description)
+        } catch {
+            problems.append(located(error.description))
+        }
+    }
+
+    /// Looks at what holds between settings.
+    private mutating func settle(on machine: Machine, _ problems: inout [ConfigurationError]) {
+        do throws(ConfigurationError) { try settleNodes(on: machine) } catch { problems.append(error) }
+        var servers = amqps.names.prefix(1).map { (tls, "listeners.ssl.\($0)") }
+        if encryptsPeers { servers.append((peerTLS, "cluster.ssl_options")) }
+        if secureManagement != nil { servers.append((managementTLS, "management.ssl.port")) }
+        for (options, key) in servers {
+            do throws(ConfigurationError) {
+                try options.check(for: key)
+            } catch {
+                problems.append(located(error.description))
+            }
+        }
+        if let origin = hasOrigins["default_user"], hasOrigins["default_pass"] == nil, firstUser.password == "guest" {
+            warnings.append("\(origin): default_user: the password is 'guest', as default_pass sets no other")
+        }
+        if !log.console.isOn && log.filePath == nil {
+            warnings.append(located("log.console: nothing is logged but why the node ends").description)
+        }
+        if broker.authenticationMechanisms.isEmpty {
+            problems.append(located("auth_mechanisms: none of them is there, so that nobody could log in"))
+        }
+    }
+
+    /// A complaint with the file and line of the key that it begins with, where that was set.
+    public func located(_ complaint: String) -> ConfigurationError {
+        let key = String(complaint.prefix { $0 != " " && $0 != ":" })
+        let origin = hasOrigins[key] ?? hasOrigins.filter { $0.key.hasPrefix(key + ".") }.min { $0.key < $1.key }?.value
+        return ConfigurationError(origin.map { "\($0): \(complaint)" } ?? complaint)
+    }
+
+    // MARK: Contradictions
+
+    /// Keys of a file that count however its lines are ordered, and what has no effect then.
+    private static let precedences: [(key: String, value: String?, over: KeyPattern)] = [
+        ("listeners.tcp", "none", "listeners.tcp.*"), ("listeners.ssl", "none", "listeners.ssl.*"),
+        ("loopback_users", "none", "loopback_users.*"),
+        ("vm_memory_high_watermark.absolute", nil, "vm_memory_high_watermark.relative"),
+        ("vm_memory_high_watermark.absolute", nil, "vm_memory_high_watermark"),
+        ("disk_free_limit.absolute", nil, "disk_free_limit.relative"),
+        ("max_connections", nil, "connection_max"), ("max_channels_per_connection", nil, "channel_max"),
+    ]
+
+    /// The settings without those that others of the files take the effect from.
+    private mutating func withoutContradictions(_ settings: [Setting]) -> [Setting] {
+        let fromFiles = settings.filter(\.isFromFile)
+        return settings.filter { setting in
+            guard setting.isFromFile, ServerConfiguration.flag(setting.value) != false else { return true }
+            let precedence = ServerConfiguration.precedences.first { precedence in
+                precedence.over.matches(setting.key)
+                    && fromFiles.contains {
+                        $0.key == precedence.key && (precedence.value == nil || $0.value == precedence.value)
+                    }
+            }
+            guard let precedence else { return true }
+            let counting = precedence.value.map { "\(precedence.key) = \($0)" } ?? precedence.key
+            warnings.append("\(setting.origin): \(setting.key) has no effect: \(counting) counts, as in RabbitMQ")
+            return false
+        }
+    }
+}
+
+extension [Setting] {
+    /// With today's names for `nodename` and `management.listener`, which is for HTTP or HTTPS as its `ssl` says.
+    fileprivate var withoutOldNames: [Setting] {
+        let old = "management.listener."
+        let isSecure = last { $0.key == old + "ssl" }?.value.lowercased().contains("true") == true
+        return map { setting in
+            guard setting.key.hasPrefix(old) || setting.key == "nodename" else { return setting }
+            var setting = setting
+            if setting.key == "nodename" { setting.key = "node.name" }
+            let name = setting.key.dropFirst(old.count)
+            if name == "port" || name == "ip" { setting.key = "management.\(isSecure ? "ssl" : "tcp").\(name)" }
+            if isSecure && name.hasPrefix("ssl_opts.") {
+                setting.key = "management.ssl." + name.dropFirst("ssl_opts.".count)
+            }
+            return setting
+        }
+    }
+}
+
+extension String {
+    /// The one of `names` that few changed, missing or additional letters tell from this text, whatever their case; nil
+    /// when none is so near.
+    func nearest(of names: [String]) -> String? {
+        // No known key is longer.
+        let beginning = String(prefix(100))
+        let nearest = names.map { (name: $0, distance: beginning.distance(to: $0)) }.min { $0.distance < $1.distance }
+        guard let nearest, nearest.distance <= Swift.max(1, Swift.min(3, beginning.count / 4)) else { return nil }
+        return nearest.name
+    }
+
+    /// Levenshtein's.
+    private func distance(to other: String) -> Int {
+        let (own, others) = (Array(lowercased().utf8), Array(other.lowercased().utf8))
+        var row = Array(0...others.count)
+        for (i, letter) in own.enumerated() {
+            var diagonal = row[0]
+            row[0] = i + 1
+            for (j, otherLetter) in others.enumerated() {
+                let replaced = diagonal + (letter == otherLetter ? 0 : 1)
+                diagonal = row[j + 1]
+                row[j + 1] = Swift.min(replaced, row[j] + 1, row[j + 1] + 1)
+            }
+        }
+        return row[others.count]
+    }
+}

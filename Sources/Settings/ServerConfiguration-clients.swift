@@ -1,0 +1,128 @@
+import Broker
+import Primitives
+
+/// The keys that are about AMQP clients.
+extension ServerConfiguration {
+    static let clientKeys: [String: Parser] = [
+        "listeners.tcp": noListeners(\.amqp, "listeners.tcp"),
+        "listeners.tcp.default": listener(\.amqp, "default"),
+        "listeners.ssl": noListeners(\.amqps, "listeners.ssl"),
+        "listeners.ssl.default": listener(\.amqps, "default"),
+        "ssl_cert_login_from": { configuration, value in
+            guard let name = CertificateLogin(rawValue: value) else { return "common_name or distinguished_name" }
+            configuration.broker.certificateLogin = name
+            return nil
+        },
+        "heartbeat": number(\.broker.heartbeatSeconds, 0...65_535),
+        "channel_max": channels,
+        "max_channels_per_connection": channels,
+        "frame_max": { configuration, value in
+            // The unit's letters are RabbitMQ's, which counts in 1,024 here.
+            let digits = value.prefix { $0.isNumber }
+            let unit = ["": 0, "kb": 10, "mb": 20, "gb": 30][value.dropFirst(digits.count).lowercased()]
+            let bytes = Int(digits).flatMap { number in unit.map { number.multipliedReportingOverflow(by: 1 << $0) } }
+            return number(\.broker.frameMax, 8_192...(1 << 30), unlimited: (["0"], 1 << 30))(
+                &configuration, bytes.map { $0.overflow ? value : "\($0.partialValue)" } ?? value)
+        },
+        "max_message_size": { configuration, value in
+            guard let size = Int(value), 1...(512 << 20) ~= size else { return "a number from 1 to \(512 << 20)" }
+            configuration.broker.maxMessageSize = min(size, largestMessage)
+            guard size > largestMessage else { return nil }
+            configuration.warnings.append("max_message_size: a message has at most \(largestMessage) bytes")
+            return nil
+        },
+        "max_connections": connections,
+        "connection_max": connections,
+        "handshake_timeout": milliseconds(\.broker.handshakeTimeout, from: 1, never: .milliseconds(longest)),
+        "consumer_timeout": milliseconds(\.broker.consumerTimeout, from: 0, never: .zero),
+        "consumer_max_per_channel": { configuration, value in
+            guard value == "infinity" || (Int(value) ?? 0) > 0 else { return "a number from 1, or infinity" }
+            configuration.broker.consumersPerChannel = Int(value)
+            return nil
+        },
+        "loopback_users": { configuration, value in
+            guard value == "none" else { return "none, or loopback_users.USER = true|false" }
+            configuration.broker.loopbackUsers = []
+            return nil
+        },
+    ]
+
+    /// What a replicated entry has room for, in bytes.
+    private static let largestMessage = 100 << 20
+
+    private static let channels = number(\.broker.channelMax, 1...65_535, unlimited: (["0"], 65_535))
+    private static let connections = number(
+        \.broker.connectionLimit, 1...1_000_000, unlimited: (["infinity"], 1_000_000))
+
+    private static func noListeners(_ path: Path<NamedListeners>, _ key: String) -> Parser {
+        { configuration, value in
+            guard value == "none" else { return "none, or \(key).default = a port, or host:port" }
+            configuration[keyPath: path].close()
+            return nil
+        }
+    }
+
+    private static func listener(_ path: Path<NamedListeners>, _ name: String) -> Parser {
+        { configuration, value in
+            guard let address = listenAddress(value) else { return "a port, or host:port" }
+            configuration[keyPath: path].set(name, address)
+            return nil
+        }
+    }
+
+    /// `port`, `host:port`, `[v6]:port`, and as RabbitMQ has it also `v6:port`.
+    private static func listenAddress(_ text: String) -> ListenAddress? {
+        let colon = text.lastIndex(of: ":")
+        let host = colon.map { text[..<$0].filter { $0 != "[" && $0 != "]" } } ?? ListenAddress.everywhere
+        let digits = colon.map { text[text.index(after: $0)...] } ?? text[...]
+        // RabbitMQ has sockets of the file system as well.
+        guard let port = Int(digits), 0...65_535 ~= port, !host.isEmpty, !host.contains("/") else { return nil }
+        return ListenAddress(host: host, port: port)
+    }
+
+    /// For the environment, which is asked for each.
+    static var clientListKeys: [String] {
+        ["loopback_users.guest", tagList + "administrator"]
+            + (["auth_mechanisms.", "listeners.tcp.", "listeners.ssl."] + tlsLists).flatMap { list in
+                (1...4).map { "\(list)\($0)" }
+            }
+    }
+
+    static func clientParser(_ key: String) -> Parser? {
+        clientKeys[key] ?? lists.first { key.hasPrefix($0.key) && key.count > $0.key.count }?.value(key)
+    }
+
+    /// Keys that end in a name or number of the user's, by what stands before it.
+    private static let lists: [String: @Sendable (_ key: String) -> Parser] = [
+        "loopback_users.": { key in
+            let user = String(key.dropFirst("loopback_users.".count))
+            return { configuration, value in
+                switch flag(value) {
+                case true?: configuration.broker.loopbackUsers.insert(user)
+                case false?: configuration.broker.loopbackUsers.remove(user)
+                case nil: return "true or false"
+                }
+                return nil
+            }
+        },
+        "listeners.tcp.": { listener(\.amqp, String($0.dropFirst("listeners.tcp.".count))) },
+        "listeners.ssl.": { listener(\.amqps, String($0.dropFirst("listeners.ssl.".count))) },
+        // The first of a list takes the place of what holds without one.
+        "auth_mechanisms.": { key in
+            { configuration, value in
+                let mechanism = AuthenticationMechanism(rawValue: value)
+                guard mechanism != nil || value == "ANONYMOUS" else {
+                    return AuthenticationMechanism.allCases.map(\.rawValue).joined(separator: ", ")
+                }
+                if !configuration.hasMechanisms { configuration.broker.authenticationMechanisms = [] }
+                configuration.hasMechanisms = true
+                guard let mechanism else {
+                    configuration.warnings.append("\(key) = ANONYMOUS has no effect: a client has to say who it is")
+                    return nil
+                }
+                configuration.broker.authenticationMechanisms.insert(mechanism)
+                return nil
+            }
+        },
+    ]
+}

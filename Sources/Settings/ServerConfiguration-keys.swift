@@ -1,0 +1,169 @@
+import Broker
+import Primitives
+import QuorumQueue
+import Replication
+import Topology
+
+/// The keys that a node knows, and how it takes a setting.
+extension ServerConfiguration {
+    /// The keys that can stand in a file, `--set` and the environment; higher numbers and other users besides.
+    public static var keys: [String] {
+        singleKeys + (1...9).map { nodePrefix + "\($0)" } + (1...4).map { secretList + "\($0)" }
+            + clientListKeys + ["administrator", "monitoring", "policymaker", "management"].map { tagList + $0 }
+    }
+
+    private static let tables = [table, clientKeys, userKeys, logKeys, managementKeys, peerKeys, tlsKeys]
+
+    private static let singleKeys = tables.flatMap { Array($0.keys) }.sorted()
+
+    private static func parser(_ key: String) -> Parser? {
+        for table in tables {
+            if let parser = table[key] { return parser }
+        }
+        return clientParser(key) ?? secretParser(key) ?? tlsListParser(key) ?? nodeParser(key) ?? tagParser(key)
+    }
+
+    /// Whether a setting is one that works, not one that is passed over.
+    static func hasEffect(_ setting: Setting) -> Bool {
+        parser(setting.key) != nil || RabbitMQKeys.outcome(setting.key, setting.value) == .holds
+    }
+
+    /// Whether a key is one that works, and is RabbitMQ's.
+    static func isTakenOver(_ key: String) -> Bool { parser(key) != nil && !isOwn(key) }
+
+    /// Whether RabbitMQ has no such key, so that its files cannot say what a value means.
+    private static func isOwn(_ key: String) -> Bool {
+        ["node.name", "data_dir", "event_loops", "log.level", "management.trusted_origins"].contains(key)
+            || ["cluster.", "scrub_", "test."].contains { key.hasPrefix($0) }
+    }
+
+    /// - Throws: for an unknown key, a bad value, and for what cannot be taken over.
+    mutating func apply(_ setting: Setting) throws(ConfigurationError) {
+        guard let parse = ServerConfiguration.parser(setting.key) else {
+            switch RabbitMQKeys.outcome(setting.key, setting.value) {
+            case .holds?: return
+            case .passedOver(let reason)?:
+                warnings.append("\(setting.origin): \(setting.key) has no effect: \(reason)")
+            case .refused(let reason)?:
+                throw ConfigurationError("\(setting.origin): \(setting.shown) cannot be taken over: \(reason)")
+            case nil: throw ServerConfiguration.unknown(setting)
+            }
+            return
+        }
+        warnings += [setting.remark].compactMap { $0 }
+        let count = warnings.count
+        if let allowed = parse(&self, setting.value) {
+            throw ConfigurationError("\(setting.origin): \(setting.shown): expected \(allowed)")
+        }
+        // What a value's own parser has to say.
+        for place in warnings.indices.dropFirst(count) { warnings[place] = "\(setting.origin): \(warnings[place])" }
+        hasOrigins[setting.key] = setting.origin
+    }
+
+    private static func unknown(_ setting: Setting) -> ConfigurationError {
+        let known = singleKeys + ["\(nodePrefix)N", "cluster.secrets.N"] + RabbitMQKeys.names
+        let nearest = setting.key.nearest(of: known).map { "; the nearest known one is '\($0)'" } ?? ""
+        return ConfigurationError("\(setting.origin): unknown key '\(setting.key)'\(nearest)")
+    }
+
+    // MARK: Quotes
+
+    /// Texts that may begin and end with double quotes; no path, number or pattern does.
+    private static let keepsQuotes: Set<String> = ["cluster_name", "default_pass", "default_user", "default_vhost"]
+
+    /// A setting with its value by the rules that hold for its key, and a remark where that is not what it seems.
+    static func read(_ setting: Setting) -> Setting {
+        guard let parse = parser(setting.key) else { return setting }
+        func takes(_ value: String) -> Bool {
+            var trial = ServerConfiguration()
+            return parse(&trial, value) == nil
+        }
+        func reading(_ value: String, _ remark: String? = nil) -> Setting {
+            var result = setting
+            result.value = value
+            result.remark = remark.map { "\(setting.origin): \(setting.key): \($0)" }
+            result.loose = nil
+            return result
+        }
+        let isOwn = isOwn(setting.key)
+        let keepsQuotes = keepsQuotes.contains(setting.key)
+        guard let loose = setting.loose, takes(loose.value) else {
+            let plain = setting.value.withoutTypographicQuotes
+            guard plain != setting.value else { return reading(plain) }
+            if !keepsQuotes && !isOwn && takes(plain) { return reading(plain) }
+            return reading(setting.value, "typographic quotes are a part of it; straight single ones are not")
+        }
+        guard takes(setting.value) else { return reading(loose.value) }
+        switch loose.difference {
+        case .quotes where isOwn || !keepsQuotes: return reading(loose.value)
+        case .hash where isOwn:
+            return reading(loose.value, "the '#' is a part of it; a comment has a blank before it")
+        default: return reading(setting.value, loose.difference.rawValue)
+        }
+    }
+
+    // MARK: The node
+
+    private static let table: [String: Parser] = [
+        "node.name": { configuration, value in
+            configuration.hasNodeName = true
+            return text(\.nodeName)(&configuration, value)
+        },
+        "data_dir": text(\.dataDirectory),
+        "cluster_name": text(\.clusterName),
+        "load_definitions": text(\.definitions),
+        "management.load_definitions": text(\.definitions),
+        "definitions.local.path": text(\.definitions),
+        "definitions.import_backend": { _, value in
+            let words = value.split(separator: "_").suffix(2).joined(separator: "_")
+            return ["local", "local_filesystem"].contains(words) ? nil : "local_filesystem"
+        },
+        "definitions.skip_if_unchanged": flag(\.skipsKnownDefinitions),
+        "definitions.skip_unsupported": flag(\.skipsUnsupportedDefinitions),
+        "vm_memory_high_watermark": fraction(\.memoryWatermark, upTo: 1),
+        "vm_memory_high_watermark.relative": fraction(\.memoryWatermark, upTo: 1),
+        "vm_memory_high_watermark.absolute": bytes(\.memoryWatermark),
+        "disk_free_limit.relative": fraction(\.diskFreeLimit, upTo: 1_000),
+        "disk_free_limit.absolute": bytes(\.diskFreeLimit),
+        "total_memory_available_override_value": { configuration, value in
+            guard case .absolute(let bytes) = ResourceLimit.absolute(value), bytes > 0 else { return byteUnits }
+            configuration.memoryOverride = bytes
+            return nil
+        },
+        "quorum_queue.initial_cluster_size": { configuration, value in
+            guard let size = Int(value), size > 0 else { return "a number from 1" }
+            configuration.broker.groupSize = min(size, GroupDescriptor.voterLimit)
+            return nil
+        },
+        "default_queue_type": { configuration, value in
+            guard let type = QueueType.allCases.first(where: { [$0.rawValue, "rabbit_\($0)_queue"].contains(value) })
+            else { return "quorum or classic" }
+            configuration.broker.defaultQueueType = type
+            return nil
+        },
+        "event_loops": number(\.broker.eventLoops, 1...GatewayID.limit),
+        "consumer_disconnected_timeout": milliseconds(\.shard.sessionExpiry, from: 1),
+        "scrub_interval": milliseconds(\.scrubInterval, from: 0),
+        "scrub_rate": { configuration, value in
+            guard case .absolute(let bytes) = ResourceLimit.absolute(value), 1 << 16...1 << 40 ~= bytes else {
+                return "bytes a second, 64KiB at least"
+            }
+            configuration.scrubRate = Int(bytes)
+            return nil
+        },
+        "test.sabotage": { configuration, value in
+            guard let kind = SabotageKind(rawValue: value) else { return "drop, duplicate or swap" }
+            configuration.broker.sabotage = kind
+            return nil
+        },
+    ]
+}
+
+extension String {
+    /// What an editor made of quotes is around no text that anybody wants in them.
+    var withoutTypographicQuotes: String {
+        let quotes = "\u{2018}\u{2019}\u{201A}\u{201B}\u{201C}\u{201D}\u{201E}\u{201F}\u{AB}\u{BB}\u{2039}\u{203A}"
+        guard count >= 2, let first, let last, quotes.contains(first), quotes.contains(last) else { return self }
+        return String(dropFirst().dropLast())
+    }
+}

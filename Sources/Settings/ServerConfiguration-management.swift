@@ -1,0 +1,54 @@
+public import Broker
+
+/// Where the management API is served: RabbitMQ's rules.
+extension ServerConfiguration {
+    static let managementKeys: [String: Parser] = [
+        "management.tcp.port": { configuration, value in
+            configuration.hasPlainManagement = true
+            return number(\.management.port, 0...65_535)(&configuration, value)
+        },
+        "management.tcp.ip": { configuration, value in
+            configuration.hasPlainManagement = true
+            return text(\.management.host)(&configuration, value)
+        },
+        "management.ssl.port": { configuration, value in
+            guard let port = Int(value), 0...65_535 ~= port else { return "a number from 0 to 65535" }
+            configuration.serveSecurely(port: port)
+            return nil
+        },
+        "management.ssl.ip": { configuration, value in
+            guard !value.isEmpty else { return "a text" }
+            configuration.serveSecurely(host: value)
+            return nil
+        },
+        // What its older keys are without it.
+        "management.listener.ssl": { configuration, value in
+            guard let isOn = flag(value) else { return "true or false" }
+            if isOn { configuration.serveSecurely() }
+            return nil
+        },
+        "management.trusted_origins": { configuration, value in
+            let origins = value.split { $0 == "," || $0 == " " }.map { String($0) }
+            let areOrigins = origins.allSatisfy { origin in
+                let parts = origin.split(separator: "/", omittingEmptySubsequences: false)
+                return ["http:", "https:"].contains(parts[0].lowercased()) && parts.count == 3 && parts[1].isEmpty
+                    && !parts[2].isEmpty
+            }
+            guard !origins.isEmpty, areOrigins else { return "origins such as https://console.example.com" }
+            configuration.trustedOrigins = origins
+            return nil
+        },
+    ]
+
+    /// Serves HTTPS, at RabbitMQ's port unless told.
+    private mutating func serveSecurely(host: String? = nil, port: Int? = nil) {
+        secureManagement = ListenAddress(
+            host: host ?? secureManagement?.host ?? ListenAddress.everywhere,
+            port: port ?? secureManagement?.port ?? 15_671)
+    }
+
+    /// Where HTTP is spoken: nowhere when only `management.ssl` is configured.
+    public var plainManagement: ListenAddress? {
+        hasPlainManagement || secureManagement == nil ? management : nil
+    }
+}

@@ -1,0 +1,121 @@
+public import Broker
+public import Primitives
+import Replication
+
+/// A node of `cluster_formation.classic_config.nodes`.
+public struct ConfiguredNode: Hashable, Sendable {
+    /// The `N` of `nodes.N`.
+    public var id: NodeID
+    /// What stands before the `@`.
+    public var name: String
+    /// Where its peers find the node. A numeric host, and `localhost`, is what it listens on; with a host name it
+    /// listens on all interfaces.
+    public var address: ListenAddress
+}
+
+/// What tells a server which of several nodes it is.
+public struct Machine: Sendable {
+    /// Its host name; empty when that is unknown.
+    public var hostName: String
+    /// `RABBITMQ_NODENAME`: counts where `node.name` is not given and no node has the default name.
+    public var nodeName: String?
+    /// Whether a host's name or address is one of this machine's.
+    public var isHere: @Sendable (_ host: String) -> Bool
+
+    /// A machine of which nothing is known unless it is told.
+    public init(
+        hostName: String = "", nodeName: String? = nil,
+        isHere: @escaping @Sendable (_ host: String) -> Bool = { _ in false }
+    ) {
+        self.hostName = hostName
+        self.nodeName = nodeName
+        self.isHere = isHere
+    }
+}
+
+/// Which nodes there are, and which of them this is.
+extension ServerConfiguration {
+    static let nodePrefix = "cluster_formation.classic_config.nodes."
+
+    static func nodeParser(_ key: String) -> Parser? {
+        guard key.hasPrefix(nodePrefix) else { return nil }
+        let number = UInt16(key.dropFirst(nodePrefix.count)) ?? 0
+        return { configuration, value in
+            let parts = value.split(separator: "@", maxSplits: 1)
+            guard number > 0, parts.count == 2, let address = peerAddress(String(parts[1])) else {
+                return "name@host or name@host:port, and a number from 1 behind 'nodes.'"
+            }
+            configuration.nodes.removeAll { $0.id == NodeID(number) }
+            configuration.nodes.append(
+                ConfiguredNode(id: NodeID(number), name: String(parts[0]), address: address))
+            return nil
+        }
+    }
+
+    /// `host`, `host:port`, and for IPv6 `[host]:port`.
+    private static func peerAddress(_ text: String) -> ListenAddress? {
+        let hasPort = text.last != "]" && text.contains(":") && (text.first == "[" || text.count { $0 == ":" } == 1)
+        guard hasPort, let colon = text.lastIndex(of: ":") else {
+            return text.isEmpty ? nil : ListenAddress(host: text.filter { $0 != "[" && $0 != "]" }, port: 25_672)
+        }
+        guard let port = Int(text[text.index(after: colon)...]), (0...65_535).contains(port), colon > text.startIndex
+        else { return nil }
+        return ListenAddress(host: text[..<colon].filter { $0 != "[" && $0 != "]" }, port: port)
+    }
+
+    /// The node that this server is.
+    ///
+    /// - Throws: when no configured node has this node's name.
+    public func ownNode() throws(ConfigurationError) -> ConfiguredNode {
+        guard let own = nodes.first(where: { hasNumber == nil ? $0.name == nodeName : $0.id == hasNumber }) else {
+            throw located("node.name = \(nodeName): no \(ServerConfiguration.nodePrefix)N has this name")
+        }
+        return own
+    }
+
+    /// Sorts the nodes and finds this one.
+    mutating func settleNodes(on machine: Machine) throws(ConfigurationError) {
+        guard nodes.count <= GroupDescriptor.voterLimit else {
+            throw ConfigurationError(
+                "\(ServerConfiguration.nodePrefix)N: \(nodes.count) nodes; a cluster has at most "
+                    + "\(GroupDescriptor.voterLimit), as each votes on its metadata")
+        }
+        nodes.sort { $0.id < $1.id }
+        let isNamed = hasNodeName || nodes.isEmpty || nodes.contains { $0.name == nodeName }
+        let wanted = isNamed ? nodeName : machine.nodeName ?? ""
+        let parts = wanted.split(separator: "@", maxSplits: 1).map { String($0) }
+        if nodes.isEmpty {
+            let address = ListenAddress(host: "127.0.0.1", port: 25_672)
+            nodes = [ConfiguredNode(id: NodeID(1), name: parts.first ?? nodeName, address: address)]
+        }
+        let candidates = nodes.filter { node in
+            guard let name = parts.first else { return true }
+            return node.name == name && (parts.count < 2 || nodes.count == 1 || node.address.isAt(parts[1]))
+        }
+        guard let first = candidates.first else {
+            throw located("node.name = \(wanted): no \(ServerConfiguration.nodePrefix)N has this name")
+        }
+        let own = candidates.count == 1 ? first : try here(candidates, machine)
+        hasNumber = own.id
+        // The log shows it, and logs of several nodes come together.
+        let isAlone = nodes.count { $0.name == own.name } == 1
+        if !hasNodeName || !isAlone { nodeName = isAlone ? own.name : "\(own.name)@\(own.address.host)" }
+    }
+
+    /// The one of several nodes that is on this machine: by its host name, or else by its addresses.
+    private func here(
+        _ candidates: [ConfiguredNode], _ machine: Machine
+    ) throws(ConfigurationError) -> ConfiguredNode {
+        var found = candidates.filter { !machine.hostName.isEmpty && $0.address.isAt(machine.hostName) }
+        if found.isEmpty { found = candidates.filter { machine.isHere($0.address.host) } }
+        if found.count == 1 { return found[0] }
+        let lines = candidates.map { "nodes.\($0.id.rawValue) = \($0.name)@\($0.address)" }.joined(separator: ", ")
+        let example = "\(candidates[0].name)@\(candidates[0].address.host)"
+        let areApart = Set(candidates.map(\.address.host)).count > 1
+        throw located(
+            "node.name\(hasNodeName ? " = \(nodeName)" : ""): this machine\(machine.hostName.isEmpty ? "" : ", ")"
+                + "\(machine.hostName), has the hosts of \(found.isEmpty ? "none" : "several") of \(lines): "
+                + (areApart
+                    ? "say which it is, as node.name = \(example)" : "nodes on one host need names of their own"))
+    }
+}

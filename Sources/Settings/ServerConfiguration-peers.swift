@@ -1,0 +1,63 @@
+public import Broker
+import PeerLink
+
+/// What protects the way between the nodes.
+extension ServerConfiguration {
+    static let peerKeys: [String: Parser] = [
+        "cluster.secret": { configuration, value in
+            configuration.secret = value
+            return value.isEmpty ? "a secret" : nil
+        },
+        "cluster.secret_file": { configuration, value in
+            configuration.secretFile = value
+            return value.isEmpty ? "a file" : nil
+        },
+        "cluster.allow_unencrypted": flag(\.allowsUnencryptedPeers),
+    ]
+
+    static let secretList = "cluster.secrets."
+
+    static func secretParser(_ key: String) -> Parser? {
+        guard key.hasPrefix(secretList), let number = UInt16(key.dropFirst(secretList.count)) else { return nil }
+        return { configuration, value in
+            configuration.furtherSecrets[number] = value
+            return value.isEmpty ? "a secret" : nil
+        }
+    }
+
+    /// The secrets of the nodes: the first is proved, all are accepted.
+    ///
+    /// - Parameter file: the text of `cluster.secret_file`, a secret a line; it takes the place of `cluster.secret`.
+    public func peerSecrets(file: String?) -> [String] {
+        let first = file.map { $0.split(whereSeparator: \.isNewline).map(\.trimmed) } ?? [secret].compactMap { $0 }
+        return (first + furtherSecrets.sorted { $0.key < $1.key }.map(\.value)).filter { !$0.isEmpty }
+    }
+
+    /// Whether a secret is named, without which no other node gets in.
+    public var hasPeerSecret: Bool { secret != nil || secretFile != nil || !furtherSecrets.isEmpty }
+
+    /// Whether the nodes speak TLS with each other: when anything is said about it.
+    public var encryptsPeers: Bool { peerTLS != TLSOptions(mutual: peerTLS.section) }
+
+    /// Whether others can read what the nodes say to each other is nothing to be found out later.
+    ///
+    /// - Throws: when that would go over a network in plain text and nobody allowed it.
+    public func checkPeerEncryption() throws(ConfigurationError) {
+        let own = try ownNode()
+        let hasPeers = nodes.count > 1 || hasPeerSecret
+        guard hasPeers && !own.address.isLoopback && !allowsUnencryptedPeers && !encryptsPeers else { return }
+        throw ConfigurationError(
+            "\(own.name) would speak to its peers at \(own.address) without encryption: set "
+                + "cluster.ssl_options, or where only trusted machines see that network, "
+                + "cluster.allow_unencrypted = true")
+    }
+}
+
+extension ListenAddress {
+    /// Whether only this machine reaches what listens there. A host name, even one that begins with `127.`, has a node
+    /// listen on all interfaces.
+    var isLoopback: Bool {
+        guard PeerAddress(host: host, port: 0).isNumeric else { return host == "localhost" }
+        return host == "::1" || host.hasPrefix("127.")
+    }
+}

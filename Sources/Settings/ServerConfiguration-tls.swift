@@ -1,0 +1,79 @@
+import Broker
+
+/// The keys of TLS, which are the same in each section.
+extension ServerConfiguration {
+    private typealias Options = Path<TLSOptions>
+
+    private static let sections: [(name: String, options: Options)] = [
+        ("ssl_options", \.tls), (managementTLSSection, \.managementTLS), ("cluster.ssl_options", \.peerTLS),
+    ]
+
+    static let managementTLSSection = "management.ssl"
+
+    static let tlsKeys: [String: Parser] = {
+        var keys: [String: Parser] = [:]
+        for (name, options) in sections {
+            keys["\(name).cacertfile"] = file(options, \.authorityFile)
+            keys["\(name).certfile"] = file(options, \.certificateFile)
+            keys["\(name).keyfile"] = file(options, \.keyFile)
+            keys["\(name).password"] = password { $0[keyPath: options].password = $1 }
+            // Nodes always verify each other.
+            if name == "cluster.ssl_options" { continue }
+            keys["\(name).verify"] = { configuration, value in
+                guard ["verify_peer", "verify_none"].contains(value) else { return "verify_peer or verify_none" }
+                configuration[keyPath: options].verifiesPeer = value == "verify_peer"
+                return nil
+            }
+            keys["\(name).fail_if_no_peer_cert"] = { configuration, value in
+                guard let isOn = flag(value) else { return "true or false" }
+                configuration[keyPath: options].requiresCertificate = isOn
+                return nil
+            }
+        }
+        return keys
+    }()
+
+    private static func file(
+        _ options: Options, _ path: any WritableKeyPath<TLSOptions, String?> & Sendable
+    ) -> Parser {
+        { configuration, value in
+            configuration[keyPath: options][keyPath: path] = value
+            return value.isEmpty ? "a text" : nil
+        }
+    }
+
+    /// For people and the environment: the keys that end in a number.
+    static let tlsLists = sections.flatMap { ["\($0.name).versions.", "\($0.name).ciphers."] }
+
+    /// Takes `versions.N` and `ciphers.N`. The first of a list takes the place of what holds without one.
+    static func tlsListParser(_ key: String) -> Parser? {
+        for (name, options) in sections {
+            if isNumbered(key, "\(name).versions.") {
+                return { configuration, value in
+                    guard let version = TLSVersionName(rawValue: value) else {
+                        return TLSVersionName.allCases.map(\.rawValue).joined(separator: ", ")
+                    }
+                    if !configuration[keyPath: options].hasVersions { configuration[keyPath: options].versions = [] }
+                    configuration[keyPath: options].hasVersions = true
+                    configuration[keyPath: options].versions.insert(version)
+                    return nil
+                }
+            }
+            if isNumbered(key, "\(name).ciphers.") {
+                return { configuration, value in
+                    // Further words would be commands to OpenSSL.
+                    guard !value.isEmpty, value.allSatisfy({ $0.isLetter || $0.isNumber || "-_".contains($0) }) else {
+                        return "OpenSSL's name of a cipher suite, as ECDHE-RSA-AES256-GCM-SHA384"
+                    }
+                    configuration[keyPath: options].hasCiphers.append(value)
+                    return nil
+                }
+            }
+        }
+        return nil
+    }
+
+    private static func isNumbered(_ key: String, _ list: String) -> Bool {
+        key.hasPrefix(list) && key.count > list.count
+    }
+}

@@ -1,0 +1,99 @@
+import Broker
+import Primitives
+
+/// The kinds of values that several keys have.
+extension ServerConfiguration {
+    /// Takes a value; returns what is allowed when it is not.
+    typealias Parser = @Sendable (inout ServerConfiguration, String) -> String?
+
+    typealias Path<Value> = any WritableKeyPath<ServerConfiguration, Value> & Sendable
+
+    static func text(_ path: Path<String>) -> Parser {
+        { configuration, value in
+            guard !value.isEmpty else { return "a text" }
+            configuration[keyPath: path] = value
+            return nil
+        }
+    }
+
+    /// A password, which RabbitMQ's files may have encrypted with a key that only RabbitMQ has.
+    static func password(_ set: @escaping @Sendable (inout ServerConfiguration, String) -> Void) -> Parser {
+        { configuration, value in
+            guard !value.isEmpty else { return "a text" }
+            guard !value.hasPrefix("encrypted:") else {
+                return "the password itself, as only RabbitMQ can read what its 'encrypt_conf_value' wrote"
+            }
+            set(&configuration, value)
+            return nil
+        }
+    }
+
+    /// `true` and `false`, in whatever case a spreadsheet left them.
+    static func flag(_ value: String) -> Bool? { Bool(value.lowercased()) }
+
+    static func flag(_ path: Path<Bool>) -> Parser {
+        { configuration, value in
+            guard let isOn = flag(value) else { return "true or false" }
+            configuration[keyPath: path] = isOn
+            return nil
+        }
+    }
+
+    /// - Parameter unlimited: what RabbitMQ's words for no limit stand for: `infinity`, and `0` where the range has
+    ///   none.
+    static func number<T: FixedWidthInteger & Sendable>(
+        _ path: Path<T>, _ range: ClosedRange<Int>, unlimited: (words: [String], value: T)? = nil
+    ) -> Parser {
+        { configuration, value in
+            if let unlimited, unlimited.words.contains(value) {
+                configuration[keyPath: path] = unlimited.value
+                return nil
+            }
+            guard let number = Int(value), range.contains(number), let fitting = T(exactly: number) else {
+                let words = unlimited?.words.map { ", or \($0) for no limit" }.joined() ?? ""
+                return "a number from \(range.lowerBound) to \(range.upperBound)\(words)"
+            }
+            configuration[keyPath: path] = fitting
+            return nil
+        }
+    }
+
+    /// Up to 34 years, which sums of times still hold.
+    ///
+    /// - Parameter never: what `infinity` stands for, when it is allowed.
+    static func milliseconds(_ path: Path<Interval>, from least: UInt64, never: Interval? = nil) -> Parser {
+        { configuration, value in
+            if let never, value == "infinity" {
+                configuration[keyPath: path] = never
+                return nil
+            }
+            guard let milliseconds = UInt64(value), least...longest ~= milliseconds else {
+                return least == 0 ? "milliseconds, 0 for never" : "milliseconds, from \(least)"
+            }
+            configuration[keyPath: path] = .milliseconds(milliseconds)
+            return nil
+        }
+    }
+
+    static let longest: UInt64 = 1 << 40
+
+    static func fraction(_ path: Path<ResourceLimit>, upTo limit: Double) -> Parser {
+        { configuration, value in
+            guard let parsed = ResourceLimit.relative(value, upTo: limit) else {
+                return "a number from 0 to \(Int(limit)), times the memory"
+            }
+            configuration[keyPath: path] = parsed
+            return nil
+        }
+    }
+
+    static let byteUnits = "bytes, or a number with kB, KiB, MB, MiB, GB, GiB, TB, TiB, PB or PiB"
+
+    static func bytes(_ path: Path<ResourceLimit>) -> Parser {
+        { configuration, value in
+            guard let parsed = ResourceLimit.absolute(value) else { return byteUnits }
+            configuration[keyPath: path] = parsed
+            return nil
+        }
+    }
+}

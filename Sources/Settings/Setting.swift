@@ -1,0 +1,66 @@
+import Broker
+
+/// One setting and where it was made.
+public struct Setting: Hashable, Sendable {
+    /// Without the backslashes that RabbitMQ's files have before a dot within a name.
+    public var key: String
+    /// Without its quotes.
+    public var value: String
+    /// `file:line`, `--set` or the environment variable's name.
+    public var origin: String
+    /// Where the value would be another one to somebody who does not know RabbitMQ's rules.
+    var loose: LooseReading?
+    /// A warning for who did not know.
+    var remark: String?
+    /// From a file, where RabbitMQ's rules between keys hold; what comes later just wins.
+    var isFromFile = false
+
+    /// One setting.
+    public init(key: String, value: String, origin: String) {
+        self.key = key
+        self.value = value
+        self.origin = origin
+    }
+}
+
+/// A value with double quotes taken for quotes, and a comment beginning only behind a blank.
+///
+/// Keys that RabbitMQ does not have are read so, and those whose value cannot have quotes.
+struct LooseReading: Hashable, Sendable {
+    /// What RabbitMQ's files do otherwise.
+    enum Difference: String {
+        case hash = "a '#' ends it, as in RabbitMQ; single quotes around the value would keep it whole"
+        case quotes = "double quotes are a part of it, as in RabbitMQ; single quotes are not"
+        case lines = "it goes on to the next single quote in a later line, as in RabbitMQ"
+    }
+
+    var value: String
+    var difference: Difference
+}
+
+extension Setting {
+    /// A line that `ConfigurationFile` reads, with the setting's origin as a comment. Passwords and secrets are hidden.
+    public var line: String { "\(writtenKey) = \(isSecret ? "********" : quotedValue)  # \(origin)" }
+
+    /// The setting as messages show it.
+    var shown: String { "\(key) = \(isSecret ? "********" : value)" }
+
+    private var isSecret: Bool {
+        let name = key.split(separator: ".").last ?? ""
+        return !name.hasSuffix("_file") && ["pass", "secret", ".key.", "psk"].contains { key.contains($0) }
+    }
+
+    private var writtenKey: String {
+        let list = "loopback_users."
+        guard key.hasPrefix(list) else { return key }
+        return list + key.dropFirst(list.count).map { $0 == "." ? "\\." : String($0) }.joined()
+    }
+
+    private var quotedValue: String {
+        let isPlain =
+            value == value.trimmed && !value.contains { $0 == "#" || $0.isNewline }
+            && !["'", "\""].contains(value.first ?? " ")
+        if isPlain { return value }
+        return value.contains("'") ? "'''\(value)'''" : "'\(value)'"
+    }
+}

@@ -1,0 +1,108 @@
+import Broker
+import Settings
+import Testing
+
+/// What `warren config check` tells, and what is taken over from RabbitMQ's files.
+@Suite struct ConfigurationCheckTests {
+    private func settings(_ lines: [String]) throws -> [Setting] {
+        try ConfigurationFile.parse(lines.joined(separator: "\n"), name: "w.conf")
+    }
+
+    private func problems(_ lines: String...) throws -> [String] {
+        try ServerConfiguration.problems(settings(lines)).map(\.description)
+    }
+
+    @Test func tellsEveryError() throws {
+        #expect(
+            try problems("heartbeat = many", "data_dir = /d", "lag.level = info", "listeners.ssl.default = 5671") == [
+                "w.conf:1: heartbeat = many: expected a number from 0 to 65535",
+                "w.conf:3: unknown key 'lag.level'; the nearest known one is 'log.level'",
+                "w.conf:4: listeners.ssl.default: needs ssl_options.certfile and ssl_options.keyfile",
+            ])
+        #expect(try problems("queue_ttl = 1") == ["w.conf:1: unknown key 'queue_ttl'"])
+        #expect(try problems("heartbeat = 10") == [])
+    }
+
+    @Test func readsOnBehindALineThatIsNoSetting() {
+        var problems: [ConfigurationError] = []
+        let settings = ConfigurationFile.read("a = 1\nb\n= 2\nc = 3", name: "w.conf", problems: &problems)
+        #expect(settings.map(\.key) == ["a", "c"])
+        #expect(
+            problems.map(\.description) == [
+                "w.conf:2: expected 'key = value', found 'b'", "w.conf:3: a key is missing before '='",
+            ])
+    }
+
+    @Test func listsWhatCountsAsLinesOfAFile() throws {
+        let made = try settings([
+            "heartbeat = 10", "net_ticktime = 60", "default_pass = geheim", "cluster.secret_file = /s",
+            "cluster_name = 'a # b'", "heartbeat = 20", "quorum_queue.initial_cluster_size = 5",
+        ])
+        let lines = ServerConfiguration.effective(made).map(\.line)
+        #expect(
+            lines == [
+                "default_pass = ********  # w.conf:3", "cluster.secret_file = /s  # w.conf:4",
+                "cluster_name = 'a # b'  # w.conf:5", "heartbeat = 20  # w.conf:6",
+                "quorum_queue.initial_cluster_size = 5  # w.conf:7",
+            ])
+        #expect(try settings(lines).map(\.value) == ["********", "/s", "a # b", "20", "5"])
+    }
+
+    @Test func listsValuesAsTheyAreRead() throws {
+        let made = try settings(["loopback_users = \"none\"", "loopback_users.guest = true", "heartbeat = \"10\""])
+        let lines = ["loopback_users = none  # w.conf:1", "heartbeat = 10  # w.conf:3"]
+        #expect(ServerConfiguration.effective(made).map(\.line) == lines)
+    }
+
+    // MARK: RabbitMQ's files
+
+    @Test(arguments: [
+        "cluster_partition_handling = pause_minority", "queue_master_locator = min-masters",
+        "collect_statistics_interval = 5000", "mirroring_sync_batch_size = 4096", "raft.wal_max_size_bytes = 64000000",
+        "quorum_queue.commands_soft_limit = 64", "distribution.listener.interface = ::1", "net_ticktime = 60",
+        "management.rates_mode = basic", "log.connection.level = debug", "prometheus.tcp.port = 15692",
+    ])
+    func passesOverWhatHasNoEffect(line: String) throws {
+        let warnings = try ServerConfiguration(settings([line])).warnings
+        let key = line.prefix { $0 != " " }
+        #expect(warnings.count == 1)
+        #expect(warnings.first?.hasPrefix("w.conf:1: \(key) has no effect: ") == true)
+    }
+
+    @Test(arguments: [
+        ("proxy_protocol = true", "no listener reads the PROXY protocol"),
+        ("auth_backends.1 = ldap", "there is no other way to log in"),
+        ("auth_backends.2.authn = http", "there is no other way to log in"),
+        ("cluster_formation.peer_discovery_backend = dns", "cluster_formation.classic_config.nodes"),
+        ("management.restrictions.operator_policy_changes.disabled = true", "administrators may always do this"),
+        ("default_limits.vhosts.a.max_queues = 1", "warren limit set"),
+        ("default_pass = encrypted:abc", "default_pass = ********: expected the password itself"),
+        ("ssl_options.password = encrypted:abc", "expected the password itself"),
+        ("ssl_options.crl_check = true", "revoked certificates are not looked up"),
+    ])
+    func refusesWhatMustNotBePassedOver(line: String, message: String) throws {
+        let found = try problems(line)
+        #expect(found.count == 1 && found.first?.contains(message) == true, "\(found)")
+    }
+
+    @Test func takesTheLogsPlaces() throws {
+        #expect(try ServerConfiguration([]).log.filePath == nil)
+        let log = try ServerConfiguration(
+            settings([
+                "log.dir = /var/log/warren", "log.file = node.log", "log.file.formatter = json",
+                "log.file.level = debug", "log.console = false", "log.level = warning",
+            ])
+        ).log
+        #expect(log.filePath == "/var/log/warren/node.log")
+        #expect(log.file.format == .json && log.file.level == "debug")
+        #expect(!log.console.isOn && log.level == "warning")
+        #expect(try ServerConfiguration(settings(["log.dir = /d", "log.file = /n.log"])).log.filePath == "/n.log")
+        #expect(try ServerConfiguration(settings(["log.file = n.log", "log.file = false"])).log.filePath == nil)
+    }
+
+    @Test func takesAnotherMemoryThanTheMachines() throws {
+        var configuration = try ServerConfiguration(settings(["total_memory_available_override_value = 1GB"]))
+        configuration.resolveLimits(memory: 7)
+        #expect(configuration.broker.resourceLimits.memory == 600_000_000)
+    }
+}

@@ -1,0 +1,50 @@
+import Broker
+import Primitives
+import Settings
+import Testing
+
+/// Which of several nodes a server is, where all have the same name as RabbitMQ's have.
+@Suite struct ConfiguredNodesTests {
+    private static let nodes = "cluster_formation.classic_config.nodes."
+    private static let file = """
+        \(nodes)1 = rabbit@host1
+        \(nodes)2 = rabbit@host2.example.com
+        \(nodes)3 = rabbit@10.0.0.3
+        """
+
+    private func own(_ text: String, on machine: Machine) throws -> NodeID {
+        try ServerConfiguration(ConfigurationFile.parse(text, name: "w.conf"), on: machine).ownNode().id
+    }
+
+    private func machine(_ name: String, _ nodeName: String? = nil, addresses: String...) -> Machine {
+        Machine(hostName: name, nodeName: nodeName) { addresses.contains($0) }
+    }
+
+    @Test(arguments: ["", "\nnode.name = rabbit"])
+    func hostsTellNodesApart(line: String) throws {
+        let text = ConfiguredNodesTests.file + line
+        #expect(try own(text, on: machine("host1.example.com")) == NodeID(1))
+        #expect(try own(text, on: machine("HOST2", addresses: "10.0.0.3")) == NodeID(2))
+        #expect(try own(text, on: machine("other", addresses: "10.0.0.3")) == NodeID(3))
+    }
+
+    @Test func aFullNameIsEnough() throws {
+        let text = ConfiguredNodesTests.file + "\nnode.name = rabbit@"
+        #expect(try own(text + "host2", on: Machine()) == NodeID(2))
+        #expect(try own(text + "10.0.0.3", on: machine("host1")) == NodeID(3))
+        #expect(try own(ConfiguredNodesTests.file, on: machine("other", "rabbit@host1")) == NodeID(1))
+    }
+
+    @Test func saysWhyNodesCannotBeToldApart() {
+        let error = #expect(throws: ConfigurationError.self) {
+            try own("node.name = rabbit\n" + ConfiguredNodesTests.file, on: machine("other"))
+        }
+        #expect(
+            error?.description == "w.conf:1: node.name = rabbit: this machine, other, has the hosts of none of "
+                + "nodes.1 = rabbit@host1:25672, nodes.2 = rabbit@host2.example.com:25672, nodes.3 = "
+                + "rabbit@10.0.0.3:25672: say which it is, as node.name = rabbit@host1")
+        let sameHost = "\(ConfiguredNodesTests.nodes)1 = rabbit@h:1\n\(ConfiguredNodesTests.nodes)2 = rabbit@h:2"
+        let other = #expect(throws: ConfigurationError.self) { try own(sameHost, on: machine("h")) }
+        #expect(other?.description.hasSuffix("nodes on one host need names of their own") == true)
+    }
+}

@@ -1,0 +1,78 @@
+import Broker
+import Settings
+import Testing
+
+@Suite struct PeerConfigurationTests {
+    private func load(_ lines: [String]) throws -> ServerConfiguration {
+        try ServerConfiguration(ConfigurationFile.parse(lines.joined(separator: "\n"), name: "w.conf"))
+    }
+
+    @Test func provesTheFirstSecretAndAcceptsAll() throws {
+        let both = try load(["cluster.secrets.2 = c", "cluster.secret = a", "cluster.secrets.1 = b"])
+        #expect(both.peerSecrets(file: nil) == ["a", "b", "c"])
+        #expect(both.peerSecrets(file: "new\r\n old \n\n") == ["new", "old", "b", "c"])
+        #expect(try load([]).peerSecrets(file: nil).isEmpty)
+        #expect(try load([]).peerSecrets(file: "\n").isEmpty)
+    }
+
+    private static func nodes(_ first: String, _ second: String = "h") -> [String] {
+        [
+            "cluster_formation.classic_config.nodes.1 = warren@\(first)",
+            "cluster_formation.classic_config.nodes.2 = other@\(second)",
+        ]
+    }
+
+    private static let certificate = ["certfile", "keyfile", "cacertfile"].map { "cluster.ssl_options.\($0) = x.pem" }
+
+    /// A half that is missing is no plain text.
+    @Test func encryptionIsWhole() throws {
+        #expect(try load(PeerConfigurationTests.certificate).encryptsPeers && !load([]).encryptsPeers)
+        for missing in 0..<3 {
+            var lines = PeerConfigurationTests.certificate
+            lines.remove(at: missing)
+            #expect(throws: ConfigurationError.self) { try load(lines) }
+        }
+        #expect(throws: ConfigurationError.self) { try load(["cluster.ssl_options.verify = verify_none"]) }
+    }
+
+    @Test(arguments: [
+        nodes("127.0.0.1", "127.0.0.2"), nodes("[::1]:7"), nodes("localhost"),
+        nodes("10.0.0.1") + ["cluster.allow_unencrypted = true"], [], nodes("10.0.0.1") + certificate,
+        // Nobody can prove a secret that was made up, so nothing is ever said.
+        ["cluster_formation.classic_config.nodes.1 = warren@10.0.0.1"],
+    ])
+    func startsWhereNobodyListens(lines: [String]) throws { try load(lines).checkPeerEncryption() }
+
+    @Test(arguments: [
+        nodes("10.0.0.1"), nodes("broker-1.example"), nodes("0.0.0.0"),
+        ["cluster_formation.classic_config.nodes.1 = warren@10.0.0.1", "cluster.secret = a"],
+    ])
+    func refusesPlainTextOverANetwork(lines: [String]) throws {
+        let configuration = try load(lines)
+        let error = #expect(throws: ConfigurationError.self) { try configuration.checkPeerEncryption() }
+        #expect(error?.description.contains("without encryption") == true)
+    }
+
+    /// A mistyped line may hold a password.
+    @Test func errorsShowNoSecret() throws {
+        for line in ["default_pass hunter2", "cluster.secret: hunter2"] {
+            let inFile = #expect(throws: ConfigurationError.self) { try load([line]) }
+            let argument = #expect(throws: ConfigurationError.self) { try ConfigurationFile.argument(line) }
+            for text in [inFile, argument].map({ $0?.description ?? "" }) {
+                #expect(text.contains(line.prefix(12)) && !text.contains("hunter2"))
+            }
+        }
+    }
+
+    @Test func descriptionsShowNoSecret() throws {
+        let configuration = try load([
+            "default_pass = hunter2", "cluster.secret = hunter2", "cluster.secrets.1 = hunter2",
+            "ssl_options.password = hunter2", "ssl_options.certfile = c.pem",
+        ])
+        #expect("\(configuration.tls)" == "ssl_options: c.pem")
+        var dumped = "\(configuration) \(String(reflecting: [configuration]))"
+        dump(configuration, to: &dumped)
+        dump(configuration.tls, to: &dumped)
+        #expect(!dumped.contains("hunter2"))
+    }
+}
