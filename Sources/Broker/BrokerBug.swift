@@ -10,4 +10,6 @@ package enum BrokerBug: Sendable {
     case buriesEarly
     /// The conditions of a deletion are judged by the counts of a moment ago.
     case deletesUnsealed
+    /// A change of the metadata is answered when one node has it.
+    case answersAlone
 }

@@ -1,5 +1,5 @@
 import AMQP
-public import LogStore
+import LogStore
 import Logging
 public import Primitives
 import QuorumQueue
@@ -21,7 +21,7 @@ extension BrokerLoop {
     }
 
     /// The node log begins or ceases to lack space: the alarm does not wait for the next measurement.
-    public func observe(logSpace space: LogSpace) {
+    func observe(logSpace space: LogSpace) {
         let changed = monitor.observe(logSpace: space)
         guard !changed.isEmpty else { return }
         note(changed)

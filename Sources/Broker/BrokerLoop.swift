@@ -1,13 +1,13 @@
 public import Logging
 public import Primitives
-public import QueueClient
+import QueueClient
 public import QuorumQueue
 public import Replication
 import Topology
 
 /// The AMQP front door of one event loop: its clients' connections and the queue clients that serve them.
 ///
-/// Everything happens on the event loop. The node pushes what it learns (`received`, `topologyChanged`, …); the broker
+/// Everything happens on the event loop. The node pushes what it learns (`take`); the broker
 /// answers through `BrokerNode`. Output is gathered and leaves in `flush`, once per tick of the loop.
 public final class BrokerLoop {
     unowned let node: any BrokerNode
@@ -130,16 +130,32 @@ public final class BrokerLoop {
 
     // MARK: What the node pushes
 
-    /// A queue's group has another leader, or none that is known.
-    public func leaderChanged(_ group: GroupID, node: NodeID?, term: Term) {
+    /// Takes what the node has learned. Ticks have to come every 10 to 100 ms.
+    public func take(_ news: NodeNews) {
+        switch news {
+        case .tick(let now): tick(now: now)
+        case .leaderChanged(let group, let leader, let term): leaderChanged(group, node: leader, term: term)
+        case .leaderMessage(let message, let group, let sender, _): received(message, group: group, from: sender)
+        case .topologyApplied(let applied):
+            for one in applied where !one.changes.isEmpty { topologyChanged(one.changes) }
+        case .gatewayMessage(let payload, let sender, _): takeGateway(payload, from: sender)
+        case .deadLettersWait(let group): deadLetters.serve(group)
+        case .nodeUp(let node): nodeUp(node)
+        case .nodeDown(let node), .linkReset(let node): linkReset(node)
+        case .linkDrained: linkDrained()
+        case .logSpaceChanged(let space): observe(logSpace: space)
+        case .topologyStepped, .topologyExpired, .metadataAnswer: break
+        }
+    }
+
+    private func leaderChanged(_ group: GroupID, node: NodeID?, term: Term) {
         guard let handle = queues[group] else { return }
         handle.client.leaderChanged(to: node, term: term)
         if term == .zero { turn(handle, to: node) }
         handle.markDirty()
     }
 
-    /// A message of a queue's leader to this gateway.
-    public func received(_ message: LeaderMessage, group: GroupID, from node: NodeID) {
+    private func received(_ message: LeaderMessage, group: GroupID, from node: NodeID) {
         guard let handle = queues[group] else { return }
         var events: [QueueClientEvent] = []
         swap(&events, &spareEvents)
@@ -150,9 +166,6 @@ public final class BrokerLoop {
         handle.settle()
         handle.markDirty()
     }
-
-    /// A queue that this node leads has dead letters that nobody takes.
-    public func publishDeadLetters(of group: GroupID) { deadLetters.serve(group) }
 
     /// Raises or lowers the alarm that keeps publishers away: a connection that publishes under the alarm is not read
     /// any further and told why, if it wants to know.
@@ -165,11 +178,7 @@ public final class BrokerLoop {
         for connection in connections.values.sorted(by: { $0.id < $1.id }) { connection.alarmCleared() }
     }
 
-    /// A payload that the broker of another node sent with `sendToGateway`.
-    public func gatewayMessage(from node: NodeID, _ payload: Bytes) { takeGateway(payload, from: node) }
-
-    /// A node can be reached.
-    public func nodeUp(_ node: NodeID, incarnation: Incarnation) {
+    private func nodeUp(_ node: NodeID) {
         for handle in handles {
             handle.client.nodeUp(node)
             askAnother(handle)
@@ -181,8 +190,7 @@ public final class BrokerLoop {
     /// In order, so that the same things happen in the same way again.
     private var handles: [QueueHandle] { queues.values.sorted { $0.group < $1.group } }
 
-    /// The link to a node was lost with what was on its way. To be called before anything of the next link arrives.
-    public func linkReset(_ node: NodeID) {
+    private func linkReset(_ node: NodeID) {
         for handle in handles {
             handle.client.linkReset(node)
             askAnother(handle)
@@ -194,8 +202,7 @@ public final class BrokerLoop {
         forgetResources(of: node)
     }
 
-    /// The link to a node can take more again.
-    public func linkDrained(_ node: NodeID) {
+    private func linkDrained() {
         var held: [QueueHandle] = []
         swap(&held, &heldUp)
         for handle in held {
@@ -214,9 +221,6 @@ public final class BrokerLoop {
         waitingForLink = []
         for connection in waiting { connection.linkDrained() }
     }
-
-    /// A node is down.
-    public func nodeDown(_ node: NodeID) { linkReset(node) }
 
     /// The end of a tick of the event loop: everything gathered leaves.
     public func flush() {
@@ -270,8 +274,7 @@ public final class BrokerLoop {
     /// A tick that comes so late finds a process that did not run.
     private static let stall = Interval.seconds(1)
 
-    /// Lets time pass. To be called every 10 to 100 ms.
-    public func tick(now: Instant) {
+    private func tick(now: Instant) {
         // What clients sent while the loop stood still is not read yet: their silence says nothing.
         if now - self.now > BrokerLoop.stall { for connection in connections.values { connection.excuseSilence(now) } }
         self.now = now

@@ -25,10 +25,10 @@ public protocol BrokerNode: AnyObject {
     /// The local copy of the cluster's metadata, with its router.
     var topology: Topology { get }
     /// Who leads a queue's group, as far as this node knows, and in which term. Where that has to be asked for, nobody,
-    /// and the answer comes through `BrokerLoop.leaderChanged`.
+    /// and the answer comes as `NodeNews.leaderChanged`.
     func leader(of group: GroupID) -> (node: NodeID?, term: Term)
     /// Bytes of queues' commands that the way to a node takes in this tick, without bound to this one itself; nil while
-    /// the link has more than it can take, until `BrokerLoop.linkDrained`.
+    /// the link has more than it can take, until `NodeNews.linkDrained`.
     func commandRoom(to node: NodeID) -> Int?
     /// Hands a message to the leader of a queue, here or elsewhere. It may be lost: the queue client resends.
     func send(_ message: ClientMessage, group: GroupID, to node: NodeID)

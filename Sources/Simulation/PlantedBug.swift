@@ -141,12 +141,13 @@ extension PlantedBug {
         case .settledBeforeStored: .settlesBeforeStored
         case .buriedEarly: .buriesEarly
         case .deletionNotSealed: .deletesUnsealed
+        case .answeredByOne: .answersAlone
         default: nil
         }
     }
 
     /// It lies above the queues, and shows where clients use all that there is.
-    var isBrokers: Bool { brokerBug != nil || self == .answeredByOne || self == .leaseNotSealed }
+    var isBrokers: Bool { brokerBug != nil || self == .leaseNotSealed }
 
     /// As a bug of the queues' machine in the process of a node, when it is one.
     func queueBug(of node: NodeID) -> QueueBug? {

@@ -10,12 +10,7 @@ import Topology
 final class SimulatedBroker {
     unowned let process: SimulatedProcess
     private(set) var loop: BrokerLoop!
-    /// Changes of the metadata under way, by their counters.
-    private var completions: [UInt64: (Result<TopologyOutcome, ProposeFailure>) -> Void] = [:]
-    /// What the shard was asked about the metadata, by number.
-    private var questions: [UInt64: (Bool) -> Void] = [:]
-    /// Who waits for a question that leaves with the tick.
-    private var uncertain: [(Bool) -> Void] = []
+    private var requests: MetadataRequests!
 
     init(_ process: SimulatedProcess, seed: UInt64) {
         self.process = process
@@ -25,51 +20,29 @@ final class SimulatedBroker {
             node: self, configuration: configuration,
             logger: Logger(label: "broker", factory: { _ in SwiftLogNoOpLogHandler() }), seed: seed, now: process.now)
         loop.bug = process.simulation.plant?.brokerBug
+        requests = MetadataRequests(process.shard, node: self)
+        requests.bug = loop.bug
     }
 
     /// The process is over: the broker lets go of everything, so that nothing of it is left in memory.
     func crash() {
-        for queue in topology.queues { loop.received(.groupGone, group: queue.group, from: nodeID) }
+        for queue in topology.queues {
+            loop.take(.leaderMessage(.groupGone, group: queue.group, from: nodeID, loop: nil))
+        }
     }
 
     /// Everything that the broker gathered leaves.
     func flush() {
         loop.flush()
-        guard !uncertain.isEmpty else { return }
-        let waiting = uncertain
-        uncertain = []
-        questions[process.shard.confirmMetadata(now: process.now)] = { isCurrent in
-            for completion in waiting { completion(isCurrent) }
-        }
+        requests.flush()
     }
 
-    /// Tells the broker what the tick brought.
-    func take(_ output: ShardOutput) {
-        for change in output.leaderChanges where change.group != .topology {
-            loop.leaderChanged(change.group, node: change.leader, term: change.term)
-        }
-        take(output.topologyApplied)
-        for counter in output.topologyExpired { completions.removeValue(forKey: counter)?(.failure(.unavailable)) }
-        for (question, isSo) in output.metadataAnswers { questions.removeValue(forKey: question)?(isSo) }
-        for (group, node, _, message) in output.leaderMessages {
+    func take(_ news: NodeNews) {
+        if case .leaderMessage(let message, let group, let node, _) = news {
             process.simulation.trace.tell("\(process.node) heard of \(group) from \(node): \(message)")
-            loop.received(message, group: group, from: node)
         }
-        for (node, _, payload) in output.gatewayMessages { loop.gatewayMessage(from: node, payload) }
-        for group in output.deadLettersWaiting { loop.publishDeadLetters(of: group) }
-    }
-
-    private func take(_ applied: [TopologyApplied]) {
-        for one in applied where !one.changes.isEmpty { loop.topologyChanged(one.changes) }
-        var answers: [() -> Void] = []
-        for one in applied where one.request.node == nodeID && one.request.incarnation == incarnation {
-            guard let completion = completions.removeValue(forKey: one.request.counter) else { continue }
-            answers.append { completion(.success(one.outcome)) }
-        }
-        guard !answers.isEmpty else { return }
-        if process.simulation.plant == .answeredByOne { return answers.forEach { $0() } }
-        questions[process.shard.awaitFollowers(now: process.now)] = { _ in for answer in answers { answer() } }
-        process.setNeedsFlush()
+        loop.take(news)
+        requests.take(news)
     }
 }
 
@@ -89,13 +62,10 @@ extension SimulatedBroker: BrokerNode {
     func propose(
         _ command: TopologyCommand, completion: @escaping (Result<TopologyOutcome, ProposeFailure>) -> Void
     ) {
-        completions[process.propose(command)] = completion
+        requests.propose(command, completion)
     }
 
-    func confirmMetadata(_ completion: @escaping (Bool) -> Void) {
-        uncertain.append(completion)
-        setNeedsFlush()
-    }
+    func confirmMetadata(_ completion: @escaping (Bool) -> Void) { requests.confirm(completion) }
 
     func sendToGateway(_ gateway: GatewayID, _ payload: Bytes) {
         process.shard.sendToGateway(gateway, payload)

@@ -164,7 +164,7 @@ extension SimulatedProcess {
         simulation.trace.note(node, "link down", UInt64(far.rawValue), 0)
         formation?.forget(far)
         shard.linkDown(far, now: now)
-        broker.loop.linkReset(far)
+        broker.take(.linkReset(far))
         setNeedsFlush()
     }
 }

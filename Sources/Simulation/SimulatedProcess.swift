@@ -242,7 +242,7 @@ final class SimulatedProcess {
         if output.leaderChanges.contains(where: { $0.group == .topology }) { announce() }
         for applied in output.topologyApplied { topologyApplied(applied) }
         for counter in output.topologyExpired { topologyEnded(counter, isDone: false) }
-        broker.take(output)
+        output.forEachNews { broker.take($0) }
         for event in output.events { heed(event) }
     }
 
@@ -264,7 +264,7 @@ final class SimulatedProcess {
     func ticked() {
         simulation.setVolume(of: node) { $0.knownStores = shard.knownStores }
         announce()
-        broker.loop.tick(now: now)
+        broker.take(.tick(now))
         clients.tick()
         receiveDigests()
         setNeedsFlush()
@@ -293,7 +293,7 @@ final class SimulatedProcess {
         guard links[peer] === link else { return }
         loop(after: .zero) { [unowned self] in
             shard.setBackedUp(peer, false, now: now)
-            broker.loop.linkDrained(peer)
+            broker.take(.linkDrained(peer))
             setNeedsFlush()
         }
     }
@@ -353,12 +353,12 @@ final class SimulatedProcess {
             simulation.trace.note(node, "up", UInt64(peer.rawValue), UInt64(incarnation.rawValue))
             if let link = links[peer], link.other(than: self).shard.incarnation < incarnation { linkDown(link) }
             shard.nodeUp(peer, incarnation, now: now)
-            broker.loop.nodeUp(peer, incarnation: incarnation)
+            broker.take(.nodeUp(peer))
         case .suspected(let peer, let reason):
             simulation.trace.tell("\(node) suspects \(peer): \(reason)")
             simulation.trace.note(node, "suspects", UInt64(peer.rawValue), 0)
             shard.nodeSuspected(peer, hasEnded: reason.isEnd, now: now)
-            broker.loop.nodeDown(peer)
+            broker.take(.nodeDown(peer))
         case .stalled(let time):
             simulation.trace.note(node, "stalled", time.nanoseconds, 0)
             shard.nodeStalled(now: now)

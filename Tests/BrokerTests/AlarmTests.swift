@@ -3,6 +3,7 @@ import Broker
 import LogStore
 import Primitives
 import QuorumQueue
+import Replication
 import Testing
 import Topology
 
@@ -174,13 +175,13 @@ import Topology
         let cluster = cluster(3)
         let clients = (1...3).map { client(cluster, node: $0) }
         observe(cluster, 2, AlarmTests.fine)
-        cluster[2].broker.observe(logSpace: .short)
+        cluster[2].broker.take(.logSpaceChanged(.short))
         cluster.run()
         for client in clients {
             client.publish("a", key: "nowhere")
             #expect(reasons(client) == ["low on disk"] && !client.isReading)
         }
-        cluster[2].broker.observe(logSpace: .sufficient)
+        cluster[2].broker.take(.logSpaceChanged(.sufficient))
         cluster.run()
         for client in clients { #expect(client.hear() == ["connection.unblocked"] && client.isReading) }
     }
@@ -206,7 +207,7 @@ import Topology
         cluster.reset(1, 2)
         #expect(client.hear() == ["connection.unblocked"] && client.isReading)
         #expect(cluster[1].broker.resources(of: NodeID(2)) == nil)
-        cluster[2].broker.nodeUp(NodeID(1), incarnation: Incarnation(1))
+        cluster[2].broker.take(.nodeUp(NodeID(1)))
         cluster.run()
         client.publish("a", key: "nowhere")
         #expect(client.hear() == ["connection.blocked"] && !client.isReading)
@@ -229,7 +230,7 @@ import Topology
         let cluster = cluster(2)
         observe(cluster, 2, AlarmTests.low)
         cluster.reset(1, 2)
-        cluster[1].broker.nodeUp(NodeID(2), incarnation: Incarnation(1))
+        cluster[1].broker.take(.nodeUp(NodeID(2)))
         cluster.run()
         #expect(cluster[1].broker.alarmedNodes == [NodeID(2)])
     }

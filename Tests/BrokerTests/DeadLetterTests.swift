@@ -2,6 +2,7 @@ import AMQP
 import Broker
 import Primitives
 import QuorumQueue
+import Replication
 import Testing
 import Topology
 
@@ -21,7 +22,7 @@ import Topology
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true, arguments: arguments)))
         client.send(.queueDeclare(QueueDeclare(queue: "dead", durable: true)))
         cluster.configure("q") { $0.hasDeadLetterExchange = true }
-        if let group = cluster.group("q") { cluster[1].broker.publishDeadLetters(of: group) }
+        if let group = cluster.group("q") { cluster[1].broker.take(.deadLettersWait(group)) }
         cluster.run()
     }
 

@@ -4,6 +4,7 @@ import NIOCore
 import NIOPosix
 import Primitives
 import QuorumQueue
+import Replication
 import Testing
 import Topology
 
@@ -139,7 +140,7 @@ import Topology
     @Test func changesAreAnsweredOnceAllLoopsKnow() {
         let cluster = FakeCluster(loops: 3)
         var isAnswered = false
-        cluster[1].brokers.topologyChanged(by: [])
+        cluster[1].brokers.take(.topologyStepped([]))
         cluster[1].brokers.whenAllKnow { isAnswered = true }
         cluster[1].brokers.flush()
         #expect(!isAnswered)

@@ -47,7 +47,7 @@ final class FakeCluster {
         nodes = (1...count).map { FakeNode(NodeID($0), self) }
         for node in nodes { node.start(configuration, loops: loops) }
         for node in nodes where loops > 1 {
-            for other in nodes where other !== node { node.brokers.nodeUp(other.nodeID, incarnation: Incarnation(1)) }
+            for other in nodes where other !== node { node.brokers.take(.nodeUp(other.nodeID)) }
         }
         let hash = PasswordHash(password: "guest", salt: 7)
         change(
@@ -95,7 +95,7 @@ final class FakeCluster {
             let mail = gatewayMail
             gatewayMail = []
             for (from, to, payload) in mail {
-                self[Int(to.node.rawValue)].brokers.gatewayMessage(from: from, payload, for: to.shard)
+                self[Int(to.node.rawValue)].brokers.take(.gatewayMessage(payload, from: from, loop: to.shard))
                 isQuiet = false
             }
             if isQuiet && !waitAMoment() { return }
@@ -118,7 +118,7 @@ final class FakeCluster {
             let passed = TimeAmount.nanoseconds(Int64((next - now).nanoseconds))
             now = next
             for node in nodes {
-                node.brokers.tick(now: now)
+                node.brokers.take(.tick(now))
                 node.eventLoop.advanceTime(by: passed)
             }
             run()
@@ -128,7 +128,7 @@ final class FakeCluster {
     /// Lets time pass without a tick: the processes stand still.
     func stall(_ milliseconds: UInt64) {
         now = now + .milliseconds(milliseconds)
-        for node in nodes { node.brokers.tick(now: now) }
+        for node in nodes { node.brokers.take(.tick(now)) }
         run()
     }
 
@@ -168,7 +168,7 @@ final class FakeCluster {
                     host(applied.changes)
                     each.broker.topologyChanged(applied.changes)
                 }
-                each.brokers.topologyChanged(by: [.entry(entry)])
+                each.brokers.take(.topologyStepped([.entry(entry)]))
             }
             node.brokers.whenAllKnow { completion(.success(outcome)) }
         }
@@ -187,7 +187,7 @@ final class FakeCluster {
             case .queueDeleted(let record):
                 guard queues.removeValue(forKey: record.group) != nil else { continue }
                 for node in nodes {
-                    node.brokers.received(.groupGone, group: record.group, from: nodes[0].nodeID, for: nil)
+                    node.brokers.take(.leaderMessage(.groupGone, group: record.group, from: nodes[0].nodeID, loop: nil))
                 }
             default: break
             }
@@ -211,7 +211,7 @@ final class FakeCluster {
         queue.port.lead(term: queue.term)
         append(.noop, CommandBatch(headers: Bytes(), bodies: Bytes(), commandCount: 0), group, queue)
         queue.port.caughtUp(machine: queue.machine)
-        for each in nodes { each.brokers.leaderChanged(group, node: node, term: queue.term) }
+        for each in nodes { each.brokers.take(.leaderChanged(group, node, queue.term)) }
     }
 
     /// Gives a queue rules, as its leader does.
@@ -239,7 +239,7 @@ final class FakeCluster {
         queue.leader = nil
         queue.inbox = []
         queue.term = queue.term.next
-        for each in nodes { each.brokers.leaderChanged(group, node: nil, term: queue.term) }
+        for each in nodes { each.brokers.take(.leaderChanged(group, nil, queue.term)) }
     }
 
     func deliver(_ message: ClientMessage, _ group: GroupID, from: NodeID, to node: NodeID) {
@@ -267,7 +267,8 @@ final class FakeCluster {
         queue.port.flush(from: &source, isBackedUp: { _ in false }, into: &out)
         if queue.losesAnswers { return !inbox.isEmpty }
         for (gateway, message) in out {
-            self[Int(gateway.node.rawValue)].brokers.received(message, group: group, from: leader, for: gateway.shard)
+            self[Int(gateway.node.rawValue)].brokers.take(
+                .leaderMessage(message, group: group, from: leader, loop: gateway.shard))
         }
         return !inbox.isEmpty || !out.isEmpty
     }
@@ -307,8 +308,8 @@ final class FakeCluster {
             ($0.from == self[a].nodeID && $0.to.node == self[b].nodeID)
                 || ($0.from == self[b].nodeID && $0.to.node == self[a].nodeID)
         }
-        self[a].brokers.linkReset(self[b].nodeID)
-        self[b].brokers.linkReset(self[a].nodeID)
+        self[a].brokers.take(.linkReset(self[b].nodeID))
+        self[b].brokers.take(.linkReset(self[a].nodeID))
     }
 }
 

@@ -2,6 +2,7 @@ import AMQP
 import Broker
 import Primitives
 import QuorumQueue
+import Replication
 import Testing
 
 /// After an outage all queue clients have something to send at once; the link to the leader takes so much a tick.
@@ -44,7 +45,7 @@ import Testing
         cluster.tick(2_000)
         #expect(ready(cluster) == [1, 1, 1, 1] && cluster[1].mostForwarded == 0)
         cluster[1].linkRoom = Int.max
-        cluster[1].broker.linkDrained(NodeID(2))
+        cluster[1].broker.take(.linkDrained(NodeID(2)))
         cluster.run()
         #expect(ready(cluster) == [4, 4, 4, 4])
     }

@@ -3,6 +3,7 @@ import Broker
 import Primitives
 import QueueClient
 import QuorumQueue
+import Replication
 import Testing
 import Topology
 
@@ -72,7 +73,7 @@ import Topology
         let (cluster, client, old) = startWithSuccessor()
         client.send(method)
         #expect(client.hear() == [])
-        cluster[2].brokers.received(.groupGone, group: try #require(old), from: NodeID(1), for: nil)
+        cluster[2].brokers.take(.leaderMessage(.groupGone, group: try #require(old), from: NodeID(1), loop: nil))
         #expect(client.hear() == [answer])
         // The old one was exclusive to somebody else.
         let (_, another, _) = startWithSuccessor(exclusive: true)
@@ -97,7 +98,7 @@ import Topology
             return isSo
         }
         client.send(.basicGet(BasicGet(queue: "q")))
-        cluster[2].brokers.received(.groupGone, group: try #require(old), from: NodeID(1), for: nil)
+        cluster[2].brokers.take(.leaderMessage(.groupGone, group: try #require(old), from: NodeID(1), loop: nil))
         #expect(client.hear() == ["channel.close 404 NOT_FOUND - no queue 'q' in vhost '/'"])
     }
 

@@ -1,6 +1,7 @@
 import AMQP
 import Broker
 import Primitives
+import Replication
 import Testing
 import Topology
 
@@ -203,7 +204,7 @@ import Topology
             var bytes = (0..<Int(random.next(below: 40))).map { _ in UInt8(truncatingIfNeeded: random.next()) }
             if !bytes.isEmpty { bytes[0] = GatewayMessage.version }
             if bytes.count > 1 { bytes[1] = UInt8(random.next(below: 14)) }
-            cluster[1].broker.gatewayMessage(from: NodeID(2), Bytes(bytes))
+            cluster[1].broker.take(.gatewayMessage(Bytes(bytes), from: NodeID(2), loop: 0))
         }
         cluster.run()
         #expect(cluster[1].broker.resources(of: NodeID(2)) == nil)

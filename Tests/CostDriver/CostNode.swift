@@ -60,7 +60,7 @@ final class CostNode {
             links[member.node] = Link()
             shard.linkUp(identity, now: cluster.now)
             shard.nodeUp(member.node, identity.incarnation, now: cluster.now)
-            broker.nodeUp(member.node, incarnation: identity.incarnation)
+            broker.take(.nodeUp(member.node))
         }
         needsFlush = true
     }
@@ -95,7 +95,7 @@ final class CostNode {
     /// Lets time pass.
     func tick() {
         shard.tick(now: cluster.now)
-        broker.tick(now: cluster.now)
+        broker.take(.tick(cluster.now))
         announce()
         needsFlush = true
     }
@@ -129,16 +129,13 @@ final class CostNode {
             default: break
             }
         }
-        for change in output.leaderChanges where change.group != .topology {
-            broker.leaderChanged(change.group, node: change.leader, term: change.term)
+        output.forEachNews { news in
+            broker.take(news)
+            guard case .topologyApplied(let applied) = news else { return }
+            for one in applied where one.request.node == nodeID {
+                completions.removeValue(forKey: one.request.counter)?(.success(one.outcome))
+            }
         }
-        for applied in output.topologyApplied {
-            if !applied.changes.isEmpty { broker.topologyChanged(applied.changes) }
-            guard applied.request.node == nodeID else { continue }
-            completions.removeValue(forKey: applied.request.counter)?(.success(applied.outcome))
-        }
-        for (group, node, _, message) in output.leaderMessages { broker.received(message, group: group, from: node) }
-        for (node, _, payload) in output.gatewayMessages { broker.gatewayMessage(from: node, payload) }
     }
 
     private func writeLog() throws {

@@ -1,7 +1,7 @@
 package import Logging
 package import NIOCore
 package import Primitives
-package import QueueClient
+import QueueClient
 package import Replication
 
 /// The brokers of all event loops of a node, for what the node learns on the main one: the broker there hears of it at
@@ -59,12 +59,6 @@ package final class BrokerLoops {
 
     // MARK: Ticks
 
-    /// Lets time pass.
-    package func tick(now: Instant) {
-        main.tick(now: now)
-        tell(.tick(now))
-    }
-
     /// Everything that the brokers gathered leaves.
     package func flush() {
         while let first = answers.first, links.allSatisfy({ $0.followed >= first.after }) {
@@ -89,58 +83,28 @@ package final class BrokerLoops {
 
     // MARK: What the node learns
 
-    /// See `BrokerLoop`.
-    package func leaderChanged(_ group: GroupID, node: NodeID?, term: Term) {
-        main.leaderChanged(group, node: node, term: term)
-        tell(.leaderChanged(group, node, term))
-    }
-
-    /// A message of a queue's leader to one loop, or to all when `shard` is nil.
-    package func received(_ message: LeaderMessage, group: GroupID, from node: NodeID, for shard: UInt16?) {
-        if shard ?? 0 == 0 { main.received(message, group: group, from: node) }
-        guard shard != 0 else { return }
-        let news = LoopNews.leaderMessage(message, group: group, from: node)
-        if let shard { link(to: shard)?.tell(news) } else { tell(news) }
-    }
-
-    /// The node's copy of the topology has taken these steps; the other loops' copies follow.
-    package func topologyChanged(by steps: [TopologyStep]) {
-        guard !links.isEmpty else { return }
-        toldSteps += 1
-        tell(.topology(steps, members: main.node.members))
+    /// Tells the loops that it is for.
+    package func take(_ news: NodeNews) {
+        switch news {
+        case .leaderMessage(_, _, _, let loop?), .gatewayMessage(_, _, let loop):
+            if loop == 0 { main.take(news) } else { link(to: loop)?.tell(.node(news)) }
+        case .tick, .leaderChanged, .leaderMessage, .nodeUp, .nodeDown, .linkReset:
+            main.take(news)
+            tell(.node(news))
+        case .topologyStepped(let steps):
+            guard !links.isEmpty else { return }
+            toldSteps += 1
+            tell(.topology(steps, members: main.node.members))
+        // The others have copies of the topology and windows of their own.
+        case .topologyApplied, .topologyExpired, .metadataAnswer, .deadLettersWait, .linkDrained, .logSpaceChanged:
+            main.take(news)
+        }
     }
 
     /// Answers whoever asked for a change of the topology once all loops know it: a client that hears of a new queue
     /// may publish to it at once by another connection.
     package func whenAllKnow(_ answer: @escaping () -> Void) {
         if links.isEmpty { answer() } else { answers.append((toldSteps, answer)) }
-    }
-
-    /// What the broker of an event loop of this node or another sent to one here.
-    package func gatewayMessage(from node: NodeID, _ payload: Bytes, for shard: UInt16) {
-        if shard == 0 {
-            main.gatewayMessage(from: node, payload)
-        } else {
-            link(to: shard)?.tell(.gatewayMessage(payload, from: node))
-        }
-    }
-
-    /// See `BrokerLoop`.
-    package func nodeUp(_ node: NodeID, incarnation: Incarnation) {
-        main.nodeUp(node, incarnation: incarnation)
-        tell(.nodeUp(node, incarnation))
-    }
-
-    /// See `BrokerLoop`.
-    package func nodeDown(_ node: NodeID) {
-        main.nodeDown(node)
-        for link in links { link.lost(node, isDown: true) }
-    }
-
-    /// See `BrokerLoop`.
-    package func linkReset(_ node: NodeID) {
-        main.linkReset(node)
-        for link in links { link.lost(node, isDown: false) }
     }
 }
 

@@ -94,40 +94,37 @@ final class ClientLoop {
     private func take(_ news: LoopNews) {
         guard let broker else { return }
         switch news {
-        case .tick(let now): broker.tick(now: now)
-        case .leaderChanged(let group, let leader, let term): broker.leaderChanged(group, node: leader, term: term)
-        case .leaderMessage(let message, let group, let sender): broker.received(message, group: group, from: sender)
+        case .node(let news):
+            noteLinks(news)
+            broker.take(news)
         case .topology(let steps, let members):
             self.members = members
             for step in steps { follow(step, broker) }
             ask(.followed)
         case .proposed(let proposal, let result): completions.removeValue(forKey: proposal)?(result)
         case .metadataConfirmed(let question, let isCurrent): uncertain.removeValue(forKey: question)?(isCurrent)
-        case .gatewayMessage(let payload, let sender): broker.gatewayMessage(from: sender, payload)
-        case .nodeUp(let node, let incarnation):
-            nodesUp.insert(node)
-            broker.nodeUp(node, incarnation: incarnation)
-        case .nodeDown(let node):
-            nodesUp.remove(node)
-            linkAges[node, default: 0] += 1
-            broker.nodeDown(node)
-        case .linkReset(let node):
-            linkAges[node, default: 0] += 1
-            broker.linkReset(node)
         case .taken(let bytes, let node):
             let before = waiting[node, default: 0]
             waiting[node] = before - bytes
-            if before >= ClientLoop.window { broker.linkDrained(node) }
+            if before >= ClientLoop.window { broker.take(.linkDrained(node)) }
         case .alarm(let reason): broker.setAlarm(reason)
+        }
+    }
+
+    private func noteLinks(_ news: NodeNews) {
+        switch news {
+        case .nodeUp(let node): nodesUp.insert(node)
+        case .nodeDown(let node):
+            nodesUp.remove(node)
+            linkAges[node, default: 0] += 1
+        case .linkReset(let node): linkAges[node, default: 0] += 1
+        default: break
         }
     }
 
     private func follow(_ step: TopologyStep, _ broker: BrokerLoop) {
         switch step {
-        case .entry(let entry):
-            for applied in topology.apply(entry) where !applied.changes.isEmpty {
-                broker.topologyChanged(applied.changes)
-            }
+        case .entry(let entry): broker.take(.topologyApplied(topology.apply(entry)))
         case .replaced(let newer):
             let changes = topology.changes(to: newer)
             topology = newer

@@ -3,6 +3,7 @@ import NIOCore
 import Primitives
 import QueueClient
 import QuorumQueue
+import Replication
 import Topology
 
 /// The main loop's end of the way to one client loop: does what that loop wants of the node, and tells it what the node
@@ -54,13 +55,15 @@ final class LoopLink {
     // MARK: Telling
 
     /// Tells the client loop at the end of the tick.
-    func tell(_ one: LoopNews) { news.append(one) }
-
-    /// A node is down, or the link to it was lost: so is what the client loop sent there until it hears of it.
-    func lost(_ node: NodeID, isDown: Bool) {
-        linkAges[node, default: 0] += 1
-        for parcel in held.removeValue(forKey: node) ?? Ring() { count(parcel, for: node) }
-        tell(isDown ? .nodeDown(node) : .linkReset(node))
+    func tell(_ one: LoopNews) {
+        switch one {
+        case .node(.nodeDown(let node)), .node(.linkReset(let node)):
+            // What the client loop sends there until it hears of it is lost, too.
+            linkAges[node, default: 0] += 1
+            for parcel in held.removeValue(forKey: node) ?? Ring() { count(parcel, for: node) }
+        default: break
+        }
+        news.append(one)
     }
 
     /// The end of a tick: everything told leaves.
@@ -106,7 +109,7 @@ final class LoopLink {
             node.confirmMetadata { [weak self] in self?.tell(.metadataConfirmed(question, $0)) }
         case .findLeader(let group):
             let (leader, term) = node.leader(of: group)
-            tell(.leaderChanged(group, leader, term))
+            tell(.node(.leaderChanged(group, leader, term)))
         }
     }
 

@@ -6,20 +6,12 @@ import Topology
 
 /// What the node's main loop tells a client loop, in the order in which the node learned it.
 enum LoopNews: Sendable {
-    /// Some time has passed.
-    case tick(Instant)
-    case leaderChanged(GroupID, NodeID?, Term)
-    case leaderMessage(LeaderMessage, group: GroupID, from: NodeID)
+    case node(NodeNews)
     case topology([TopologyStep], members: [NodeID])
     /// What became of a change that the client loop proposed; behind the topology that has it.
     case proposed(UInt64, Result<TopologyOutcome, ProposeFailure>)
     /// The answer to a `LoopRequest.confirmMetadata`, behind the topology that it is about.
     case metadataConfirmed(UInt64, Bool)
-    case gatewayMessage(Bytes, from: NodeID)
-    case nodeUp(NodeID, Incarnation)
-    case nodeDown(NodeID)
-    /// The link to a node was lost with what was on its way.
-    case linkReset(NodeID)
     /// Bytes for a node that wait on the main loop no longer.
     case taken(Int, for: NodeID)
     /// Why publishers have to wait, or that they need not.

@@ -1,5 +1,5 @@
 import CRelease
-public import LogStore
+import LogStore
 public import Logging
 public import NIOCore
 public import Primitives
@@ -39,9 +39,9 @@ public final class NodeBroker {
     private let defaults: TopologyBootstrap
     private let onFailure: (String) -> Void
     private let onRestart: (String) -> Void
-    private var completions: [UInt64: (Result<TopologyOutcome, ProposeFailure>) -> Void] = [:]
-    /// Who waits for a question about the metadata that leaves with the tick: it is the same for all.
-    private var uncertain: [(Bool) -> Void] = []
+    private lazy var requests = MetadataRequests(replication.shard, node: self) { [unowned self] in
+        brokers?.whenAllKnow($0)
+    }
     private(set) var isAnnounced = false
     private var isAnnouncing = false
     private var isBootstrapping = false
@@ -142,28 +142,16 @@ extension NodeBroker: BrokerNode {
     public func propose(
         _ command: TopologyCommand, completion: @escaping (Result<TopologyOutcome, ProposeFailure>) -> Void
     ) {
-        completions[replication.propose(command).counter] = completion
+        requests.propose(command, completion)
     }
 
     /// See `BrokerNode`.
-    public func confirmMetadata(_ completion: @escaping (Bool) -> Void) {
-        uncertain.append(completion)
-        setNeedsFlush()
-    }
-
-    private func askForMetadata() {
-        guard !uncertain.isEmpty else { return }
-        let waiting = uncertain
-        uncertain = []
-        replication.confirmMetadata { [weak self] isCurrent in
-            self?.brokers?.whenAllKnow { for completion in waiting { completion(isCurrent) } }
-        }
-    }
+    public func confirmMetadata(_ completion: @escaping (Bool) -> Void) { requests.confirm(completion) }
 
     /// See `BrokerNode`.
     public func sendToGateway(_ gateway: GatewayID, _ payload: Bytes) {
         if gateway.node == nodeID {
-            brokers?.gatewayMessage(from: nodeID, payload, for: gateway.shard)
+            brokers?.take(.gatewayMessage(payload, from: nodeID, loop: gateway.shard))
             setNeedsFlush()
         } else {
             replication.sendToGateway(gateway, payload)
@@ -203,78 +191,24 @@ extension NodeBroker: ReplicationNodeDelegate {
     /// Everything that the brokers gathered leaves.
     public func flush(now: Instant) {
         brokers?.flush()
-        askForMetadata()
+        requests.flush()
     }
 
     /// The other event loops hear what the tick brought.
     public func flushed() { brokers?.flushed() }
 
-    /// Announces this node until the cluster knows it; heartbeats and timeouts of clients.
-    public func tick(now: Instant) {
-        announce()
-        noteReadiness()
-        brokers?.tick(now: now)
-    }
-
-    /// Tells the queue clients.
-    public func leaderChanged(group: GroupID, leader: NodeID?, term: Term) {
-        if group == .topology {
+    /// Tells the brokers, and announces this node until the cluster knows it.
+    public func take(_ news: NodeNews) {
+        switch news {
+        case .tick:
             announce()
-        } else {
-            brokers?.leaderChanged(group, node: leader, term: term)
+            noteReadiness()
+        case .leaderChanged(.topology, _, _): return announce()
+        default: break
         }
+        brokers?.take(news)
+        requests.take(news)
     }
-
-    /// Hands a leader's message to its queue client.
-    public func received(_ message: LeaderMessage, group: GroupID, from node: NodeID, for loop: UInt16?) {
-        brokers?.received(message, group: group, from: node, for: loop)
-    }
-
-    /// Lets the other event loops' copies follow.
-    public func topologyChanged(by steps: [TopologyStep]) { brokers?.topologyChanged(by: steps) }
-
-    /// Tells the broker what changed, and whoever proposed it.
-    public func topologyApplied(_ applied: [TopologyApplied]) {
-        for one in applied where !one.changes.isEmpty { loop?.topologyChanged(one.changes) }
-        var answers: [() -> Void] = []
-        for one in applied where one.request.node == nodeID && one.request.incarnation == incarnation {
-            guard let completion = completions.removeValue(forKey: one.request.counter) else { continue }
-            answers.append { completion(.success(one.outcome)) }
-        }
-        guard !answers.isEmpty else { return }
-        // What is answered holds everywhere: its client may go on through another node.
-        replication.awaitFollowers { [weak self] in
-            self?.brokers?.whenAllKnow { for answer in answers { answer() } }
-        }
-    }
-
-    /// Tells the proposer that nothing was applied in time.
-    public func topologyExpired(_ counter: UInt64) {
-        completions.removeValue(forKey: counter)?(.failure(.unavailable))
-    }
-
-    /// Hands over what another node's broker sent.
-    public func gatewayMessage(from node: NodeID, _ payload: Bytes, for loop: UInt16) {
-        brokers?.gatewayMessage(from: node, payload, for: loop)
-    }
-
-    /// Has the queue's dead letters published.
-    public func deadLettersWait(in group: GroupID) { loop?.publishDeadLetters(of: group) }
-
-    /// Tells the brokers.
-    public func nodeUp(_ node: NodeID, _ incarnation: Incarnation) { brokers?.nodeUp(node, incarnation: incarnation) }
-
-    /// Tells the brokers.
-    public func nodeDown(_ node: NodeID) { brokers?.nodeDown(node) }
-
-    /// Tells the brokers.
-    public func linkReset(_ node: NodeID) { brokers?.linkReset(node) }
-
-    /// Lets what waited for the link go on.
-    public func linkDrained(_ node: NodeID) { loop?.linkDrained(node) }
-
-    /// Raises or clears the disk alarm at once.
-    public func logSpaceChanged(_ space: LogSpace) { loop?.observe(logSpace: space) }
 
     /// Ends the process through `onFailure`.
     public func failed(_ reason: String) { onFailure(reason) }

@@ -215,7 +215,7 @@ extension ReplicationNode: PeerLinksDelegate {
     public func linkDown(_ node: NodeID, reason: LinkDownReason) {
         formation?.forget(node)
         shard.linkDown(node, now: .now)
-        delegate?.linkReset(node)
+        delegate?.take(.linkReset(node))
         setNeedsFlush()
     }
 
@@ -228,7 +228,7 @@ extension ReplicationNode: PeerLinksDelegate {
     /// A link that had too much to send can take more.
     public func linkDrained(_ node: NodeID) {
         shard.setBackedUp(node, false, now: .now)
-        delegate?.linkDrained(node)
+        delegate?.take(.linkDrained(node))
         setNeedsFlush()
     }
 
@@ -239,11 +239,11 @@ extension ReplicationNode: PeerLinksDelegate {
             case .up(let node, let incarnation):
                 shard.journal.note(.nodeUp(node, incarnation), at: .now)
                 shard.nodeUp(node, incarnation, now: .now)
-                delegate?.nodeUp(node, incarnation)
+                delegate?.take(.nodeUp(node))
             case .suspected(let node, let reason):
                 shard.journal.note(.nodeSuspected(node, reason), at: .now)
                 shard.nodeSuspected(node, hasEnded: reason.isEnd, now: .now)
-                delegate?.nodeDown(node)
+                delegate?.take(.nodeDown(node))
             case .stalled(let time):
                 shard.journal.note(.stoodStill(time), at: .now)
                 shard.nodeStalled(now: .now)

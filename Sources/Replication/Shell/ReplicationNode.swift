@@ -6,7 +6,7 @@ public import PeerLink
 public import Primitives
 public import QueueClient
 public import QuorumQueue
-public import Topology
+import Topology
 
 /// What the owner of a `ReplicationNode` is told; every call is made on the node's event loop.
 public protocol ReplicationNodeDelegate: AnyObject {
@@ -14,27 +14,7 @@ public protocol ReplicationNodeDelegate: AnyObject {
     func flush(now: Instant)
     /// The tick is over, and everything was told that it brought.
     func flushed()
-    /// Some time has passed.
-    func tick(now: Instant)
-    func leaderChanged(group: GroupID, leader: NodeID?, term: Term)
-    /// A message for the queue client of one event loop, or of all when `loop` is nil.
-    func received(_ message: LeaderMessage, group: GroupID, from node: NodeID, for loop: UInt16?)
-    /// How the topology changed; `topologyApplied` follows.
-    func topologyChanged(by steps: [TopologyStep])
-    func topologyApplied(_ applied: [TopologyApplied])
-    /// A change that this node proposed found no leader in time.
-    func topologyExpired(_ counter: UInt64)
-    func gatewayMessage(from node: NodeID, _ payload: Bytes, for loop: UInt16)
-    /// A queue led here has dead letters that nobody takes.
-    func deadLettersWait(in group: GroupID)
-    func nodeUp(_ node: NodeID, _ incarnation: Incarnation)
-    func nodeDown(_ node: NodeID)
-    /// The data connection to a node is gone, with what was on its way.
-    func linkReset(_ node: NodeID)
-    /// The data connection to a node can take more again.
-    func linkDrained(_ node: NodeID)
-    /// The node log begins or ceases to lack space.
-    func logSpaceChanged(_ space: LogSpace)
+    func take(_ news: NodeNews)
     /// The node cannot go on: its disk failed, or its store does not belong to the cluster. The process must end.
     func failed(_ reason: String)
     /// The node goes on when its process is started anew, which finds on the disk what to do.
@@ -78,8 +58,6 @@ public final class ReplicationNode {
 
     /// Who waits for answers about images.
     var imageQuestions: [UInt64: (QueueImageAnswer) -> Void] = [:]
-    /// Who waits for answers about the copies of the metadata.
-    private var metadataQuestions: [UInt64: (Bool) -> Void] = [:]
 
     /// When this start of the node began.
     public let startedAt = Instant.now
@@ -176,20 +154,7 @@ public final class ReplicationNode {
         for (question, answer) in output.images { imageQuestions.removeValue(forKey: question)?(answer) }
         for work in output.snapshotWork { perform(work) }
         for event in output.events { report(event) }
-        for change in output.leaderChanges {
-            delegate?.leaderChanged(group: change.group, leader: change.leader, term: change.term)
-        }
-        if !output.topologySteps.isEmpty { delegate?.topologyChanged(by: output.topologySteps) }
-        if !output.topologyApplied.isEmpty { delegate?.topologyApplied(output.topologyApplied) }
-        for counter in output.topologyExpired { delegate?.topologyExpired(counter) }
-        for (question, isSo) in output.metadataAnswers { metadataQuestions.removeValue(forKey: question)?(isSo) }
-        for (group, node, loop, message) in output.leaderMessages {
-            delegate?.received(message, group: group, from: node, for: loop)
-        }
-        for (node, loop, payload) in output.gatewayMessages {
-            delegate?.gatewayMessage(from: node, payload, for: loop)
-        }
-        for group in output.deadLettersWaiting { delegate?.deadLettersWait(in: group) }
+        if let delegate { output.forEachNews { delegate.take($0) } }
     }
 
     private func read(_ request: ReadRequest) {
@@ -249,7 +214,7 @@ public final class ReplicationNode {
                 "the disk is full: the log waits for room, and nothing is stored here until there is some",
                 metadata: metadata)
         }
-        delegate?.logSpaceChanged(space)
+        delegate?.take(.logSpaceChanged(space))
         setNeedsFlush()
     }
 
@@ -292,7 +257,7 @@ public final class ReplicationNode {
     }
 
     private func ticked() {
-        delegate?.tick(now: .now)
+        delegate?.take(.tick(.now))
         if configuration.mayHaveJoiners { watchJoiners() }
         if !isWaitingTold, let formation, Instant.now - startedAt >= ReplicationNode.formationPatience {
             isWaitingTold = true
@@ -395,23 +360,10 @@ public final class ReplicationNode {
         setNeedsFlush()
     }
 
-    /// Proposes a change of the metadata; the answer is `topologyApplied` or `topologyExpired`.
-    public func propose(_ command: TopologyCommand) -> TopologyRequestID {
+    /// Proposes a change of the metadata; the answer is `NodeNews.topologyApplied` or `topologyExpired`.
+    func propose(_ command: TopologyCommand) -> TopologyRequestID {
         defer { setNeedsFlush() }
         return shard.propose(command, now: .now)
-    }
-
-    /// Asks whether the metadata here show all that any node has answered before; `answer` gets false when nobody could
-    /// tell in time.
-    public func confirmMetadata(_ answer: @escaping (Bool) -> Void) {
-        metadataQuestions[shard.confirmMetadata(now: .now)] = answer
-        setNeedsFlush()
-    }
-
-    /// Calls `answer` when the nodes that are heard have applied all metadata that are applied here, or after a second.
-    public func awaitFollowers(_ answer: @escaping () -> Void) {
-        metadataQuestions[shard.awaitFollowers(now: .now)] = { _ in answer() }
-        setNeedsFlush()
     }
 
     /// Sends bytes to the broker of another node's event loop; lost with the link.

@@ -1,0 +1,49 @@
+public import LogStore
+public import Primitives
+public import QueueClient
+public import Topology
+
+/// What a node tells its event loops, in the order in which it learned it.
+public enum NodeNews: Sendable {
+    /// Some time has passed.
+    case tick(Instant)
+    /// A group has another leader, or none that is known.
+    case leaderChanged(GroupID, NodeID?, Term)
+    /// For the queue client of one event loop, or of all when `loop` is nil.
+    case leaderMessage(LeaderMessage, group: GroupID, from: NodeID, loop: UInt16?)
+    /// How the topology changed, for those who keep a copy; `topologyApplied` follows.
+    case topologyStepped([TopologyStep])
+    case topologyApplied([TopologyApplied])
+    /// The change that this node proposed under this counter found no leader in time.
+    case topologyExpired(UInt64)
+    /// What `Shard.confirmMetadata` or `Shard.awaitFollowers` asked is so, or was not known in time.
+    case metadataAnswer(question: UInt64, isSo: Bool)
+    /// From the broker of an event loop, here or on another node.
+    case gatewayMessage(Bytes, from: NodeID, loop: UInt16)
+    /// A queue led here has dead letters that nobody takes.
+    case deadLettersWait(GroupID)
+    case nodeUp(NodeID)
+    case nodeDown(NodeID)
+    /// The link to a node is gone, with what was on its way. Nothing of the next link comes before this.
+    case linkReset(NodeID)
+    /// The link to a node can take more again.
+    case linkDrained(NodeID)
+    /// The node log begins or ceases to lack space.
+    case logSpaceChanged(LogSpace)
+}
+
+extension ShardOutput {
+    /// What the tick brought for the event loops.
+    public func forEachNews(_ take: (NodeNews) -> Void) {
+        for (group, leader, term) in leaderChanges { take(.leaderChanged(group, leader, term)) }
+        if !topologySteps.isEmpty { take(.topologyStepped(topologySteps)) }
+        if !topologyApplied.isEmpty { take(.topologyApplied(topologyApplied)) }
+        for counter in topologyExpired { take(.topologyExpired(counter)) }
+        for (question, isSo) in metadataAnswers { take(.metadataAnswer(question: question, isSo: isSo)) }
+        for (group, node, loop, message) in leaderMessages {
+            take(.leaderMessage(message, group: group, from: node, loop: loop))
+        }
+        for (node, loop, payload) in gatewayMessages { take(.gatewayMessage(payload, from: node, loop: loop)) }
+        for group in deadLettersWaiting { take(.deadLettersWait(group)) }
+    }
+}
