@@ -1,66 +1,66 @@
-public import Primitives
-public import Topology
+package import Primitives
+package import Topology
 
 /// The limits and names of a broker. The defaults are RabbitMQ's where it has the same limit.
-public struct BrokerConfiguration: Sendable {
+package struct BrokerConfiguration: Sendable {
     /// `product` of the server properties.
-    public var product = "Warren"
+    package var product = "Warren"
     /// `version` of the server properties: `x.y.z`, since clients parse it to tell what a RabbitMQ server can do.
-    public var version = "4.3.0"
+    package var version = "4.3.0"
     /// `cluster_name` of the server properties.
-    public var clusterName = "warren"
+    package var clusterName = "warren"
     /// Largest frame offered to clients, in bytes, all of it counted; at least 8,192.
-    public var frameMax: UInt32 = 131_072
+    package var frameMax: UInt32 = 131_072
     /// Highest channel number offered to clients.
-    public var channelMax: UInt16 = 2_047
+    package var channelMax: UInt16 = 2_047
     /// Heartbeat offered to clients, in seconds; 0 turns heartbeats off.
-    public var heartbeatSeconds: UInt16 = 60
+    package var heartbeatSeconds: UInt16 = 60
     /// Time from accepting a socket to `connection.open`.
-    public var handshakeTimeout = Interval.seconds(10)
+    package var handshakeTimeout = Interval.seconds(10)
     /// Time a `connection.close` of ours waits for its answer before the socket is closed, and a socket that is to be
     /// closed for the client to read what is written.
-    public var closeTimeout = Interval.seconds(5)
+    package var closeTimeout = Interval.seconds(5)
     /// Largest message body, in bytes; a larger one closes its channel with 406.
-    public var maxMessageSize = 16 << 20
+    package var maxMessageSize = 16 << 20
     /// Time that a consumer has to acknowledge a delivery, unless it or its queue says otherwise; zero for ever.
-    public var consumerTimeout = Interval.seconds(30 * 60)
+    package var consumerTimeout = Interval.seconds(30 * 60)
     /// Consumers that a channel may have; nil for any number.
-    public var consumersPerChannel: Int?
+    package var consumersPerChannel: Int?
     /// How clients may prove who they are; `external` over TLS only.
-    public var authenticationMechanisms: Set<AuthenticationMechanism> = [.plain, .amqplain]
+    package var authenticationMechanisms: Set<AuthenticationMechanism> = [.plain, .amqplain]
     /// Whose name a client's certificate gives.
-    public var certificateLogin = CertificateLogin.distinguishedName
+    package var certificateLogin = CertificateLogin.distinguishedName
     /// Users that may only connect from the loopback interface.
-    public var loopbackUsers: Set<String> = ["guest"]
+    package var loopbackUsers: Set<String> = ["guest"]
     /// Members of a new quorum queue when `x-quorum-initial-group-size` does not say.
-    public var groupSize = 3
+    package var groupSize = 3
     /// The type of queues whose declaration names none, where their virtual host has no default.
-    public var defaultQueueType = QueueType.quorum
+    package var defaultQueueType = QueueType.quorum
     /// Time a `queue.declare` waits for the leader's counts before it answers with zeros.
-    public var countsTimeout = Interval.seconds(2)
+    package var countsTimeout = Interval.seconds(2)
     /// Time a consume, get or purge waits for the queue's leader before its channel is closed with 541.
-    public var operationTimeout = Interval.seconds(60)
+    package var operationTimeout = Interval.seconds(60)
     /// Bytes of frames kept back per channel while an operation of it is under way; beyond it reading stops.
-    public var deferredLimit = 1 << 20
+    package var deferredLimit = 1 << 20
     /// Bytes waiting for a socket above which auto-acknowledged deliveries to it are not settled any further.
-    public var outputHighWater = 1 << 20
+    package var outputHighWater = 1 << 20
     /// Bytes written to a socket that did not keep up, from which on deliveries to it wait in their queues.
-    public var backlogLimit = 16 << 20
+    package var backlogLimit = 16 << 20
     /// Deliveries to a consumer without acknowledgements that are not yet written to its socket.
-    public var autoAckWindow: UInt32 = 2_000
+    package var autoAckWindow: UInt32 = 2_000
     /// Connections accepted at most, on all event loops of the node.
-    public var connectionLimit = 20_000
+    package var connectionLimit = 20_000
     /// Event loops of the node that serve clients; they share its memory.
-    public var eventLoops = 1
+    package var eventLoops = 1
     /// Memory and disk space at which publishers have to wait.
-    public var resourceLimits = ResourceLimits()
+    package var resourceLimits = ResourceLimits()
 
     /// Where the exchange is that news of the cluster go to.
-    public var eventVirtualHost = "/"
+    package var eventVirtualHost = "/"
 
     /// Makes the broker lie once; for tests of the checkers.
-    public var sabotage: SabotageKind?
+    package var sabotage: SabotageKind?
 
     /// The defaults.
-    public init() {}
+    package init() {}
 }

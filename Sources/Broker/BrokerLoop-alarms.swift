@@ -1,7 +1,7 @@
 import AMQP
 import LogStore
 import Logging
-public import Primitives
+package import Primitives
 import QuorumQueue
 import Replication
 import Topology
@@ -13,7 +13,7 @@ extension BrokerLoop {
     private static let reportInterval = Interval.seconds(1)
 
     /// Takes a measurement of this node, and tells the other nodes. To be called a few times a second.
-    public func observe(_ reading: ResourceReading) {
+    package func observe(_ reading: ResourceReading) {
         let changed = monitor.observe(reading)
         note(changed)
         guard !changed.isEmpty || now - lastReport >= BrokerLoop.reportInterval else { return }
@@ -49,12 +49,12 @@ extension BrokerLoop {
     }
 
     /// A node's last measurement and its alarms; nil when it has not told since it could be reached.
-    public func resources(of node: NodeID) -> NodeResources? {
+    package func resources(of node: NodeID) -> NodeResources? {
         node == self.node.nodeID ? monitor.state : peerResources[node]
     }
 
     /// Nodes with an alarm, this one among them, in order.
-    public var alarmedNodes: [NodeID] {
+    package var alarmedNodes: [NodeID] {
         let peers = peerResources.filter { !$0.value.alarms.isEmpty }.map(\.key)
         return (monitor.state.alarms.isEmpty ? peers : peers + [node.nodeID]).sorted()
     }

@@ -1,15 +1,15 @@
-public import AMQP
-public import Primitives
-public import QuorumQueue
-public import Topology
+package import AMQP
+package import Primitives
+package import QuorumQueue
+package import Topology
 
 /// What operators ask of a broker, besides the snapshots.
 extension BrokerLoop {
     /// Users that may only come from the loopback interface.
-    public var loopbackUsers: Set<String> { configuration.loopbackUsers }
+    package var loopbackUsers: Set<String> { configuration.loopbackUsers }
 
     /// The type of queues that are declared in a virtual host without one.
-    public func defaultQueueType(in vhost: String) -> QueueType {
+    package func defaultQueueType(in vhost: String) -> QueueType {
         node.topology.virtualHost(vhost).flatMap { QueueType(rawValue: $0.defaultQueueType) }
             ?? configuration.defaultQueueType
     }
@@ -21,7 +21,7 @@ extension BrokerLoop {
     }
 
     /// The addresses at which AMQP clients are listened for, and whether with TLS.
-    public var listenAddresses: [(address: ListenAddress, isEncrypted: Bool)] {
+    package var listenAddresses: [(address: ListenAddress, isEncrypted: Bool)] {
         listeners.map { ($0.address, $0.isEncrypted) }
     }
 
@@ -29,7 +29,7 @@ extension BrokerLoop {
     ///
     /// - Parameter type: what is known of it besides the arguments.
     /// - Throws: 403 for a reserved name, 406 for arguments that no queue can have.
-    public func declaration(
+    package func declaration(
         of name: String, vhost: String, durable: Bool, autoDelete: Bool, type: QueueType? = nil, arguments: FieldTable,
         user: String
     ) throws(AMQPError) -> QueueDeclaration {
@@ -57,7 +57,7 @@ extension BrokerLoop {
     }
 
     /// How many copies a queue should have.
-    public func intendedCopies(of queue: QueueRecord) -> Int {
+    package func intendedCopies(of queue: QueueRecord) -> Int {
         if case .int(let size)? = queue.arguments["x-quorum-initial-group-size"] { return Int(clamping: size) }
         return configuration.groupSize
     }
@@ -66,7 +66,7 @@ extension BrokerLoop {
     ///
     /// - Parameter patience: how long the asker waits for a leader. Without one until then nothing happens, and there
     ///   is no answer.
-    public func perform(
+    package func perform(
         _ action: BulkAction, on record: QueueRecord, within patience: Interval, _ answer: @escaping (UInt64?) -> Void
     ) {
         let isAwaited = isWithin(patience)

@@ -1,4 +1,4 @@
-public import Primitives
+package import Primitives
 import QuorumQueue
 import Topology
 
@@ -25,7 +25,7 @@ extension BrokerLoop {
     /// - Parameters:
     ///   - limit: how long to wait, a tenth of a second more at most.
     ///   - answer: gets nil when the other node cannot be reached, runs an older release or does not answer in time.
-    public func ask(_ other: NodeID, _ question: Bytes, within limit: Interval, _ answer: @escaping (Bytes?) -> Void) {
+    package func ask(_ other: NodeID, _ question: Bytes, within limit: Interval, _ answer: @escaping (Bytes?) -> Void) {
         guard node.topology.isEnabled(.nodeQuestions), node.isUp(other) else { return answer(nil) }
         let number = nextNumber()
         questions[number] = OpenQuestion(node: other, deadline: now + limit, answer: answer)

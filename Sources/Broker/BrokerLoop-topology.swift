@@ -1,9 +1,9 @@
-public import Topology
+package import Topology
 
 // What changes of the metadata mean for the clients.
 extension BrokerLoop {
     /// The local copy of the topology has changed so.
-    public func topologyChanged(_ changes: [TopologyChange]) {
+    package func topologyChanged(_ changes: [TopologyChange]) {
         topologyGeneration += 1
         certainty.note(changes, in: node.topology)
         for change in changes {
@@ -30,7 +30,7 @@ extension BrokerLoop {
     }
 
     /// Closes the connections of this name with 320 and the reason.
-    public func closeConnections(named name: String, reason: String) {
+    package func closeConnections(named name: String, reason: String) {
         close(reason) { $0.endpoints.name == name }
     }
 

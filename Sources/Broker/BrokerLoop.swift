@@ -1,20 +1,20 @@
-public import Logging
-public import Primitives
+package import Logging
+package import Primitives
 import QueueClient
-public import QuorumQueue
-public import Replication
+package import QuorumQueue
+package import Replication
 import Topology
 
 /// The AMQP front door of one event loop: its clients' connections and the queue clients that serve them.
 ///
 /// Everything happens on the event loop. The node pushes what it learns (`take`); the broker
 /// answers through `BrokerNode`. Output is gathered and leaves in `flush`, once per tick of the loop.
-public final class BrokerLoop {
+package final class BrokerLoop {
     unowned let node: any BrokerNode
     let configuration: BrokerConfiguration
     let logger: Logger
     /// This loop as the queues know it.
-    public let gateway: GatewayID
+    package let gateway: GatewayID
 
     /// The time of the last tick; a few milliseconds old at most.
     private(set) var now: Instant
@@ -63,7 +63,7 @@ public final class BrokerLoop {
     private(set) lazy var notices = NoticePublisher(self)
     var tracing = Tracing()
     /// What was lately seen here of traced messages.
-    public internal(set) var traces = TraceJournal()
+    package internal(set) var traces = TraceJournal()
     /// Only in tests of the checkers.
     let sabotage: Sabotage?
     /// Only in simulations.
@@ -76,7 +76,7 @@ public final class BrokerLoop {
     /// What other nodes were asked, by number.
     var questions: [UInt64: OpenQuestion] = [:]
     /// Answers what another node asks; the answer may be given later, on the event loop.
-    public var onQuestion: ((Bytes, _ answer: @escaping (Bytes) -> Void) -> Void)?
+    package var onQuestion: ((Bytes, _ answer: @escaping (Bytes) -> Void) -> Void)?
     /// Changes of the topology that must happen and could not be proposed yet.
     var cleanups: [TopologyCommand] = []
 
@@ -95,16 +95,16 @@ public final class BrokerLoop {
     /// The node stops: no client is taken any more.
     var isShuttingDown = false
     /// What came and went.
-    public internal(set) var churn = Churn()
+    package internal(set) var churn = Churn()
     /// Taken every few seconds.
     var samples = (older: TrafficSample(), newer: TrafficSample())
     /// Of channels that have ended.
     var endedTraffic = MessageTraffic()
     /// Bytes of the bodies that clients published, as RabbitMQ groups them.
-    public internal(set) var messageSizes = BucketHistogram(
+    package internal(set) var messageSizes = BucketHistogram(
         bounds: [100, 1_000, 10_000, 100_000, 1_000_000, 10_000_000, 50_000_000, 100_000_000])
     /// From the arrival of a publish to its confirm, of one publish of each channel at a time.
-    public internal(set) var confirmTimes = BucketHistogram.times
+    package internal(set) var confirmTimes = BucketHistogram.times
 
     /// - Parameters:
     ///   - node: must outlive the broker.
@@ -112,7 +112,7 @@ public final class BrokerLoop {
     ///   - connectionCount: shared by all loops of the node.
     ///   - seed: entropy for generated names.
     ///   - now: the present; clients may come before the first tick.
-    public init(
+    package init(
         node: any BrokerNode, configuration: BrokerConfiguration, logger: Logger, shard: UInt16 = 0,
         connectionCount: ConnectionCount = ConnectionCount(), seed: UInt64, now: Instant
     ) {
@@ -131,7 +131,7 @@ public final class BrokerLoop {
     // MARK: What the node pushes
 
     /// Takes what the node has learned. Ticks have to come every 10 to 100 ms.
-    public func take(_ news: NodeNews) {
+    package func take(_ news: NodeNews) {
         switch news {
         case .tick(let now): tick(now: now)
         case .leaderChanged(let group, let leader, let term): leaderChanged(group, node: leader, term: term)
@@ -223,7 +223,7 @@ public final class BrokerLoop {
     }
 
     /// The end of a tick of the event loop: everything gathered leaves.
-    public func flush() {
+    package func flush() {
         hasAskedForFlush = false
         var connections: [ClientConnection] = []
         swap(&connections, &dirtyConnections)
@@ -315,7 +315,7 @@ public final class BrokerLoop {
     private static let connectionSpare = 100
 
     /// Whether the node serves as many connections as it is to.
-    public var hasReachedConnectionLimit: Bool { connectionCount.isAbove(configuration.connectionLimit - 1) }
+    package var hasReachedConnectionLimit: Bool { connectionCount.isAbove(configuration.connectionLimit - 1) }
 
     /// Whether the node has more connections than it is to serve.
     var isOverConnectionLimit: Bool { connectionCount.isAbove(configuration.connectionLimit) }

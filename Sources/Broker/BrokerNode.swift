@@ -1,11 +1,11 @@
-public import Primitives
-public import QueueClient
-public import QuorumQueue
-public import Replication
-public import Topology
+package import Primitives
+package import QueueClient
+package import QuorumQueue
+package import Replication
+package import Topology
 
 /// Why a change of the topology was not made, or is not known to have been made.
-public enum ProposeFailure: Error, Hashable, Sendable {
+package enum ProposeFailure: Error, Hashable, Sendable {
     /// No leader of the topology group took the command in time. It may still be applied later; all commands are
     /// idempotent, so a client may repeat what it asked for.
     case unavailable
@@ -15,7 +15,7 @@ public enum ProposeFailure: Error, Hashable, Sendable {
 ///
 /// The broker never holds exclusive access to its own state across one of these calls, so an implementation may call
 /// back into `BrokerLoop` at once.
-public protocol BrokerNode: AnyObject {
+package protocol BrokerNode: AnyObject {
     /// This node's configured number.
     var nodeID: NodeID { get }
     /// This start of this node; sessions and transient queues of earlier ones are dead.
@@ -60,10 +60,7 @@ public protocol BrokerNode: AnyObject {
 
 // For nodes that are alone, and keep no journals.
 extension BrokerNode {
-    /// Says yes.
-    public func confirmMetadata(_ completion: @escaping (Bool) -> Void) { completion(true) }
-    /// Does nothing.
-    public func trace(_ trace: String, in group: GroupID) {}
-    /// Does nothing.
-    public func alarmChanged(_ alarm: NodeAlarm, isRaised: Bool) {}
+    package func confirmMetadata(_ completion: @escaping (Bool) -> Void) { completion(true) }
+    package func trace(_ trace: String, in group: GroupID) {}
+    package func alarmChanged(_ alarm: NodeAlarm, isRaised: Bool) {}
 }

@@ -1,47 +1,47 @@
-public import AMQP
-public import Primitives
+package import AMQP
+package import Primitives
 import Topology
 
 /// A client's connection, for management.
-public struct ConnectionSnapshot: Sendable {
+package struct ConnectionSnapshot: Sendable {
     /// Unique on its node in its incarnation.
-    public var id: UInt64
+    package var id: UInt64
     /// As RabbitMQ names it: `127.0.0.1:40000 -> 127.0.0.1:5672`.
-    public var name: String
+    package var name: String
     /// The client's address.
-    public var peerHost: String
+    package var peerHost: String
     /// The client's port.
-    public var peerPort: Int
+    package var peerPort: Int
     /// The address that the client connected to.
-    public var host: String
+    package var host: String
     /// The port that the client connected to.
-    public var port: Int
+    package var port: Int
     /// The user that logged in.
-    public var user: String
+    package var user: String
     /// The virtual host.
-    public var vhost: String
+    package var vhost: String
     /// `starting`, `running`, `blocked` by an alarm, `closing`.
-    public var state: String
+    package var state: String
     /// Channels open.
-    public var channels: Int
+    package var channels: Int
     /// Negotiated, in bytes.
-    public var frameMax: UInt32
+    package var frameMax: UInt32
     /// Negotiated.
-    public var channelMax: UInt16
+    package var channelMax: UInt16
     /// Seconds.
-    public var heartbeat: UInt16
+    package var heartbeat: UInt16
     /// What the client said of itself.
-    public var clientProperties: FieldTable
+    package var clientProperties: FieldTable
     /// Whether the client speaks TLS.
-    public var isEncrypted: Bool
+    package var isEncrypted: Bool
     /// How the user logged in: `PLAIN` and so on.
-    public var mechanism: String
+    package var mechanism: String
     /// When the client connected.
-    public var connectedAt: Instant
+    package var connectedAt: Instant
     /// Bytes from the client so far.
-    public var receivedBytes: UInt64
+    package var receivedBytes: UInt64
     /// Bytes to the client so far.
-    public var sentBytes: UInt64
+    package var sentBytes: UInt64
 
     package init(
         id: UInt64, name: String, peerHost: String, peerPort: Int, host: String, port: Int, user: String, vhost: String,
@@ -72,35 +72,35 @@ public struct ConnectionSnapshot: Sendable {
 }
 
 /// A channel, for management.
-public struct ChannelSnapshot: Sendable {
+package struct ChannelSnapshot: Sendable {
     /// The id of the connection it belongs to.
-    public var connection: UInt64
+    package var connection: UInt64
     /// The name of the connection it belongs to.
-    public var connectionName: String
+    package var connectionName: String
     /// Its number in the connection.
-    public var number: UInt16
+    package var number: UInt16
     /// The user that logged in.
-    public var user: String
+    package var user: String
     /// The virtual host.
-    public var vhost: String
+    package var vhost: String
     /// In confirm mode.
-    public var isConfirming: Bool
+    package var isConfirming: Bool
     /// Deliveries without acknowledgement per consumer; 0 leaves it to the queue.
-    public var prefetch: UInt32
+    package var prefetch: UInt32
     /// Consumers attached.
-    public var consumers: Int
+    package var consumers: Int
     /// Deliveries without acknowledgement.
-    public var unacknowledged: Int
+    package var unacknowledged: Int
     /// Publishes without confirm.
-    public var unconfirmed: Int
+    package var unconfirmed: Int
     /// Messages published since the channel was opened.
-    public var published: UInt64
+    package var published: UInt64
     /// Messages delivered since the channel was opened.
-    public var delivered: UInt64
+    package var delivered: UInt64
     /// The client's address.
-    public var peerHost = ""
+    package var peerHost = ""
     /// The client's port.
-    public var peerPort = 0
+    package var peerPort = 0
 
     package init(
         connection: UInt64, connectionName: String, number: UInt16, user: String, vhost: String, isConfirming: Bool,
@@ -122,33 +122,33 @@ public struct ChannelSnapshot: Sendable {
 }
 
 /// A consumer, for management.
-public struct ConsumerSnapshot: Sendable {
+package struct ConsumerSnapshot: Sendable {
     /// The name of the connection it belongs to.
-    public var connectionName: String
+    package var connectionName: String
     /// The number of its channel.
-    public var channel: UInt16
+    package var channel: UInt16
     /// The consumer tag.
-    public var tag: String
+    package var tag: String
     /// The name of its queue.
-    public var queue: String
+    package var queue: String
     /// The virtual host.
-    public var vhost: String
+    package var vhost: String
     /// Whose it is.
-    public var user: String
+    package var user: String
     /// Whether deliveries have to be acknowledged.
-    public var ackRequired: Bool
+    package var ackRequired: Bool
     /// Whether it is the only one by request.
-    public var isExclusive: Bool
+    package var isExclusive: Bool
     /// Deliveries without acknowledgement per consumer; 0 leaves it to the queue.
-    public var prefetch: UInt32
+    package var prefetch: UInt32
     /// As the client sent them.
-    public var arguments = FieldTable()
+    package var arguments = FieldTable()
     /// Milliseconds that it has to acknowledge a delivery; nil for ever.
-    public var timeout: UInt64?
+    package var timeout: UInt64?
     /// The client's address.
-    public var peerHost = ""
+    package var peerHost = ""
     /// The client's port.
-    public var peerPort = 0
+    package var peerPort = 0
 
     package init(
         connectionName: String, channel: UInt16, tag: String, queue: String, vhost: String, user: String,
@@ -167,21 +167,21 @@ public struct ConsumerSnapshot: Sendable {
 }
 
 /// How many clients an event loop serves, for management.
-public struct ClientTotals: Sendable {
+package struct ClientTotals: Sendable {
     /// Connections open.
-    public var connections = 0
+    package var connections = 0
     /// Channels open.
-    public var channels = 0
+    package var channels = 0
     /// Consumers attached.
-    public var consumers = 0
+    package var consumers = 0
     /// Channels that have published something.
-    public var publishers = 0
+    package var publishers = 0
 
     /// Nobody.
-    public init() {}
+    package init() {}
 
     /// Of both.
-    public static func + (a: ClientTotals, b: ClientTotals) -> ClientTotals {
+    package static func + (a: ClientTotals, b: ClientTotals) -> ClientTotals {
         var sum = a
         sum.connections += b.connections
         sum.channels += b.channels
@@ -193,7 +193,7 @@ public struct ClientTotals: Sendable {
 
 extension BrokerLoop {
     /// The clients here.
-    public var clientTotals: ClientTotals {
+    package var clientTotals: ClientTotals {
         var totals = ClientTotals()
         totals.connections = connections.count
         totals.channels = channels.count
@@ -205,10 +205,10 @@ extension BrokerLoop {
     }
 
     /// Messages between clients and this broker since its start.
-    public var traffic: MessageTraffic { channels.values.reduce(into: endedTraffic) { $0 += $1.traffic } }
+    package var traffic: MessageTraffic { channels.values.reduce(into: endedTraffic) { $0 += $1.traffic } }
 
     /// All connections, in order of their ids.
-    public func connectionSnapshots() -> [ConnectionSnapshot] {
+    package func connectionSnapshots() -> [ConnectionSnapshot] {
         connections.values.sorted { $0.id < $1.id }.map { connection in
             ConnectionSnapshot(
                 id: connection.id, name: connection.endpoints.name, peerHost: connection.endpoints.peerHost,
@@ -234,7 +234,7 @@ extension BrokerLoop {
     private var channelsInOrder: [ClientChannel] { channels.values.sorted { $0.serial < $1.serial } }
 
     /// All channels, in the order in which they were opened.
-    public func channelSnapshots() -> [ChannelSnapshot] {
+    package func channelSnapshots() -> [ChannelSnapshot] {
         channelsInOrder.map { channel in
             var snapshot = ChannelSnapshot(
                 connection: channel.connection.id, connectionName: channel.connection.endpoints.name,
@@ -249,7 +249,7 @@ extension BrokerLoop {
     }
 
     /// All consumers of the connections here.
-    public func consumerSnapshots() -> [ConsumerSnapshot] {
+    package func consumerSnapshots() -> [ConsumerSnapshot] {
         channelsInOrder.flatMap { channel in
             channel.consumers.values.sorted { $0.slot < $1.slot }.map { source in
                 var snapshot = ConsumerSnapshot(

@@ -16,7 +16,6 @@ package final class ClientChannel {
     private struct DeferredFrame {
         var type: FrameType
         var payload: Bytes
-        /// See `frameAge`.
         var age: UInt64
     }
 

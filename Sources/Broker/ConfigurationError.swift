@@ -1,8 +1,8 @@
 /// What is wrong with a configuration; one line that names file, line, key and what is allowed.
-public struct ConfigurationError: Error, Hashable, CustomStringConvertible {
+package struct ConfigurationError: Error, Hashable, CustomStringConvertible {
     /// The whole line.
-    public let description: String
+    package let description: String
 
     /// An error with its line.
-    public init(_ description: String) { self.description = description }
+    package init(_ description: String) { self.description = description }
 }

@@ -1,21 +1,21 @@
 /// A host and a port, as in `listeners.tcp.default`.
-public struct ListenAddress: Hashable, Sendable, CustomStringConvertible {
+package struct ListenAddress: Hashable, Sendable, CustomStringConvertible {
     /// Stands for every address of the machine, IPv6 and IPv4.
-    public static let everywhere = "::"
+    package static let everywhere = "::"
 
     /// Numeric, or a name to resolve.
-    public var host: String
+    package var host: String
     /// 0...65,535.
-    public var port: Int
+    package var port: Int
 
     /// Names a place.
-    public init(host: String, port: Int) {
+    package init(host: String, port: Int) {
         self.host = host
         self.port = port
     }
 
     /// `host:port`, an IPv6 host in brackets.
-    public var description: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }
+    package var description: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }
 
     /// Whether the host has this name, one of the two perhaps without its domain.
     package func isAt(_ name: String) -> Bool {

@@ -1,27 +1,27 @@
-public import Primitives
+package import Primitives
 
 /// Messages that went to clients from queues of one type, and what they said of them.
-public struct DeliveryTraffic: Hashable, Sendable {
+package struct DeliveryTraffic: Hashable, Sendable {
     /// To consumers that acknowledge.
-    public var toConsumers: UInt64 = 0
+    package var toConsumers: UInt64 = 0
     /// To consumers that do not.
-    public var toAutoAckConsumers: UInt64 = 0
+    package var toAutoAckConsumers: UInt64 = 0
     /// Answers to `basic.get` with acknowledgement.
-    public var gets: UInt64 = 0
+    package var gets: UInt64 = 0
     /// Answers to `basic.get` without.
-    public var autoAckGets: UInt64 = 0
+    package var autoAckGets: UInt64 = 0
     /// Answers to `basic.get` that there is nothing.
-    public var emptyGets: UInt64 = 0
+    package var emptyGets: UInt64 = 0
     /// Of all deliveries, those that were not the first of their messages.
-    public var redelivered: UInt64 = 0
+    package var redelivered: UInt64 = 0
     /// Acknowledged by `basic.ack`.
-    public var acknowledged: UInt64 = 0
+    package var acknowledged: UInt64 = 0
 
     /// Nothing yet.
-    public init() {}
+    package init() {}
 
     /// Messages that left, in all four ways.
-    public var delivered: UInt64 { toConsumers + toAutoAckConsumers + gets + autoAckGets }
+    package var delivered: UInt64 { toConsumers + toAutoAckConsumers + gets + autoAckGets }
 
     static func += (sum: inout DeliveryTraffic, more: DeliveryTraffic) {
         sum.toConsumers += more.toConsumers
@@ -35,34 +35,34 @@ public struct DeliveryTraffic: Hashable, Sendable {
 }
 
 /// Messages between clients and a broker since its start, counted as RabbitMQ's global counters do.
-public struct MessageTraffic: Hashable, Sendable {
+package struct MessageTraffic: Hashable, Sendable {
     /// Published by clients.
-    public var received: UInt64 = 0
+    package var received: UInt64 = 0
     /// Of those, on channels in confirm mode.
-    public var receivedToConfirm: UInt64 = 0
+    package var receivedToConfirm: UInt64 = 0
     /// `basic.ack` for a publish.
-    public var confirmed: UInt64 = 0
+    package var confirmed: UInt64 = 0
     /// No queue took them, and the publisher got them back.
-    public var returned: UInt64 = 0
+    package var returned: UInt64 = 0
     /// No queue took them, and nobody asked.
-    public var dropped: UInt64 = 0
+    package var dropped: UInt64 = 0
     /// Dead letters that were not brought back to a queue where they would go round for ever.
-    public var circled: UInt64 = 0
+    package var circled: UInt64 = 0
     /// Dead letters that all their queues have.
-    public var buried: UInt64 = 0
+    package var buried: UInt64 = 0
     /// From quorum queues.
-    public var quorum = DeliveryTraffic()
+    package var quorum = DeliveryTraffic()
     /// From transient queues, which clients know as classic ones.
-    public var classic = DeliveryTraffic()
+    package var classic = DeliveryTraffic()
 
     /// Nothing yet.
-    public init() {}
+    package init() {}
 
     /// Messages that went to a queue at least.
-    public var routed: UInt64 { received - returned - dropped }
+    package var routed: UInt64 { received - returned - dropped }
 
     /// Adds what another broker or channel counted.
-    public static func += (sum: inout MessageTraffic, more: MessageTraffic) {
+    package static func += (sum: inout MessageTraffic, more: MessageTraffic) {
         sum.received += more.received
         sum.receivedToConfirm += more.receivedToConfirm
         sum.confirmed += more.confirmed
@@ -108,20 +108,20 @@ extension DeliverySource {
 }
 
 /// What a broker had counted at some moment.
-public struct TrafficSample: Sendable {
+package struct TrafficSample: Sendable {
     /// Messages.
-    public var traffic = MessageTraffic()
+    package var traffic = MessageTraffic()
     /// What came and went.
-    public var churn = Churn()
+    package var churn = Churn()
     /// When that was.
-    public var at = Instant.zero
+    package var at = Instant.zero
 }
 
 extension BrokerLoop {
     private static let sampleInterval = Interval.seconds(5)
 
     /// What was counted until now.
-    public var sample: TrafficSample { TrafficSample(traffic: traffic, churn: churn, at: now) }
+    package var sample: TrafficSample { TrafficSample(traffic: traffic, churn: churn, at: now) }
 
     func takeSample() {
         guard now - samples.newer.at >= BrokerLoop.sampleInterval else { return }
@@ -129,5 +129,5 @@ extension BrokerLoop {
     }
 
     /// What was counted until five to ten seconds ago, for rates.
-    public var earlierSample: TrafficSample { samples.older.at == .zero ? samples.newer : samples.older }
+    package var earlierSample: TrafficSample { samples.older.at == .zero ? samples.newer : samples.older }
 }

@@ -72,10 +72,8 @@ final class QueueSession {
         if handle.client.isBlocked { channel.block(on: handle) }
     }
 
-    /// See `QueueClient`.
     func beginGroup(commands: Int, bytes: Int) { handle.client.beginGroup(id, commands: commands, bytes: bytes) }
 
-    /// See `QueueClient`.
     func endGroup() { handle.client.endGroup(id) }
 
     /// - Returns: the consumer's number.

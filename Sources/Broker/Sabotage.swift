@@ -3,7 +3,7 @@ import Primitives
 /// Makes a broker lie once, so that a test can show that whoever checks the product notices: `test.sabotage`.
 ///
 /// Off unless configured; a delivery then costs one comparison.
-public enum SabotageKind: String, Sendable, CaseIterable {
+package enum SabotageKind: String, Sendable, CaseIterable {
     /// A message is settled without being delivered.
     case drop
     /// A message is delivered twice, both times as if for the first time.

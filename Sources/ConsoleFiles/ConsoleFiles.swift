@@ -1,10 +1,10 @@
 /// The files of the web console, which are part of the program. They are a module of their own because the optimizer
 /// takes a minute for them among other code and seconds for them alone.
-public enum ConsoleFiles {
+package enum ConsoleFiles {
     /// The page itself.
-    public static let page = PackageResources.index_html
+    package static let page = PackageResources.index_html
     /// What the page loads, by name.
-    public static let parts: [String: [UInt8]] = [
+    package static let parts: [String: [UInt8]] = [
         "console.css": PackageResources.console_css, "console.js": PackageResources.console_js,
         "page.js": PackageResources.page_js, "api.js": PackageResources.api_js,
         "overview.js": PackageResources.overview_js, "queues.js": PackageResources.queues_js,

@@ -1,17 +1,17 @@
-public import Broker
+package import Broker
 import HummingbirdCore
 import Logging
 import NIOCore
 
 /// Where the management API is served.
-public struct ManagementListener: Sendable {
+package struct ManagementListener: Sendable {
     /// The address that is listened on.
-    public var address: ListenAddress
+    package var address: ListenAddress
     /// For HTTPS; nil for plain HTTP.
-    public var certificates: TLSCertificates?
+    package var certificates: TLSCertificates?
 
     /// A place for HTTP, or HTTPS with `certificates`.
-    public init(address: ListenAddress, certificates: TLSCertificates? = nil) {
+    package init(address: ListenAddress, certificates: TLSCertificates? = nil) {
         self.address = address
         self.certificates = certificates
     }

@@ -1,15 +1,15 @@
-public import Broker
+package import Broker
 import Hummingbird
-public import Logging
+package import Logging
 import NIOPosix
 import Topology
 
 /// The node's HTTP and HTTPS ports: RabbitMQ's management API and health checks.
-public struct ManagementServer: Sendable {
+package struct ManagementServer: Sendable {
     /// An address that is not served.
-    public struct Failure: Error, CustomStringConvertible {
+    package struct Failure: Error, CustomStringConvertible {
         /// The address and the reason, in one line.
-        public let description: String
+        package let description: String
     }
 
     private let view: NodeView
@@ -20,7 +20,7 @@ public struct ManagementServer: Sendable {
     ///   - certificates: all that the node has.
     ///   - trustedOrigins: whose pages may ask for changes besides the node's own.
     ///   - connectionLimit: of all listeners; who comes beyond it waits until another goes.
-    public init(
+    package init(
         view: NodeView, listeners: [ManagementListener], certificates: [TLSCertificates], trustedOrigins: [String] = [],
         connectionLimit: Int = .max, logger: Logger
     ) {
@@ -79,7 +79,7 @@ public struct ManagementServer: Sendable {
     /// Serves until the task is cancelled or the process shuts down gracefully.
     ///
     /// - Throws: `Failure` for the first address that cannot be served; the others end with it.
-    public func run() async throws {
+    package func run() async throws {
         try await view.answerPeers()
         try await withThrowingTaskGroup(of: Void.self) { tasks in
             for (listener, application) in applications {

@@ -1,19 +1,19 @@
-public import Broker
+package import Broker
 import Hummingbird
-public import NIOCore
+package import NIOCore
 import Primitives
 import QuorumQueue
 import Topology
 
 /// Looks into a node from outside of its event loops: a look is a visit to the main one that returns a value, and to
 /// the others where it is about clients.
-public struct NodeView: Sendable {
+package struct NodeView: Sendable {
     private let broker: NIOLoopBound<NodeBroker>
     private let eventLoop: any EventLoop
     let changeOrder = ChangeOrder()
 
     /// Called on the node's main event loop.
-    public init(_ broker: NodeBroker, eventLoop: any EventLoop) {
+    package init(_ broker: NodeBroker, eventLoop: any EventLoop) {
         self.broker = NIOLoopBound(broker, eventLoop: eventLoop)
         self.eventLoop = eventLoop
     }

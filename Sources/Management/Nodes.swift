@@ -269,7 +269,7 @@ package struct NodeStatus: ResponseEncodable {
 
 extension String {
     /// Whether the name of a node, such as `warren-1@host`, is what somebody means who may leave out the host.
-    public func isNode(_ name: String) -> Bool { self == name || hasPrefix(name + "@") }
+    package func isNode(_ name: String) -> Bool { self == name || hasPrefix(name + "@") }
 
     /// Percent-decoded, as the parts of a path are.
     var unescaped: String { removingPercentEncoding ?? self }

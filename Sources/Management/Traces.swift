@@ -89,7 +89,6 @@ package struct TraceStepView: Codable, Hashable, Sendable {
     package var microseconds: UInt64
     /// The node that noted it.
     package var node: String
-    /// See `TraceStep`.
     package var step: String
     package var vhost: String
     package var queue: String?

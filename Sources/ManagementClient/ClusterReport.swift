@@ -1,7 +1,7 @@
-public import ManagementFormat
+package import ManagementFormat
 
 /// What `warren status` shows: nodes, leaders and queues as one node sees them, and whether all is well.
-public struct ClusterReport: Sendable {
+package struct ClusterReport: Sendable {
     /// `/api/overview`.
     let overview: JSON
     /// `/api/nodes`.
@@ -17,7 +17,7 @@ public struct ClusterReport: Sendable {
     }
 
     /// Asks the API.
-    public init(_ client: ManagementClient) async throws(ManagementFailure) {
+    package init(_ client: ManagementClient) async throws(ManagementFailure) {
         overview = try await client.get(["overview"])
         nodes = try await client.get(["nodes"]).array ?? []
         queues = try await client.list(["queues"])
@@ -32,20 +32,20 @@ public struct ClusterReport: Sendable {
     }
 
     /// Nodes that do not run.
-    public var downNodes: [String] { nodes(.down) }
+    package var downNodes: [String] { nodes(.down) }
 
     /// Nodes that run and serve nobody.
-    public var drainedNodes: [String] { nodes(.drained) }
+    package var drainedNodes: [String] { nodes(.drained) }
 
     /// Nodes that run and cannot do their part, each with the reason in a sentence.
-    public var unreadyNodes: [String] {
+    package var unreadyNodes: [String] {
         nodes.compactMap { node in
             node["not_ready"]?.string.map { "\(node["name"]?.text ?? ""): \($0)" }
         }
     }
 
     /// Pairs of nodes that run and are not linked with each other, each once.
-    public var missingLinks: [String] {
+    package var missingLinks: [String] {
         nodes.flatMap { node in
             let name = node["name"]?.text ?? ""
             return (node["not_linked"]?.array ?? []).map(\.text).filter { name < $0 }.map { "\(name) with \($0)" }
@@ -53,7 +53,7 @@ public struct ClusterReport: Sendable {
     }
 
     /// Replicated queues without a leader that runs.
-    public var leaderlessQueues: [String] {
+    package var leaderlessQueues: [String] {
         let running = runningNodes
         return queues.filter { queue in
             guard queue.isReplicatedQueue else { return false }
@@ -71,13 +71,13 @@ public struct ClusterReport: Sendable {
 
     /// Every node is up, linked with all others and has its copies of the queues, some serve clients, and every queue
     /// has a leader. Alarms make publishers wait, and no more.
-    public var isHealthy: Bool {
+    package var isHealthy: Bool {
         downNodes.isEmpty && drainedNodes.count < nodes.count && missingLinks.isEmpty && unreadyNodes.isEmpty
             && leaderlessQueues.isEmpty
     }
 
     /// One line: what is wrong, or that nothing is.
-    public var verdict: String {
+    package var verdict: String {
         if isHealthy {
             let drained = drainedNodes.isEmpty ? "" : " (out of service: \(drainedNodes.joined(separator: ", ")))"
             return "\(nodes.count) nodes up\(drained), " + (queues.isEmpty ? "no queues" : "every queue has a leader")
@@ -96,7 +96,7 @@ public struct ClusterReport: Sendable {
     }
 
     /// The nodes, with the number of queues that each leads.
-    public var nodeTable: String {
+    package var nodeTable: String {
         var leads: [String: Int] = [:]
         for queue in queues {
             if let leader = queue["leader"]?.string { leads[leader, default: 0] += 1 }
@@ -139,7 +139,7 @@ public struct ClusterReport: Sendable {
     }
 
     /// Tables and verdict.
-    public var text: String {
+    package var text: String {
         var text = "cluster \(overview["cluster_name"]?.text ?? ""), as \(overview["node"]?.text ?? "") sees it\n\n"
         text += nodeTable + "\n\n"
         if !setAsideLines.isEmpty { text += setAsideLines.joined(separator: "\n") + "\n\n" }
@@ -149,10 +149,10 @@ public struct ClusterReport: Sendable {
     }
 
     /// The nodes for programs.
-    public var nodesJSON: JSON { .array(nodes) }
+    package var nodesJSON: JSON { .array(nodes) }
 
     /// Everything for programs.
-    public var json: JSON {
+    package var json: JSON {
         [
             "cluster_name": overview["cluster_name"] ?? .null, "node": overview["node"] ?? .null,
             "nodes": .array(nodes), "queues": .array(queues), "healthy": .bool(isHealthy), "verdict": .string(verdict),

@@ -1,12 +1,12 @@
 import Foundation
-public import ManagementFormat
+package import ManagementFormat
 import NIOCore
 import NIOHTTP1
 import NIOPosix
 import NIOSSL
 
 /// Why a node's management API did not do what was asked.
-public enum ManagementFailure: Error, CustomStringConvertible {
+package enum ManagementFailure: Error, CustomStringConvertible {
     /// No node answered; one line for each with the reason.
     case unreachable([String])
     /// User or password are wrong, or the user is no management user.
@@ -17,7 +17,7 @@ public enum ManagementFailure: Error, CustomStringConvertible {
     case malformed(String)
 
     /// One line.
-    public var description: String {
+    package var description: String {
         switch self {
         case .unreachable(let reasons): "no node answers: " + reasons.joined(separator: "; ")
         case .unauthorized(let node): "\(node) refuses user or password"
@@ -28,7 +28,7 @@ public enum ManagementFailure: Error, CustomStringConvertible {
 }
 
 /// Speaks to the management API of the first node that answers, and stays with that node.
-public actor ManagementClient {
+package actor ManagementClient {
     private var nodes: [NodeAddress]
     /// Who asks.
     let user: String
@@ -41,7 +41,7 @@ public actor ManagementClient {
 
     /// How long a node that has accepted may be silent unless told: one that is busy takes its time, and one that takes
     /// definitions in makes thousands of changes.
-    public static let silenceLimit = Duration.seconds(600)
+    package static let silenceLimit = Duration.seconds(600)
     private let silenceLimit: Duration
     private let onSilence: (@Sendable ([NodeAddress]) -> Void)?
 
@@ -69,7 +69,7 @@ public actor ManagementClient {
     ///   - trust: whose certificates are believed, where a node speaks HTTPS.
     ///   - silenceLimit: how long a node that has accepted may be silent.
     ///   - onSilence: told when these nodes have accepted and not answered for some seconds.
-    public init(
+    package init(
         nodes: [NodeAddress], user: String, password: String, trust: ServerTrust = .system,
         silenceLimit: Duration = ManagementClient.silenceLimit, onSilence: (@Sendable ([NodeAddress]) -> Void)? = nil
     ) {
@@ -95,17 +95,17 @@ public actor ManagementClient {
     /// What a path holds.
     ///
     /// - Parameter query: behind the question mark, percent-encoded; empty for none.
-    public func get(_ path: [String], query: String = "") async throws(ManagementFailure) -> JSON {
+    package func get(_ path: [String], query: String = "") async throws(ManagementFailure) -> JSON {
         try await ManagementClient.decode(getData(path, query: query))
     }
 
     /// What a path holds, as the node sent it.
-    public func getData(_ path: [String], query: String = "") async throws(ManagementFailure) -> [UInt8] {
+    package func getData(_ path: [String], query: String = "") async throws(ManagementFailure) -> [UInt8] {
         try await ask(.GET, path, query: query, .none)
     }
 
     /// What a list holds. It is read in pages, so that the node does other things in between.
-    public func list(_ path: [String]) async throws(ManagementFailure) -> [JSON] {
+    package func list(_ path: [String]) async throws(ManagementFailure) -> [JSON] {
         for _ in 0..<3 {
             if let items = try await pages(of: path) { return items }
         }
@@ -139,7 +139,7 @@ public actor ManagementClient {
     private static let pageSize = 500
 
     /// Creates what a path names.
-    public func put(_ path: [String], _ body: JSON) async throws(ManagementFailure) {
+    package func put(_ path: [String], _ body: JSON) async throws(ManagementFailure) {
         _ = try await ask(.PUT, path, body: "\(body)", .change)
     }
 
@@ -148,7 +148,7 @@ public actor ManagementClient {
     /// - Parameter isOnce: what one node may have done is asked of no other.
     /// - Returns: the answer, null for none.
     @discardableResult
-    public func post(
+    package func post(
         _ path: [String], _ body: JSON = [:], isOnce: Bool = false
     ) async throws(ManagementFailure) -> JSON {
         let answer = try await ask(.POST, path, body: "\(body)", isOnce ? .once : .change)
@@ -156,14 +156,14 @@ public actor ManagementClient {
     }
 
     /// Deletes what a path names, or what `body` says of it.
-    public func delete(_ path: [String], _ body: JSON? = nil) async throws(ManagementFailure) {
+    package func delete(_ path: [String], _ body: JSON? = nil) async throws(ManagementFailure) {
         _ = try await ask(.DELETE, path, body: body.map { "\($0)" } ?? "", .change)
     }
 
     /// The definitions of a cluster, or of one virtual host.
     ///
     /// - Parameter isCurrent: refused with 503 by a node that cannot say whether it has heard of all changes.
-    public func definitions(of vhost: String?, isCurrent: Bool = false) async throws(ManagementFailure) -> JSON {
+    package func definitions(of vhost: String?, isCurrent: Bool = false) async throws(ManagementFailure) -> JSON {
         let path = ["definitions"] + [vhost].compactMap { $0 }
         let query = isCurrent ? Queries.current : ""
         return try await ManagementClient.decode(ask(.GET, path, query: query, .change))
@@ -186,7 +186,7 @@ public actor ManagementClient {
     ///   - skipsUnsupported: whether to leave out what cannot be taken, and take the rest.
     /// - Returns: lines for people on what has no effect, and on what was left out.
     @discardableResult
-    public func take(
+    package func take(
         _ definitions: [UInt8], into vhost: String?, skipsUnsupported: Bool = false
     ) async throws(ManagementFailure) -> (kept: [String], skipped: [String]) {
         let exchange = HTTPExchange(
@@ -206,7 +206,7 @@ public actor ManagementClient {
     /// - Parameters:
     ///   - address: its HTTP port, as `host:port`; the scheme is that of the nodes that this client asks.
     ///   - limit: how long it may be silent, where this client has no shorter limit.
-    public func client(for address: String, silenceLimit limit: Duration) -> ManagementClient? {
+    package func client(for address: String, silenceLimit limit: Duration) -> ManagementClient? {
         let scheme = nodes.first?.isEncrypted ?? false ? "https" : "http"
         return NodeAddress("\(scheme)://\(address)").map {
             ManagementClient($0, user, authorization, trust, silenceLimit: min(limit, silenceLimit))
@@ -229,7 +229,7 @@ public actor ManagementClient {
     }
 
     /// Whether a health check passes; the reason when it does not.
-    public func check(_ path: [String]) async throws(ManagementFailure) -> (isOk: Bool, reason: String) {
+    package func check(_ path: [String]) async throws(ManagementFailure) -> (isOk: Bool, reason: String) {
         do {
             _ = try await ask(.GET, ["health", "checks"] + path, .none)
             return (true, "")
@@ -241,12 +241,12 @@ public actor ManagementClient {
     /// Deletes what a path names on a condition.
     ///
     /// - Parameter query: the condition, such as `if-unused=true`; as for `get`.
-    public func delete(_ path: [String], query: String) async throws(ManagementFailure) {
+    package func delete(_ path: [String], query: String) async throws(ManagementFailure) {
         _ = try await ask(.DELETE, path, query: query, .change)
     }
 
     /// The ports on which the node that is asked should listen, ascending.
-    public func listenerPorts() async throws(ManagementFailure) -> [Int64] {
+    package func listenerPorts() async throws(ManagementFailure) -> [Int64] {
         let overview = try await get(["overview"])
         var ports: Set<Int64> = []
         for listener in overview["listeners"]?.array ?? [] where listener["node"] == overview["node"] {

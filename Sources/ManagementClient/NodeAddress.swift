@@ -1,14 +1,14 @@
 /// Where a node's HTTP port is, as `--node` takes it: `http://host:port`, `https://host:port` or `host:port`.
-public struct NodeAddress: Hashable, Sendable, CustomStringConvertible {
+package struct NodeAddress: Hashable, Sendable, CustomStringConvertible {
     /// A name or an address; an IPv6 address without its brackets.
-    public let host: String
+    package let host: String
     /// 15672 unless told, or 15671 for HTTPS: the ports of RabbitMQ's management API.
-    public let port: Int
+    package let port: Int
     /// Whether the port speaks HTTPS.
-    public let isEncrypted: Bool
+    package let isEncrypted: Bool
 
     /// Nil when the text is no such address.
-    public init?(_ text: some StringProtocol) {
+    package init?(_ text: some StringProtocol) {
         var rest = text[...]
         var scheme = "http"
         if let mark = rest.firstRange(of: "://") {
@@ -37,15 +37,15 @@ public struct NodeAddress: Hashable, Sendable, CustomStringConvertible {
     }
 
     /// Several, separated by commas. Nil when there is none, or one is none.
-    public static func list(_ text: String) -> [NodeAddress]? {
+    package static func list(_ text: String) -> [NodeAddress]? {
         let parts = text.split(separator: ",", omittingEmptySubsequences: false).map { NodeAddress($0) }
         let addresses = parts.compactMap { $0 }
         return addresses.count == parts.count && !addresses.isEmpty ? addresses : nil
     }
 
     /// Host and port, as a `Host` header has them.
-    public var authority: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }
+    package var authority: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }
 
     /// As a URL.
-    public var description: String { "\(isEncrypted ? "https" : "http")://\(authority)" }
+    package var description: String { "\(isEncrypted ? "https" : "http")://\(authority)" }
 }

@@ -1,9 +1,9 @@
-public import ManagementFormat
+package import ManagementFormat
 
 /// Queues as `warren queue list` prints them.
-public enum QueueListing {
+package enum QueueListing {
     /// A row for each queue of `/api/queues`.
-    public static func table(_ queues: [JSON]) -> String {
+    package static func table(_ queues: [JSON]) -> String {
         var table = TextTable(["queue", "vhost", "type", "leader", "online", "ready", "unacked", "consumers", "state"])
         for queue in queues {
             let members = queue["members"]?.array?.count ?? 0
@@ -19,7 +19,7 @@ public enum QueueListing {
     }
 
     /// A row for each member of one object.
-    public static func details(_ object: JSON) -> String {
+    package static func details(_ object: JSON) -> String {
         var table = TextTable(["field", "value"])
         guard case .object(let members) = object else { return table.text }
         for (name, value) in members.sorted(by: { $0.key < $1.key }) { table.append([name, value.text]) }

@@ -1,15 +1,15 @@
-public import ManagementFormat
+package import ManagementFormat
 
 /// What `warren status --recovery` shows: what the last start of a node read, and how long it took.
-public struct RecoveryListing: Sendable {
+package struct RecoveryListing: Sendable {
     /// The API's answer.
-    public let json: JSON
+    package let json: JSON
 
     /// - Parameter json: what `/api/nodes/NAME/recovery` answered.
     package init(_ json: JSON) { self.json = json }
 
     /// Asks the API about the node that answers.
-    public init(_ client: ManagementClient) async throws(ManagementFailure) {
+    package init(_ client: ManagementClient) async throws(ManagementFailure) {
         let node = try await client.get(["overview"])["node"]?.string ?? ""
         json = try await client.get(["nodes", node, "recovery"])
     }
@@ -19,10 +19,10 @@ public struct RecoveryListing: Sendable {
     }
 
     /// Whether everything that the start found is applied.
-    public var isCaughtUp: Bool { rows.allSatisfy { $0["caught_up"]?.bool == true } }
+    package var isCaughtUp: Bool { rows.allSatisfy { $0["caught_up"]?.bool == true } }
 
     /// Lines and a table.
-    public var text: String {
+    package var text: String {
         func number(_ path: String...) -> String {
             path.reduce(Optional(json)) { $0?[$1] }?.text ?? "?"
         }
@@ -53,7 +53,7 @@ public struct RecoveryListing: Sendable {
     }
 
     /// A row for the metadata, where a queue's name would stand, and one for each queue.
-    public var table: String {
+    package var table: String {
         var table = TextTable([
             "queue", "vhost", "entries", "bytes", "snapshot", "its bytes", "replayed", "missing", "damaged",
             "repaired", "caught up", "leader",
@@ -72,7 +72,7 @@ public struct RecoveryListing: Sendable {
     }
 
     /// One line: what is behind, or that nothing is.
-    public var verdict: String {
+    package var verdict: String {
         let behind = rows.filter { $0["caught_up"]?.bool != true }
         guard !behind.isEmpty else { return "everything found is applied" }
         let named = behind.prefix(10).map { $0["vhost"]?.string == "" ? "(metadata)" : $0["name"]?.text ?? "" }

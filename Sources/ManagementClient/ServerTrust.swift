@@ -1,7 +1,7 @@
 import NIOSSL
 
 /// Whose certificates a client believes.
-public enum ServerTrust: Hashable, Sendable {
+package enum ServerTrust: Hashable, Sendable {
     /// The authorities that the system trusts.
     case system
     /// Those in a PEM file.

@@ -1,12 +1,12 @@
 /// Rows under headings, aligned with spaces.
-public struct TextTable: Sendable {
+package struct TextTable: Sendable {
     private var rows: [[String]]
 
     /// - Parameter headings: one for each column.
-    public init(_ headings: [String]) { rows = [headings] }
+    package init(_ headings: [String]) { rows = [headings] }
 
     /// - Parameter cells: one for each column; characters that are not printed (line ends and such) become spaces.
-    public mutating func append(_ cells: [String]) {
+    package mutating func append(_ cells: [String]) {
         rows.append(
             cells.map { cell in
                 String(
@@ -16,7 +16,7 @@ public struct TextTable: Sendable {
     }
 
     /// Lines without spaces at their ends.
-    public var text: String {
+    package var text: String {
         var widths: [Int] = []
         for row in rows {
             for (column, cell) in row.enumerated() {

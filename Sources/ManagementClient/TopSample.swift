@@ -1,7 +1,7 @@
 package import ManagementFormat
 
 /// What `warren top` learns of a cluster at one moment.
-public struct TopSample: Sendable {
+package struct TopSample: Sendable {
     let overview: JSON
     let nodes: [JSON]
     let queues: [JSON]
@@ -17,7 +17,7 @@ public struct TopSample: Sendable {
     }
 
     /// Asks the API.
-    public init(_ client: ManagementClient, clock: ContinuousClock.Instant) async throws(ManagementFailure) {
+    package init(_ client: ManagementClient, clock: ContinuousClock.Instant) async throws(ManagementFailure) {
         overview = try await client.get(["overview"])
         nodes = try await client.get(["nodes"]).array ?? []
         queues = try await client.list(["queues"])

@@ -1,38 +1,38 @@
 import ManagementFormat
 
 /// What `warren top` shows: nodes, and the queues in an order that the user chooses.
-public struct TopView: Sendable {
+package struct TopView: Sendable {
     /// By what the queues are sorted: the most first, names ascending.
-    public enum Order: String, CaseIterable, Sendable {
+    package enum Order: String, CaseIterable, Sendable {
         case rate, ready, unacked, name
 
         /// The one that follows, round and round.
-        public var next: Order {
+        package var next: Order {
             let all = Order.allCases
             return all[((all.firstIndex(of: self) ?? 0) + 1) % all.count]
         }
     }
 
     /// A line of the screen.
-    public struct Line: Hashable, Sendable {
+    package struct Line: Hashable, Sendable {
         /// Not wider than the screen.
-        public var text: String
+        package var text: String
         /// It names the columns below it.
-        public var isHeading = false
+        package var isHeading = false
     }
 
     /// By what the queues are sorted.
-    public var order: Order
+    package var order: Order
     /// Why the newest sample is missing; nil when it is there.
-    public var trouble: String?
+    package var trouble: String?
     private var sample: TopSample?
     private var rates = TopRates()
 
     /// Nothing yet.
-    public init(order: Order = .rate) { self.order = order }
+    package init(order: Order = .rate) { self.order = order }
 
     /// Takes a new sample.
-    public mutating func take(_ sample: TopSample) {
+    package mutating func take(_ sample: TopSample) {
         rates.take(sample)
         self.sample = sample
         trouble = nil
@@ -41,7 +41,7 @@ public struct TopView: Sendable {
     /// The screen, at most `height` lines of at most `width` characters.
     ///
     /// - Parameter keys: what can be typed; the last line, nil for none.
-    public func lines(width: Int, height: Int, keys: String? = nil) -> [Line] {
+    package func lines(width: Int, height: Int, keys: String? = nil) -> [Line] {
         let last = [trouble ?? keys].compactMap { $0 }.map { Line(text: $0) }
         guard let sample else { return fit(last.isEmpty ? [Line(text: "")] : last, width, height) }
         let head = [Line(text: title(sample)), Line(text: "")] + nodes(sample) + [Line(text: "")]

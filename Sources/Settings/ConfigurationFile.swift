@@ -1,7 +1,7 @@
-public import Broker
+package import Broker
 
 /// Reads `key = value` lines by the rules of RabbitMQ's `rabbitmq.conf`.
-public enum ConfigurationFile {
+package enum ConfigurationFile {
     /// What a line says.
     package enum Entry {
         case setting(Setting)
@@ -12,7 +12,7 @@ public enum ConfigurationFile {
     /// The settings of a file in order.
     ///
     /// - Throws: at the first line that is neither empty, a comment nor a setting.
-    public static func parse(_ text: String, name: String) throws(ConfigurationError) -> [Setting] {
+    package static func parse(_ text: String, name: String) throws(ConfigurationError) -> [Setting] {
         var problems: [ConfigurationError] = []
         let settings = read(text, name: name, problems: &problems)
         if let problem = problems.first { throw problem }
@@ -22,7 +22,7 @@ public enum ConfigurationFile {
     /// The settings of a file in order, without those of files that it includes.
     ///
     /// - Parameter problems: gets an error for each line that is neither empty, a comment nor a setting.
-    public static func read(_ text: String, name: String, problems: inout [ConfigurationError]) -> [Setting] {
+    package static func read(_ text: String, name: String, problems: inout [ConfigurationError]) -> [Setting] {
         entries(Array(text.utf8), name: name, problems: &problems).compactMap { entry in
             guard case .setting(let setting) = entry else { return nil }
             return setting
@@ -56,7 +56,7 @@ public enum ConfigurationFile {
 
     /// The settings that environment variables make: `WARREN_` and a known key in upper case with dots as underscores.
     /// Those by which RabbitMQ's server makes its first user count below them.
-    public static func environment(_ variables: [String: String], keys: [String]) -> [Setting] {
+    package static func environment(_ variables: [String: String], keys: [String]) -> [Setting] {
         let others = ["USER", "PASS", "VHOST"].compactMap { part -> Setting? in
             let name = "RABBITMQ_DEFAULT_\(part)"
             return variables[name].map { Setting(key: "default_\(part.lowercased())", value: $0, origin: name) }
@@ -74,7 +74,7 @@ public enum ConfigurationFile {
 
     /// A line for each variable that looks like a setting and is none: `WARREN_DEFAULT_PASSWORD`. Others with such a
     /// beginning are somebody else's.
-    public static func strangers(_ variables: [String: String], keys: [String]) -> [String] {
+    package static func strangers(_ variables: [String: String], keys: [String]) -> [String] {
         let known = Set(keys.map(variable))
         return variables.keys.filter { $0.hasPrefix("WARREN_") && !known.contains($0) }.sorted().compactMap { name in
             let beginning = known.filter { name.hasPrefix($0) }.max { $0.count < $1.count }
@@ -86,7 +86,7 @@ public enum ConfigurationFile {
     /// One `--set key=value`.
     ///
     /// - Throws: when there is no `=`.
-    public static func argument(_ text: String) throws(ConfigurationError) -> Setting {
+    package static func argument(_ text: String) throws(ConfigurationError) -> Setting {
         guard let equals = text.firstIndex(of: "=") else {
             throw ConfigurationError("--set: expected key=value, found '\(beginning(of: text))'")
         }

@@ -1,7 +1,7 @@
-public import Broker
+package import Broker
 
 /// Reads configuration files with all that they refer to: `include PATH`, `$(<FILE)`, `$(KEY)`, `$(VARIABLE)`.
-public struct ConfigurationReader {
+package struct ConfigurationReader {
     /// The bytes of a file; nil when it cannot be read.
     private let file: (String) -> [UInt8]?
     /// The names in a directory; nil when there is none.
@@ -14,7 +14,7 @@ public struct ConfigurationReader {
     private static let length = 64 << 10
 
     /// A reader of files and environment variables.
-    public init(
+    package init(
         file: @escaping (String) -> [UInt8]?, names: @escaping (String) -> [String]?, variables: [String: String]
     ) {
         self.file = file
@@ -26,7 +26,7 @@ public struct ConfigurationReader {
     ///
     /// - Parameter problems: gets an error for each file that cannot be read, each line that is no setting, and each
     ///   value that refers to nothing.
-    public func settings(of files: [String], problems: inout [ConfigurationError]) -> [Setting] {
+    package func settings(of files: [String], problems: inout [ConfigurationError]) -> [Setting] {
         var settings: [Setting] = []
         for file in files { settings += read(file, asked: file, depth: 0, problems: &problems) }
         let values = Dictionary(settings.map { ($0.key, $0) }) { $1 }

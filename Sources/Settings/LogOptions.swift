@@ -1,26 +1,26 @@
 /// `log`: what the node writes about itself, and where.
-public struct LogOptions: Hashable, Sendable {
+package struct LogOptions: Hashable, Sendable {
     /// `log.level`: the least level that is written: debug, info, notice, warning, error, critical, or none.
-    public var level = "info"
+    package var level = "info"
     /// `log.console`: standard error.
-    public var console = LogOutput(isOn: true)
+    package var console = LogOutput(isOn: true)
     /// `log.file`.
-    public var file = LogOutput(isOn: false)
+    package var file = LogOutput(isOn: false)
     /// `log.dir`: where a `log.file` without a directory lies.
-    public var directory: String?
+    package var directory: String?
     /// `log.file` as it was given.
-    public var fileName = ""
+    package var fileName = ""
 
     /// The defaults.
-    public init() {}
+    package init() {}
 
     /// Whether anything is written to standard error.
-    public var writesConsole: Bool { writes(to: console) }
+    package var writesConsole: Bool { writes(to: console) }
 
     private func writes(to output: LogOutput) -> Bool { output.isOn && (output.level ?? level) != "none" }
 
     /// The file to write to; nil when there is none.
-    public var filePath: String? {
+    package var filePath: String? {
         guard writes(to: file) else { return nil }
         guard let directory, !fileName.hasPrefix("/") else { return fileName }
         return directory + "/" + fileName
@@ -28,17 +28,17 @@ public struct LogOptions: Hashable, Sendable {
 }
 
 /// One place that a log is written to.
-public struct LogOutput: Hashable, Sendable {
+package struct LogOutput: Hashable, Sendable {
     /// Whether anything is written there.
-    public var isOn: Bool
+    package var isOn: Bool
     /// `level`: where it differs from `log.level`.
-    public var level: String?
+    package var level: String?
     /// `formatter`.
-    public var format = LogFormat.plaintext
+    package var format = LogFormat.plaintext
 }
 
 /// How a line of the log looks.
-public enum LogFormat: String, Sendable {
+package enum LogFormat: String, Sendable {
     /// Time, level, node, message: for people.
     case plaintext
     /// An object in each line: for programs.

@@ -1,10 +1,10 @@
-public import Broker
+package import Broker
 
 /// The listeners of a kind: `listeners.tcp.NAME`. The first that is given takes the place of the default.
-public struct NamedListeners: Hashable, Sendable {
+package struct NamedListeners: Hashable, Sendable {
     private(set) var names: [String] = []
     /// Where to listen, in the order in which they were given.
-    public private(set) var addresses: [ListenAddress] = []
+    package private(set) var addresses: [ListenAddress] = []
     /// Something was given.
     private var hasOwn = false
 

@@ -1,14 +1,14 @@
-public import Broker
+package import Broker
 
 /// All that is wrong with settings, and what becomes of those that contradict each other.
 extension ServerConfiguration {
     /// Everything that is wrong with settings, a line each.
-    public static func problems(_ settings: [Setting], on machine: Machine = Machine()) -> [ConfigurationError] {
+    package static func problems(_ settings: [Setting], on machine: Machine = Machine()) -> [ConfigurationError] {
         checked(settings, on: machine).problems
     }
 
     /// What settings make, and everything that is wrong with them.
-    public static func checked(
+    package static func checked(
         _ settings: [Setting], on machine: Machine
     ) -> (configuration: ServerConfiguration, problems: [ConfigurationError]) {
         var configuration = ServerConfiguration()
@@ -34,7 +34,7 @@ extension ServerConfiguration {
     }
 
     /// The settings that count: of each key the last one, in the order in which they were made.
-    public static func effective(_ settings: [Setting]) -> [Setting] {
+    package static func effective(_ settings: [Setting]) -> [Setting] {
         var configuration = ServerConfiguration()
         return configuration.withoutContradictions(last(of: settings.withoutOldNames.map(read))).filter(hasEffect)
     }
@@ -93,7 +93,7 @@ extension ServerConfiguration {
     }
 
     /// A complaint with the file and line of the key that it begins with, where that was set.
-    public func located(_ complaint: String) -> ConfigurationError {
+    package func located(_ complaint: String) -> ConfigurationError {
         let key = String(complaint.prefix { $0 != " " && $0 != ":" })
         let origin = hasOrigins[key] ?? hasOrigins.filter { $0.key.hasPrefix(key + ".") }.min { $0.key < $1.key }?.value
         return ConfigurationError(origin.map { "\($0): \(complaint)" } ?? complaint)

@@ -1,7 +1,7 @@
 /// Libraries log what they are given, and this holds passwords.
 extension ServerConfiguration: CustomStringConvertible, CustomReflectable {
     /// Whose configuration it is, and nothing of it.
-    public var description: String { "configuration of \(nodeName)" }
+    package var description: String { "configuration of \(nodeName)" }
     /// Nothing.
-    public var customMirror: Mirror { Mirror(self, children: []) }
+    package var customMirror: Mirror { Mirror(self, children: []) }
 }

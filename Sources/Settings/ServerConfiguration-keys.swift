@@ -7,7 +7,7 @@ import Topology
 /// The keys that a node knows, and how it takes a setting.
 extension ServerConfiguration {
     /// The keys that can stand in a file, `--set` and the environment; higher numbers and other users besides.
-    public static var keys: [String] {
+    package static var keys: [String] {
         singleKeys + (1...9).map { nodePrefix + "\($0)" } + (1...4).map { secretList + "\($0)" }
             + clientListKeys + ["administrator", "monitoring", "policymaker", "management"].map { tagList + $0 }
     }

@@ -1,4 +1,4 @@
-public import Broker
+package import Broker
 
 /// Where the management API is served: RabbitMQ's rules.
 extension ServerConfiguration {
@@ -48,7 +48,7 @@ extension ServerConfiguration {
     }
 
     /// Where HTTP is spoken: nowhere when only `management.ssl` is configured.
-    public var plainManagement: ListenAddress? {
+    package var plainManagement: ListenAddress? {
         hasPlainManagement || secureManagement == nil ? management : nil
     }
 }

@@ -1,29 +1,29 @@
-public import Broker
-public import Primitives
+package import Broker
+package import Primitives
 import Replication
 
 /// A node of `cluster_formation.classic_config.nodes`.
-public struct ConfiguredNode: Hashable, Sendable {
+package struct ConfiguredNode: Hashable, Sendable {
     /// The `N` of `nodes.N`.
-    public var id: NodeID
+    package var id: NodeID
     /// What stands before the `@`.
-    public var name: String
+    package var name: String
     /// Where its peers find the node. A numeric host, and `localhost`, is what it listens on; with a host name it
     /// listens on all interfaces.
-    public var address: ListenAddress
+    package var address: ListenAddress
 }
 
 /// What tells a server which of several nodes it is.
-public struct Machine: Sendable {
+package struct Machine: Sendable {
     /// Its host name; empty when that is unknown.
-    public var hostName: String
+    package var hostName: String
     /// `RABBITMQ_NODENAME`: counts where `node.name` is not given and no node has the default name.
-    public var nodeName: String?
+    package var nodeName: String?
     /// Whether a host's name or address is one of this machine's.
-    public var isHere: @Sendable (_ host: String) -> Bool
+    package var isHere: @Sendable (_ host: String) -> Bool
 
     /// A machine of which nothing is known unless it is told.
-    public init(
+    package init(
         hostName: String = "", nodeName: String? = nil,
         isHere: @escaping @Sendable (_ host: String) -> Bool = { _ in false }
     ) {
@@ -66,7 +66,7 @@ extension ServerConfiguration {
     /// The node that this server is.
     ///
     /// - Throws: when no configured node has this node's name.
-    public func ownNode() throws(ConfigurationError) -> ConfiguredNode {
+    package func ownNode() throws(ConfigurationError) -> ConfiguredNode {
         guard let own = nodes.first(where: { hasNumber == nil ? $0.name == nodeName : $0.id == hasNumber }) else {
             throw located("node.name = \(nodeName): no \(ServerConfiguration.nodePrefix)N has this name")
         }

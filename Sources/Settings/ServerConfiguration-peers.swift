@@ -1,4 +1,4 @@
-public import Broker
+package import Broker
 import PeerLink
 
 /// What protects the way between the nodes.
@@ -28,21 +28,21 @@ extension ServerConfiguration {
     /// The secrets of the nodes: the first is proved, all are accepted.
     ///
     /// - Parameter file: the text of `cluster.secret_file`, a secret a line; it takes the place of `cluster.secret`.
-    public func peerSecrets(file: String?) -> [String] {
+    package func peerSecrets(file: String?) -> [String] {
         let first = file.map { $0.split(whereSeparator: \.isNewline).map(\.trimmed) } ?? [secret].compactMap { $0 }
         return (first + furtherSecrets.sorted { $0.key < $1.key }.map(\.value)).filter { !$0.isEmpty }
     }
 
     /// Whether a secret is named, without which no other node gets in.
-    public var hasPeerSecret: Bool { secret != nil || secretFile != nil || !furtherSecrets.isEmpty }
+    package var hasPeerSecret: Bool { secret != nil || secretFile != nil || !furtherSecrets.isEmpty }
 
     /// Whether the nodes speak TLS with each other: when anything is said about it.
-    public var encryptsPeers: Bool { peerTLS != TLSOptions(mutual: peerTLS.section) }
+    package var encryptsPeers: Bool { peerTLS != TLSOptions(mutual: peerTLS.section) }
 
     /// Whether others can read what the nodes say to each other is nothing to be found out later.
     ///
     /// - Throws: when that would go over a network in plain text and nobody allowed it.
-    public func checkPeerEncryption() throws(ConfigurationError) {
+    package func checkPeerEncryption() throws(ConfigurationError) {
         let own = try ownNode()
         let hasPeers = nodes.count > 1 || hasPeerSecret
         guard hasPeers && !own.address.isLoopback && !allowsUnencryptedPeers && !encryptsPeers else { return }

@@ -1,64 +1,64 @@
-public import Broker
-public import Primitives
-public import Replication
+package import Broker
+package import Primitives
+package import Replication
 import Topology
 
 /// Everything a server is told at start: RabbitMQ's keys where RabbitMQ has the key.
-public struct ServerConfiguration: Sendable {
+package struct ServerConfiguration: Sendable {
     /// This node's name; one of `nodes` has it.
-    public var nodeName = "warren"
+    package var nodeName = "warren"
     /// `data_dir`: where the node log lives.
-    public var dataDirectory = "/var/lib/warren"
+    package var dataDirectory = "/var/lib/warren"
     /// `cluster_name`: for people.
-    public var clusterName = "warren"
+    package var clusterName = "warren"
     /// `listeners.tcp`: where AMQP clients connect; none for `listeners.tcp = none`.
-    public var amqp = NamedListeners(ListenAddress(host: ListenAddress.everywhere, port: 5_672))
+    package var amqp = NamedListeners(ListenAddress(host: ListenAddress.everywhere, port: 5_672))
     /// `listeners.ssl`: the same with TLS.
-    public var amqps = NamedListeners()
+    package var amqps = NamedListeners()
     /// `ssl_options`.
-    public var tls = TLSOptions(section: "ssl_options")
+    package var tls = TLSOptions(section: "ssl_options")
     /// `management.tcp.ip` and `management.tcp.port`.
-    public var management = ListenAddress(host: ListenAddress.everywhere, port: 15_672)
+    package var management = ListenAddress(host: ListenAddress.everywhere, port: 15_672)
     /// `management.ssl.ip` and `management.ssl.port`; nil for no HTTPS.
-    public var secureManagement: ListenAddress?
+    package var secureManagement: ListenAddress?
     /// `management.trusted_origins`: whose pages may ask for changes besides the node's own.
-    public var trustedOrigins: [String] = []
+    package var trustedOrigins: [String] = []
     /// `management.ssl`; what is not said there is as in `ssl_options`.
-    public var managementTLS = TLSOptions(section: managementTLSSection)
+    package var managementTLS = TLSOptions(section: managementTLSSection)
     /// Sorted by number; a single node when nothing is configured.
-    public var nodes: [ConfiguredNode] = []
+    package var nodes: [ConfiguredNode] = []
     /// `cluster.secret`: what the nodes prove to each other.
-    public var secret: String?
+    package var secret: String?
     /// `cluster.secret_file`: the file that holds it, and perhaps others.
-    public var secretFile: String?
+    package var secretFile: String?
     /// `cluster.secrets.N`: what is accepted besides.
     var furtherSecrets: [UInt16: String] = [:]
     /// `cluster.ssl_options`: nil certificate for plain text between the nodes.
-    public var peerTLS = TLSOptions(mutual: "cluster.ssl_options")
+    package var peerTLS = TLSOptions(mutual: "cluster.ssl_options")
     /// `cluster.allow_unencrypted`: over a network, too.
     var allowsUnencryptedPeers = false
     /// `default_user` and what belongs to it: the first user of a new cluster.
-    public var firstUser = FirstUser()
+    package var firstUser = FirstUser()
     /// `log`: what the node writes about itself, and where.
-    public var log = LogOptions()
+    package var log = LogOptions()
     /// `total_memory_available_override_value`: taken for the memory of the machine, in bytes.
-    public var memoryOverride: UInt64?
+    package var memoryOverride: UInt64?
     /// `vm_memory_high_watermark`: resident memory at which publishers have to wait.
-    public var memoryWatermark = ResourceLimit.relative(0.6)
+    package var memoryWatermark = ResourceLimit.relative(0.6)
     /// `disk_free_limit`: free disk space at which publishers have to wait.
-    public var diskFreeLimit = ResourceLimit.absolute(50_000_000)
+    package var diskFreeLimit = ResourceLimit.absolute(50_000_000)
     /// `scrub_interval`: from one background pass over the store's cold segments to the next; zero for never.
-    public var scrubInterval = Interval.seconds(24 * 3_600)
+    package var scrubInterval = Interval.seconds(24 * 3_600)
     /// `scrub_rate`: bytes that it reads a second.
-    public var scrubRate = 8 << 20
+    package var scrubRate = 8 << 20
     /// `load_definitions`: a file or directory of definitions to load at the start; empty for none.
-    public var definitions = ""
+    package var definitions = ""
     /// `definitions.skip_if_unchanged`: a start does not load again what was loaded before.
-    public var skipsKnownDefinitions = true
+    package var skipsKnownDefinitions = true
     /// `definitions.skip_unsupported`: what cannot be taken of definitions is left out.
-    public var skipsUnsupportedDefinitions = false
+    package var skipsUnsupportedDefinitions = false
     /// Limits of the AMQP front door.
-    public var broker = BrokerConfiguration()
+    package var broker = BrokerConfiguration()
     /// `auth_mechanisms.N` were given.
     var hasMechanisms = false
     /// `management.tcp` was given.
@@ -70,18 +70,18 @@ public struct ServerConfiguration: Sendable {
     /// Which of `nodes` this server is.
     var hasNumber: NodeID?
     /// Timing and bounds of replication.
-    public var shard = ShardConfiguration()
+    package var shard = ShardConfiguration()
     /// A line for each setting that is RabbitMQ's and has no effect here, or is not what it seems.
-    public package(set) var warnings: [String] = []
+    package var warnings: [String] = []
 
     /// The defaults.
-    public init() {}
+    package init() {}
 
     /// Applies settings in order; a later one overrides an earlier one.
     ///
     /// - Parameter machine: what this server runs on, for nodes that have the same name.
     /// - Throws: everything that is wrong, each in a line.
-    public init(_ settings: [Setting], on machine: Machine = Machine()) throws(ConfigurationError) {
+    package init(_ settings: [Setting], on machine: Machine = Machine()) throws(ConfigurationError) {
         let (configuration, problems) = ServerConfiguration.checked(settings, on: machine)
         guard problems.isEmpty else {
             throw ConfigurationError(problems.map(\.description).joined(separator: "\n"))
@@ -92,7 +92,7 @@ public struct ServerConfiguration: Sendable {
     /// Turns the memory and disk limits into bytes, and keeps the cache of recent entries within the memory limit.
     ///
     /// - Parameter memory: bytes available to the process; a higher memory limit is lowered to them.
-    public mutating func resolveLimits(memory: UInt64) {
+    package mutating func resolveLimits(memory: UInt64) {
         let memory = memoryOverride ?? memory
         let limits = ResourceLimits(
             memory: min(memoryWatermark.bytes(memory: memory), memory),
@@ -103,24 +103,24 @@ public struct ServerConfiguration: Sendable {
 }
 
 /// `default_user`: the first user of a new cluster, with rights in its first virtual host.
-public struct FirstUser: Hashable, Sendable {
+package struct FirstUser: Hashable, Sendable {
     /// `default_user`.
-    public var name = "guest"
+    package var name = "guest"
     /// `default_pass`.
-    public var password = "guest"
+    package var password = "guest"
     /// `default_vhost`.
-    public var virtualHost = "/"
+    package var virtualHost = "/"
     /// `default_user_tags.TAG`.
-    public var tags: Set<String> = ["administrator"]
+    package var tags: Set<String> = ["administrator"]
     /// `default_permissions.configure`.
-    public var configure = ".*"
+    package var configure = ".*"
     /// `default_permissions.write`.
-    public var write = ".*"
+    package var write = ".*"
     /// `default_permissions.read`.
-    public var read = ".*"
+    package var read = ".*"
     /// `default_user_tags` were given.
     var hasTags = false
 
     /// RabbitMQ's.
-    public init() {}
+    package init() {}
 }

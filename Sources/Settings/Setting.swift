@@ -1,13 +1,13 @@
 import Broker
 
 /// One setting and where it was made.
-public struct Setting: Hashable, Sendable {
+package struct Setting: Hashable, Sendable {
     /// Without the backslashes that RabbitMQ's files have before a dot within a name.
-    public var key: String
+    package var key: String
     /// Without its quotes.
-    public var value: String
+    package var value: String
     /// `file:line`, `--set` or the environment variable's name.
-    public var origin: String
+    package var origin: String
     /// Where the value would be another one to somebody who does not know RabbitMQ's rules.
     var loose: LooseReading?
     /// A warning for who did not know.
@@ -16,7 +16,7 @@ public struct Setting: Hashable, Sendable {
     var isFromFile = false
 
     /// One setting.
-    public init(key: String, value: String, origin: String) {
+    package init(key: String, value: String, origin: String) {
         self.key = key
         self.value = value
         self.origin = origin
@@ -40,7 +40,7 @@ struct LooseReading: Hashable, Sendable {
 
 extension Setting {
     /// A line that `ConfigurationFile` reads, with the setting's origin as a comment. Passwords and secrets are hidden.
-    public var line: String { "\(writtenKey) = \(isSecret ? "********" : quotedValue)  # \(origin)" }
+    package var line: String { "\(writtenKey) = \(isSecret ? "********" : quotedValue)  # \(origin)" }
 
     /// The setting as messages show it.
     var shown: String { "\(key) = \(isSecret ? "********" : value)" }

@@ -1,5 +1,5 @@
 /// A rare path of the storage that a simulation means to reach.
-public enum CoveragePoint: String, CaseIterable, Sendable {
+package enum CoveragePoint: String, CaseIterable, Sendable {
     /// Power failed and took sectors that were not synced.
     case unsyncedSectors = "power losses with unsynced sectors"
     /// Power failed and took changes of the directory that were not synced.
@@ -55,21 +55,21 @@ public enum CoveragePoint: String, CaseIterable, Sendable {
 }
 
 /// How often rare paths were reached.
-public struct Coverage: Sendable {
+package struct Coverage: Sendable {
     private var counts: [CoveragePoint: UInt64] = [:]
 
     /// Nothing reached yet.
-    public init() {}
+    package init() {}
 
     /// How often the point was reached.
-    public subscript(point: CoveragePoint) -> UInt64 { counts[point] ?? 0 }
+    package subscript(point: CoveragePoint) -> UInt64 { counts[point] ?? 0 }
 
     mutating func add(_ point: CoveragePoint, _ count: UInt64 = 1) {
         if count > 0 { counts[point, default: 0] += count }
     }
 
     /// Adds what another run has reached.
-    public mutating func add(_ other: Coverage) {
+    package mutating func add(_ other: Coverage) {
         for point in CoveragePoint.allCases { add(point, other[point]) }
     }
 }

@@ -4,7 +4,7 @@ import QuorumQueue
 import Raft
 
 /// A bug that the simulator can put into a cluster, to show that it would find it.
-public enum PlantedBug: String, CaseIterable, Sendable {
+package enum PlantedBug: String, CaseIterable, Sendable {
     /// Term and vote never reach the disk: a restarted node votes a second time in a term.
     case voteNotPersisted = "vote-not-persisted"
     /// A leader commits entries of earlier terms once a quorum has them (figure 8 of the Raft paper).

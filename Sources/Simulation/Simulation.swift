@@ -7,7 +7,7 @@ import Topology
 /// under load, on a virtual clock, network and disks, with faults, watched at every step.
 ///
 /// Everything happens on the calling thread, in an order that the seed decides.
-public final class Simulation {
+package final class Simulation {
     let options: SimulationOptions
     let plan: FaultPlan
     let scheduler: Scheduler
@@ -67,7 +67,7 @@ public final class Simulation {
     static let epoch = begin - slowness
 
     /// A cluster that has not started yet; `run` does everything.
-    public init(_ options: SimulationOptions) {
+    package init(_ options: SimulationOptions) {
         self.options = options
         var random = SeededRandom(seed: options.seed &* 0x9E37_79B9 &+ 0x5EED)
         plan = FaultPlan(&random, plant: options.plant)
@@ -305,7 +305,7 @@ public final class Simulation {
     // MARK: The run
 
     /// Runs it all.
-    public func run() -> SimulationResult {
+    package func run() -> SimulationResult {
         for node in nodes {
             scheduler.after(Interval(nanoseconds: random.next(below: 300_000_000))) { [unowned self] in start(node) }
         }

@@ -1,6 +1,6 @@
-public import ArgumentParser
+import ArgumentParser
 import Primitives
-public import Simulation
+package import Simulation
 
 struct SimulateCommand: ParsableCommand {
     static let configuration = CommandConfiguration(

@@ -1,6 +1,6 @@
-public import ArgumentParser
+import ArgumentParser
 import Foundation
-public import ManagementClient
+package import ManagementClient
 import UnixSignals
 
 extension TopView.Order: ExpressibleByArgument {}

@@ -2,7 +2,7 @@
 ///
 /// The rest is the node's: its log, the other nodes, HTTP, and what the system's libraries open when they please.
 /// `libdispatch` ends the process when it cannot.
-public enum DescriptorBudget {
+package enum DescriptorBudget {
     /// What clients leave, a hundred of them included that are let in to be told that there are too many.
     private static let reserve = 300
     /// What HTTP has of that.
@@ -15,13 +15,13 @@ public enum DescriptorBudget {
     /// - Parameters:
     ///   - limit: files and sockets of the process.
     ///   - loops: its event loops, those for HTTP included.
-    public static func clients(limit: Int, loops: Int) -> Int {
+    package static func clients(limit: Int, loops: Int) -> Int {
         // Where that is next to nothing, clients get a quarter, and those who are turned away as much again.
         max(limit - reserve - perLoop * loops, limit / 4, 1)
     }
 
     /// The connections to serve at most by HTTP, where there are so many clients; 1 at least.
-    public static func management(limit: Int, clients: Int) -> Int {
+    package static func management(limit: Int, clients: Int) -> Int {
         max(limit - clients - reserve + management, limit / 8, 1)
     }
 }

@@ -1,5 +1,5 @@
 /// A limit as it is configured: a share of the memory, or bytes.
-public enum ResourceLimit: Hashable, Sendable {
+package enum ResourceLimit: Hashable, Sendable {
     /// Times the memory available to the process; finite, from 0.
     case relative(Double)
     /// Bytes.
@@ -8,7 +8,7 @@ public enum ResourceLimit: Hashable, Sendable {
     /// In bytes, at most `UInt64.max`.
     ///
     /// - Parameter memory: bytes available to the process.
-    public func bytes(memory: UInt64) -> UInt64 {
+    package func bytes(memory: UInt64) -> UInt64 {
         switch self {
         case .absolute(let bytes): return bytes
         case .relative(let factor):
@@ -51,14 +51,14 @@ public enum ResourceLimit: Hashable, Sendable {
 }
 
 /// A node's limits in bytes.
-public struct ResourceLimits: Hashable, Sendable {
+package struct ResourceLimits: Hashable, Sendable {
     /// Resident bytes of the process at which publishers have to wait.
-    public var memory: UInt64
+    package var memory: UInt64
     /// Free bytes of the data directory's file system at which publishers have to wait.
-    public var diskFree: UInt64
+    package var diskFree: UInt64
 
     /// Limits that nothing reaches but a disk without a free byte.
-    public init(memory: UInt64 = .max, diskFree: UInt64 = 0) {
+    package init(memory: UInt64 = .max, diskFree: UInt64 = 0) {
         self.memory = memory
         self.diskFree = diskFree
     }

@@ -1,49 +1,49 @@
 package import LogStore
-public import Replication
+package import Replication
 
 /// What a node has run low on.
-public struct ResourceAlarms: OptionSet, Hashable, Sendable {
+package struct ResourceAlarms: OptionSet, Hashable, Sendable {
     /// One bit a resource.
-    public let rawValue: UInt8
+    package let rawValue: UInt8
     /// The process takes as much memory as it may.
-    public static let memory = ResourceAlarms(rawValue: 1)
+    package static let memory = ResourceAlarms(rawValue: 1)
     /// The data directory's file system has as little space as it may.
-    public static let disk = ResourceAlarms(rawValue: 2)
+    package static let disk = ResourceAlarms(rawValue: 2)
 
     /// Alarms by their bits.
-    public init(rawValue: UInt8) { self.rawValue = rawValue }
+    package init(rawValue: UInt8) { self.rawValue = rawValue }
 
     /// The alarms one by one.
-    public var resources: [NodeAlarm] { (contains(.memory) ? [.memory] : []) + (contains(.disk) ? [.disk] : []) }
+    package var resources: [NodeAlarm] { (contains(.memory) ? [.memory] : []) + (contains(.disk) ? [.disk] : []) }
 
     /// RabbitMQ's reason in `connection.blocked`; nil without an alarm.
-    public var reason: String? {
+    package var reason: String? {
         isEmpty ? nil : "low on " + resources.map(\.rawValue).joined(separator: " & ")
     }
 }
 
 /// One measurement; what could not be measured is nil and changes nothing.
-public struct ResourceReading: Hashable, Sendable {
+package struct ResourceReading: Hashable, Sendable {
     /// Resident bytes of the process.
-    public var memoryUsed: UInt64?
+    package var memoryUsed: UInt64?
     /// Bytes that the data directory's file system still takes.
-    public var diskFree: UInt64?
+    package var diskFree: UInt64?
 
     /// One measurement.
-    public init(memoryUsed: UInt64?, diskFree: UInt64?) {
+    package init(memoryUsed: UInt64?, diskFree: UInt64?) {
         self.memoryUsed = memoryUsed
         self.diskFree = diskFree
     }
 }
 
 /// What a node has and what it has run low on, in bytes.
-public struct NodeResources: Hashable, Sendable {
+package struct NodeResources: Hashable, Sendable {
     /// The last measurement of each resource.
-    public var reading: ResourceReading
+    package var reading: ResourceReading
     /// What the measurements are held against.
-    public var limits: ResourceLimits
+    package var limits: ResourceLimits
     /// The alarms in effect.
-    public var alarms: ResourceAlarms
+    package var alarms: ResourceAlarms
 
     package init(reading: ResourceReading, limits: ResourceLimits, alarms: ResourceAlarms = []) {
         self.reading = reading

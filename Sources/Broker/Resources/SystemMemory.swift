@@ -1,10 +1,10 @@
 /// What Linux tells of memory, read from the texts of its files.
-public enum SystemMemory {
+package enum SystemMemory {
     /// Bytes that the process can have: the machine's memory, or less where a control group of either version limits
     /// it; nil when neither is known.
     ///
     /// - Parameter read: the text of the file at a path, nil when there is none.
-    public static func available(_ read: (String) -> String?) -> UInt64? {
+    package static func available(_ read: (String) -> String?) -> UInt64? {
         var least = read("/proc/meminfo").flatMap(total)
         for path in limitFiles(read("/proc/self/cgroup") ?? "") {
             // `max` in version 2: no number, no limit.
@@ -17,7 +17,7 @@ public enum SystemMemory {
     /// Resident bytes of a process.
     ///
     /// - Parameter statm: the text of its `/proc/…/statm`.
-    public static func resident(statm: String, pageSize: UInt64) -> UInt64? {
+    package static func resident(statm: String, pageSize: UInt64) -> UInt64? {
         let fields = statm.split(whereSeparator: \.isWhitespace)
         guard fields.count > 1, let pages = UInt64(fields[1]) else { return nil }
         let (bytes, overflows) = pages.multipliedReportingOverflow(by: pageSize)

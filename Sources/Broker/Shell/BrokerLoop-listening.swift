@@ -51,17 +51,17 @@ extension BrokerLoop {
     }
 
     /// Stops taking new connections.
-    public func stopListening() {
+    package func stopListening() {
         for listener in listeners { listener.close() }
         listeners.removeAll()
     }
 
     /// Takes clients again after `shutDown`.
-    public func reopen() { isShuttingDown = false }
+    package func reopen() { isShuttingDown = false }
 
     /// Tells all clients that the node stops (320) and stops taking new ones. The sockets close once the clients have
     /// answered, or after `closeTimeout`.
-    public func shutDown(reason: String = "broker forced connection closure with reason 'shutdown'") {
+    package func shutDown(reason: String = "broker forced connection closure with reason 'shutdown'") {
         isShuttingDown = true
         stopListening()
         for connection in connections.values.sorted(by: { $0.id < $1.id }) {

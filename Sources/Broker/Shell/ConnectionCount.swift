@@ -1,7 +1,7 @@
 import Synchronization
 
 /// How many clients are connected with a node, on all of its event loops.
-public final class ConnectionCount: Sendable {
+package final class ConnectionCount: Sendable {
     private let count = Atomic<Int>(0)
     /// By user and virtual host, of those that are open.
     let usage = UsageCount()
@@ -9,7 +9,7 @@ public final class ConnectionCount: Sendable {
     let logins = Mutex(LoginThrottle())
 
     /// Nobody yet.
-    public init() {}
+    package init() {}
 
     /// Whether nobody is connected.
     var isZero: Bool { count.load(ordering: .relaxed) == 0 }

@@ -1,5 +1,5 @@
 import Logging
-public import NIOCore
+package import NIOCore
 import Primitives
 import Replication
 
@@ -13,7 +13,7 @@ extension NodeBroker {
     /// - Parameter certificates: for TLS; nil for plain text.
     /// - Returns: done when the address is bound, failed when it cannot be. Of a node that comes back from `drain` it
     ///   was the own address a moment ago: there it is tried until it can be bound, and that is not waited for.
-    public func listen(on address: ListenAddress, certificates: TLSCertificates? = nil) -> EventLoopFuture<Void> {
+    package func listen(on address: ListenAddress, certificates: TLSCertificates? = nil) -> EventLoopFuture<Void> {
         let done = replication.eventLoop.makeSucceededVoidFuture()
         guard let main = brokers?.main, !isListening(address, encrypted: certificates != nil) else { return done }
         guard !isDrained else {
@@ -98,7 +98,7 @@ extension NodeBroker {
     }
 
     /// Runs `look` on each event loop with its broker, and joins what comes back: the main loop's first.
-    public func lookIntoLoops<Value: Sendable>(
+    package func lookIntoLoops<Value: Sendable>(
         _ look: @escaping @Sendable (BrokerLoop) -> Value
     ) -> EventLoopFuture<[Value]> {
         let looks = (brokers?.places ?? []).map { place in place.eventLoop.submit { place.broker().map { look($0) } } }
@@ -113,7 +113,7 @@ extension NodeBroker {
 
     /// Takes the node out of service: its leaderships go to others, its clients are told goodbye, and it takes none
     /// until `revive`.
-    public func drain() -> EventLoopFuture<Void> {
+    package func drain() -> EventLoopFuture<Void> {
         isDrained = true
         let bound = NIOLoopBound(self, eventLoop: replication.eventLoop)
         return replication.handOver().flatMap {
@@ -122,13 +122,13 @@ extension NodeBroker {
     }
 
     /// Hands all leaderships to others; the clients stay.
-    public func transferLeaderships() -> EventLoopFuture<Void> {
+    package func transferLeaderships() -> EventLoopFuture<Void> {
         let bound = NIOLoopBound(self, eventLoop: replication.eventLoop)
         return replication.handOver().map { if !bound.value.isDrained { bound.value.replication.revive() } }
     }
 
     /// Takes the node into service again after `drain`, wherever that is, and ends a transfer of its leaderships.
-    public func revive() {
+    package func revive() {
         replication.revive()
         guard isDrained else { return }
         isDrained = false
@@ -147,7 +147,7 @@ extension NodeBroker {
     }
 
     /// Tells the clients goodbye for good: the node stops.
-    public func stop() -> EventLoopFuture<Void> {
+    package func stop() -> EventLoopFuture<Void> {
         let bound = NIOLoopBound(self, eventLoop: replication.eventLoop)
         return closeClients().map { for link in bound.value.brokers?.links ?? [] { link.stop() } }
     }

@@ -1,39 +1,39 @@
 import CRelease
 import LogStore
-public import Logging
-public import NIOCore
-public import Primitives
-public import QueueClient
-public import QuorumQueue
-public import Replication
-public import Topology
+package import Logging
+package import NIOCore
+package import Primitives
+package import QueueClient
+package import QuorumQueue
+package import Replication
+package import Topology
 
 /// A node's brokers on its replication: passes calls and events between the event loops and `ReplicationNode`, and
 /// makes the node known to the cluster's metadata.
 ///
 /// Confined to the node's main event loop.
-public final class NodeBroker {
+package final class NodeBroker {
     /// The replication underneath.
-    public let replication: ReplicationNode
+    package let replication: ReplicationNode
     /// The front door on the main event loop; nil only while it is being put together.
-    public var loop: BrokerLoop? { brokers?.main }
+    package var loop: BrokerLoop? { brokers?.main }
     private(set) var brokers: BrokerLoops?
     let loops: any EventLoopGroup
     /// The node is out of service: see `drain`.
-    public internal(set) var isDrained = false
+    package internal(set) var isDrained = false
     /// Whether clients can be served: the metadata is bootstrapped and this node is part of it.
-    public private(set) var isReady = false
+    package private(set) var isReady = false
     /// Called when clients can be served: at the start, and after `revive`.
-    public var onReady: (() -> Void)?
+    package var onReady: (() -> Void)?
     /// Set before the start of a node that has definitions to load, and taken back when it has: until then it serves no
     /// clients and founds no cluster.
-    public var awaitsDefinitions = false {
+    package var awaitsDefinitions = false {
         didSet { noteReadiness() }
     }
     /// The product's version.
-    public static let version = String(cString: warren_release())
+    package static let version = String(cString: warren_release())
     /// As operators named it, or `cluster_name` of the configuration.
-    public var clusterName: String { topology.clusterName ?? configuredName }
+    package var clusterName: String { topology.clusterName ?? configuredName }
     private let configuredName: String
     private let record: NodeRecord
     private let defaults: TopologyBootstrap
@@ -53,7 +53,7 @@ public final class NodeBroker {
     ///   - loops: where clients are served; the replication's loop is one of them.
     ///   - onFailure: the node cannot go on, with the reason; the process must end.
     ///   - onRestart: the node goes on when the process is started anew, with the reason.
-    public init(
+    package init(
         replication: ReplicationNode, configuration: BrokerConfiguration, record: NodeRecord,
         defaults: TopologyBootstrap, loops: any EventLoopGroup, logger: Logger,
         onFailure: @escaping (String) -> Void, onRestart: @escaping (String) -> Void
@@ -118,38 +118,28 @@ public final class NodeBroker {
 }
 
 extension NodeBroker: BrokerNode {
-    /// See `BrokerNode`.
-    public var nodeID: NodeID { replication.shard.node }
-    /// See `BrokerNode`.
-    public var incarnation: Incarnation { replication.shard.incarnation }
-    /// See `BrokerNode`.
-    public var members: [NodeID] { replication.shard.clusterMembers }
-    /// See `BrokerNode`.
-    public var topology: Topology { replication.shard.topology }
+    package var nodeID: NodeID { replication.shard.node }
+    package var incarnation: Incarnation { replication.shard.incarnation }
+    package var members: [NodeID] { replication.shard.clusterMembers }
+    package var topology: Topology { replication.shard.topology }
 
-    /// See `BrokerNode`.
-    public func leader(of group: GroupID) -> (node: NodeID?, term: Term) { replication.leader(of: group) }
+    package func leader(of group: GroupID) -> (node: NodeID?, term: Term) { replication.leader(of: group) }
 
-    /// See `BrokerNode`.
-    public func commandRoom(to node: NodeID) -> Int? { replication.shard.commandRoom(to: node) }
+    package func commandRoom(to node: NodeID) -> Int? { replication.shard.commandRoom(to: node) }
 
-    /// See `BrokerNode`.
-    public func send(_ message: ClientMessage, group: GroupID, to node: NodeID) {
+    package func send(_ message: ClientMessage, group: GroupID, to node: NodeID) {
         replication.send(message, group: group, to: node)
     }
 
-    /// See `BrokerNode`.
-    public func propose(
+    package func propose(
         _ command: TopologyCommand, completion: @escaping (Result<TopologyOutcome, ProposeFailure>) -> Void
     ) {
         requests.propose(command, completion)
     }
 
-    /// See `BrokerNode`.
-    public func confirmMetadata(_ completion: @escaping (Bool) -> Void) { requests.confirm(completion) }
+    package func confirmMetadata(_ completion: @escaping (Bool) -> Void) { requests.confirm(completion) }
 
-    /// See `BrokerNode`.
-    public func sendToGateway(_ gateway: GatewayID, _ payload: Bytes) {
+    package func sendToGateway(_ gateway: GatewayID, _ payload: Bytes) {
         if gateway.node == nodeID {
             brokers?.take(.gatewayMessage(payload, from: nodeID, loop: gateway.shard))
             setNeedsFlush()
@@ -158,47 +148,39 @@ extension NodeBroker: BrokerNode {
         }
     }
 
-    /// See `BrokerNode`.
-    public func isUp(_ node: NodeID) -> Bool { replication.isUp(node) }
+    package func isUp(_ node: NodeID) -> Bool { replication.isUp(node) }
 
-    /// See `BrokerNode`.
-    public func setNeedsFlush() { replication.setNeedsFlush() }
+    package func setNeedsFlush() { replication.setNeedsFlush() }
 
-    /// See `BrokerNode`.
-    public func trace(_ trace: String, in group: GroupID) { replication.shard.trace(trace, in: group) }
+    package func trace(_ trace: String, in group: GroupID) { replication.shard.trace(trace, in: group) }
 
-    /// See `BrokerNode`.
-    public func alarmChanged(_ alarm: NodeAlarm, isRaised: Bool) {
+    package func alarmChanged(_ alarm: NodeAlarm, isRaised: Bool) {
         replication.shard.note(alarm, isRaised: isRaised)
     }
 
-    /// See `BrokerNode`.
-    public var instant: Instant { .now }
+    package var instant: Instant { .now }
 
-    /// See `BrokerNode`.
-    public func newSecret() -> String { Secret.new() }
+    package func newSecret() -> String { Secret.new() }
 
-    /// See `BrokerNode`.
-    public var wallTime: WallTime { .now }
+    package var wallTime: WallTime { .now }
 
-    /// See `BrokerNode`.
-    public func schedule(after delay: Interval, _ action: @escaping () -> Void) {
+    package func schedule(after delay: Interval, _ action: @escaping () -> Void) {
         replication.eventLoop.schedule(after: delay, action)
     }
 }
 
 extension NodeBroker: ReplicationNodeDelegate {
     /// Everything that the brokers gathered leaves.
-    public func flush(now: Instant) {
+    package func flush(now: Instant) {
         brokers?.flush()
         requests.flush()
     }
 
     /// The other event loops hear what the tick brought.
-    public func flushed() { brokers?.flushed() }
+    package func flushed() { brokers?.flushed() }
 
     /// Tells the brokers, and announces this node until the cluster knows it.
-    public func take(_ news: NodeNews) {
+    package func take(_ news: NodeNews) {
         switch news {
         case .tick:
             announce()
@@ -211,8 +193,8 @@ extension NodeBroker: ReplicationNodeDelegate {
     }
 
     /// Ends the process through `onFailure`.
-    public func failed(_ reason: String) { onFailure(reason) }
+    package func failed(_ reason: String) { onFailure(reason) }
 
     /// Starts the process anew through `onRestart`.
-    public func restart(_ reason: String) { onRestart(reason) }
+    package func restart(_ reason: String) { onRestart(reason) }
 }

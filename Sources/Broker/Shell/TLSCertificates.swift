@@ -6,7 +6,7 @@ import Synchronization
 
 /// The certificates of a section of the configuration. The files are read again from time to time: new connections get
 /// what they hold then.
-public final class TLSCertificates: Sendable {
+package final class TLSCertificates: Sendable {
     /// What the files hold.
     private struct Contents: Hashable, Sendable {
         var chain: [NIOSSLCertificate]
@@ -34,16 +34,16 @@ public final class TLSCertificates: Sendable {
     /// Reads the files.
     ///
     /// - Throws: with the key of the file that cannot be used.
-    public init(_ options: TLSOptions) throws(ConfigurationError) {
+    package init(_ options: TLSOptions) throws(ConfigurationError) {
         self.options = options
         let contents = try TLSCertificates.read(options)
         state = Mutex(State(contents: contents, context: try TLSCertificates.context(contents, options)))
     }
 
     /// The file with the certificates.
-    public var file: String { options.certificateFile ?? "" }
+    package var file: String { options.certificateFile ?? "" }
     /// Until when all of them hold, in seconds since 1970.
-    public var end: Int { state.withLock { $0.contents.chain }.map { Int($0.notValidAfter) }.min() ?? 0 }
+    package var end: Int { state.withLock { $0.contents.chain }.map { Int($0.notValidAfter) }.min() ?? 0 }
 
     /// For the next connection.
     package var context: NIOSSLContext { state.withLock { $0.context } }

@@ -1,7 +1,7 @@
 import AMQP
 import Primitives
 import Replication
-public import Topology
+package import Topology
 
 /// What operators want to see of the messages that pass an event loop. Two parameters of the cluster say so:
 /// `trace_every` has one in so many publishes traced, besides those with a header `x-trace`, and `trace_vhosts` names
@@ -38,11 +38,11 @@ struct Tracing {
 
 extension Topology {
     /// The parameter that says how many messages make one that is traced.
-    public static let traceIntervalParameter = "trace_every"
+    package static let traceIntervalParameter = "trace_every"
     /// The parameter that names the virtual hosts whose messages are copied to `amq.rabbitmq.trace`.
-    public static let copiedVirtualHostsParameter = "trace_vhosts"
+    package static let copiedVirtualHostsParameter = "trace_vhosts"
     /// The parameter that names the virtual hosts that are not to be deleted.
-    public static let protectedVirtualHostsParameter = "protected_vhosts"
+    package static let protectedVirtualHostsParameter = "protected_vhosts"
 
     /// The virtual hosts whose messages are copied to `amq.rabbitmq.trace`.
     fileprivate var copiedVirtualHosts: Set<Bytes> {
@@ -53,7 +53,7 @@ extension Topology {
 
 extension GlobalParameter {
     /// Why the cluster cannot do what the parameter says; nil when it can, and for those that are not its own.
-    public var problem: String? {
+    package var problem: String? {
         switch name {
         case Topology.clusterNameParameter:
             if case .string(let text) = value, (1...255).contains(text.utf8.count) { return nil }

@@ -1,12 +1,12 @@
-public import Broker
+package import Broker
 import Foundation
 import Hummingbird
-public import Logging
+package import Logging
 import Primitives
-public import Topology
+package import Topology
 
 /// The definitions that a node loads when it starts, before it serves clients.
-public struct BootDefinitions: Sendable {
+package struct BootDefinitions: Sendable {
     private let path: String
     private let definitions: ImportedDefinitions
     private let file: DefinitionsRecord.File
@@ -17,7 +17,7 @@ public struct BootDefinitions: Sendable {
     /// Reads a file, or the files of a directory whose names end in `.json`, in order of their names.
     ///
     /// - Throws: with the file, and the first item that cannot be taken.
-    public init(_ path: String) throws(ConfigurationError) {
+    package init(_ path: String) throws(ConfigurationError) {
         self.path = path
         var sum = "0"
         var documents: [ImportedDefinitions] = []
@@ -60,7 +60,7 @@ public struct BootDefinitions: Sendable {
     }
 
     /// What a new cluster begins with in place of the default user; nil when the definitions let nobody in.
-    public var founder: TopologyBootstrap? { definitions.founder }
+    package var founder: TopologyBootstrap? { definitions.founder }
 
     /// Waits until it is for this node to load them, or until they are there; then lets clients in.
     ///
@@ -69,7 +69,7 @@ public struct BootDefinitions: Sendable {
     ///   - skipsKnown: whether to leave those alone that were loaded before; what operators changed since stays then.
     ///   - skipsUnsupported: whether to leave out what cannot be taken, and load the rest.
     /// - Throws: with all items that cannot be taken; `CancellationError`.
-    public func load(
+    package func load(
         into view: NodeView, nodes: Int, skipsKnown: Bool, skipsUnsupported: Bool, logger: Logger
     ) async throws {
         let take = DefinitionsImport(view: view, skipsUnsupported: skipsUnsupported)

@@ -7,7 +7,6 @@ package enum BackupSection: Sendable {
     case definitions(Bytes)
     /// The messages that follow are this queue's.
     case queue(vhost: String, name: String)
-    /// See `BackupMessages`.
     case messages(Bytes)
     /// Nothing is missing: so many messages were written.
     case end(messages: UInt64)
@@ -24,9 +23,9 @@ package enum BackupSection: Sendable {
 }
 
 /// Why a file is no backup, or cannot be written.
-public struct BackupFailure: Error, CustomStringConvertible {
+package struct BackupFailure: Error, CustomStringConvertible {
     /// One line.
-    public let description: String
+    package let description: String
 }
 
 /// The file that `warren backup` writes: `WARRENBK`, a little-endian u32 version, and sections; each has a u8 kind, a

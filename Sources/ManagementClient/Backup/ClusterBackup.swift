@@ -4,23 +4,23 @@ import NIOCore
 import Primitives
 
 /// How much a backup holds.
-public struct BackupSummary: Hashable, Sendable {
+package struct BackupSummary: Hashable, Sendable {
     /// Quorum queues.
-    public var queues = 0
+    package var queues = 0
     /// Messages of all of them.
-    public var messages: UInt64 = 0
+    package var messages: UInt64 = 0
     /// How many messages a queue did not take, as it is full; by queue.
-    public var refused: [String: Int] = [:]
+    package var refused: [String: Int] = [:]
 }
 
 /// Writes a cluster's definitions and the messages of its durable queues into a file while clients go on, and brings
 /// them back. The messages of each queue are those of one moment: all that were confirmed before and not yet
 /// acknowledged.
-public struct ClusterBackup: Sendable {
+package struct ClusterBackup: Sendable {
     private let client: ManagementClient
 
     /// - Parameter client: of any node, as an administrator.
-    public init(_ client: ManagementClient) { self.client = client }
+    package init(_ client: ManagementClient) { self.client = client }
 
     /// How long a queue may give nothing or take nothing.
     private static let patience = Duration.seconds(60)
@@ -32,7 +32,7 @@ public struct ClusterBackup: Sendable {
 
     /// - Parameter path: the file; what is there is replaced once the backup is complete.
     /// - Throws: `ManagementFailure`, `BackupFailure`.
-    public func write(to path: String) async throws -> BackupSummary {
+    package func write(to path: String) async throws -> BackupSummary {
         let path = try BackupFile.target(path)
         var file = try BackupFile(beside: path)
         do {
@@ -145,7 +145,7 @@ public struct ClusterBackup: Sendable {
     ///   - onBegin: told the name of a new attempt before anything is changed.
     /// - Throws: `ManagementFailure` and `BackupFailure`; nothing is changed when the file is damaged, or a queue has
     ///   messages or other arguments.
-    public func restore(
+    package func restore(
         from path: String, attempt: UInt64? = nil, onBegin: (UInt64) -> Void = { _ in }
     ) async throws -> BackupSummary {
         let content = try check(path)
