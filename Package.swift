@@ -86,53 +86,51 @@ let package = Package(
         module(
             "Simulation",
             [
-                "AMQP", "Broker", "LogStore", "PeerLink", "Primitives", "QuorumQueue", "QueueClient", "Raft",
-                "Replication", "Topology", logging,
+                "AMQP", "AMQPServer", "Gateway", "LogStore", "PeerLink", "Primitives", "QueueClient", "QuorumQueue",
+                "Raft", "Replication", "Topology", logging,
             ]),
         module(
-            "Broker",
+            "Gateway",
             [
                 "AMQP", "CRelease", "LogStore", "PeerLink", "Primitives", "QueueClient", "QuorumQueue", "Replication",
                 "Topology", nioCore, nioPosix, nioSSL, logging,
             ]),
+        module("AMQPServer", ["AMQP", "Gateway", "Primitives", "QueueClient", "QuorumQueue", "Topology", logging]),
         module("AMQPClient", ["AMQP", "Primitives", nioCore, nioPosix, nioSSL]),
         module("Bench", ["AMQP", "AMQPClient", "Primitives", nioCore, nioPosix, histogram]),
-        module("Settings", ["Broker", "PeerLink", "Primitives", "QuorumQueue", "Replication", "Topology"]),
+        module("Settings", ["Gateway", "PeerLink", "Primitives", "QuorumQueue", "Replication", "Topology"]),
         module("ManagementFormat", ["Primitives"]),
         module(
             "ManagementClient",
-            ["ManagementFormat", "Primitives", "Topology", nioCore, nioHTTP1, nioPosix, nioSSL]),
+            ["CPlatform", "ManagementFormat", "Primitives", "Topology", nioCore, nioHTTP1, nioPosix, nioSSL]),
         module("ConsoleFiles", [], resources: [.embedInCode("Files")]),
         module(
             "Management",
             [
-                "AMQP", "Broker", "CPlatform", "ConsoleFiles", "LogStore", "ManagementFormat", "PeerLink", "Primitives",
-                "QuorumQueue",
-                "Replication", "Topology",
-                hummingbird, hummingbirdCore, nioCore, nioHTTP1, nioPosix, nioSSL, logging,
+                "AMQP", "ConsoleFiles", "CPlatform", "Gateway", "LogStore", "ManagementFormat", "PeerLink",
+                "Primitives", "QuorumQueue", "Replication", "Topology", hummingbird, hummingbirdCore, nioCore, nioHTTP1,
+                nioPosix, nioSSL, logging,
             ]),
         .executableTarget(
             name: "warren",
             dependencies: [
-                "Bench", "Broker", "CPlatform", "Settings", "LogStore", "Management", "ManagementClient",
-                "ManagementFormat", "PeerLink", "Primitives", "QuorumQueue",
-                "Replication",
-                "Simulation", "Topology", argumentParser, nioCore, nioPosix, logging, lifecycle, signals,
+                "AMQPClient", "AMQPServer", "Bench", "CPlatform", "Gateway", "LogStore", "Management",
+                "ManagementClient", "ManagementFormat", "PeerLink", "Primitives", "QuorumQueue", "Replication",
+                "Settings", "Simulation", "Topology", argumentParser, nioCore, nioPosix, logging, lifecycle, signals,
             ], swiftSettings: settings),
 
         .target(
             name: "FuzzTargets",
             dependencies: [
-                "AMQP", "Broker", "Settings", "LogStore", "PeerLink", "Primitives", "QueueClient", "QuorumQueue",
-                "Raft",
-                "Replication", "Topology",
+                "AMQP", "Gateway", "LogStore", "PeerLink", "Primitives", "QueueClient", "QuorumQueue", "Raft",
+                "Replication", "Settings", "Topology",
             ], path: "Tests/FuzzTargets", swiftSettings: settings),
 
         .executableTarget(
             name: "cost",
             dependencies: [
-                "AMQP", "Broker", "LogStore", "PeerLink", "Primitives", "QueueClient", "QuorumQueue", "Replication",
-                "Topology", nioEmbedded, logging,
+                "AMQP", "AMQPServer", "Gateway", "LogStore", "PeerLink", "Primitives", "QueueClient", "QuorumQueue",
+                "Replication", "Topology", nioEmbedded, logging,
             ], path: "Tests/CostDriver", exclude: ["baseline"], swiftSettings: settings),
 
         // It sees what another package would.
@@ -146,18 +144,17 @@ let package = Package(
         tests(
             "BrokerTests",
             [
-                "Broker", "AMQP", "LogStore", "Replication", "Topology", "QuorumQueue", "QueueClient", "Primitives",
-                nioCore, nioEmbedded, nioPosix, logging,
+                "AMQP", "AMQPServer", "Gateway", "LogStore", "Primitives", "QueueClient", "QuorumQueue", "Replication",
+                "Topology", nioCore, nioEmbedded, nioPosix, logging,
             ]),
-        tests("SettingsTests", ["Settings", "Broker", "Primitives", "Replication", "Topology"]),
+        tests("SettingsTests", ["Settings", "Gateway", "Primitives", "Replication", "Topology"]),
         tests("FuzzTests", ["FuzzTargets"], exclude: ["Corpus"]),
         tests("LogStoreTests", ["LogStore", "Primitives"], optimized),
         tests(
             "ManagementTests",
             [
-                "Management", "ManagementClient", "ManagementFormat", "AMQP", "Broker", "LogStore", "PeerLink",
-                "Replication", "Topology", "Primitives",
-                nioCore, nioHTTP1, nioPosix,
+                "AMQP", "Gateway", "LogStore", "Management", "ManagementClient", "ManagementFormat", "PeerLink",
+                "Primitives", "Replication", "Topology", nioCore, nioHTTP1, nioPosix,
             ]),
         tests("PeerLinkTests", ["PeerLink", "Primitives", nioCore, nioPosix, nioEmbedded, logging]),
         tests("PrimitivesTests", ["Primitives"]),
@@ -167,7 +164,7 @@ let package = Package(
         tests(
             "ReplicationTests",
             [
-                "Replication", "LogStore", "PeerLink", "QueueClient", "QuorumQueue", "Raft", "Topology", "Primitives",
+                "LogStore", "PeerLink", "Primitives", "QueueClient", "QuorumQueue", "Raft", "Replication", "Topology",
                 nioCore, nioPosix, logging,
             ]),
         tests("SimulationTests", ["Simulation", "Primitives"], optimized),

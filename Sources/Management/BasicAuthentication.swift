@@ -1,6 +1,6 @@
 import AMQP
-import Broker
 import Foundation
+import Gateway
 import Hummingbird
 import Logging
 import NIOCore
@@ -50,7 +50,7 @@ struct BasicAuthentication: RouterMiddleware {
     private static func status(of error: any Error) -> String {
         switch error {
         case let error as HTTPError: "\(error.status.code)"
-        case is AMQPError: "400"
+        case let refusal as Refusal: "\(HTTPError(refusal).status.code)"
         case is NIOTooManyBytesError: "413"
         // What was not answered in time may still happen.
         default: "unknown"

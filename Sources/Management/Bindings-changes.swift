@@ -1,5 +1,5 @@
 import AMQP
-import Broker
+import Gateway
 import Hummingbird
 import ManagementFormat
 import Primitives
@@ -80,20 +80,11 @@ struct BindingChanges {
             throw HTTPError(.badRequest, message: "'arguments' has to be an object whose names have at most 255 bytes")
         }
         let key = body["routing_key"] == nil ? "" : try body.name(of: "routing_key")
-        let method: Method
-        switch ends.destination {
-        case .queue(let name):
-            method = .queueBind(
-                QueueBind(queue: name, exchange: ends.source, routingKey: key, arguments: arguments))
-        case .exchange(let name):
-            method = .exchangeBind(
-                ExchangeBind(destination: name, source: ends.source, routingKey: key, arguments: arguments))
-        }
-        try await view.withChannel(to: ends.vhost, context) { channel in _ = try await channel.call(method) }
-        let made = BindingView(
-            Binding(
-                vhost: ends.vhost, source: ends.source, destination: ends.destination, routingKey: key,
-                arguments: TopologyArguments(arguments)))
+        let binding = Binding(
+            vhost: ends.vhost, source: ends.source, destination: ends.destination, routingKey: key,
+            arguments: TopologyArguments(arguments))
+        try await view.withChannel(to: ends.vhost, context) { try await $0.ask { $0.bind(binding, $1) } }
+        let made = BindingView(binding)
         var response = Response(status: .created)
         response.headers[.location] = "\(made.destination.escaped)/\(made.properties_key.escaped)"
         return response
@@ -101,33 +92,19 @@ struct BindingChanges {
 
     /// The binding is proposed as it is known, since arguments do not all survive a way through JSON.
     private func unbind(_ ends: Ends, _ key: String, _ visitor: Visitor) async throws -> Response {
-        try await view.propose { broker in
-            _ = try VirtualHosts.find(ends.vhost, visitor, broker)
-            let topology = broker.topology
-            guard let binding = ends.explicit(topology).first(where: { BindingView($0).properties_key == key }) else {
-                throw HTTPError(.notFound)
+        try await view.operate(in: ends.vhost, for: visitor) {
+            (operations, broker, answer: @escaping Operations.Answer<Void>) in
+            guard let binding = ends.explicit(broker.topology).first(where: { BindingView($0).properties_key == key })
+            else { throw HTTPError(.notFound) }
+            operations.unbind(binding) { result in
+                // Nobody has a right to what is another connection's.
+                if case .failure(.locked(let text)) = result {
+                    answer(.failure(.forbidden(text)))
+                } else {
+                    answer(result)
+                }
             }
-            guard visitor.mayUnbind(binding, topology) else { throw Refusals.accessRefused }
-            return .unbind(binding)
-        }.check()
-        return .changed(isNew: false)
-    }
-}
-
-extension Visitor {
-    /// As for a client's `queue.unbind`.
-    fileprivate func mayUnbind(_ binding: Binding, _ topology: Topology) -> Bool {
-        let isTopic = topology.exchange(binding.source, vhost: binding.vhost)?.routingType == .topic
-        if case .queue(let name) = binding.destination,
-            topology.queue(name, vhost: binding.vhost)?.isExclusive ?? false
-        {
-            return false
         }
-        return topology.allows(user: name, vhost: binding.vhost, .write, binding.destination.name)
-            && topology.allows(user: name, vhost: binding.vhost, .read, binding.source)
-            && (!isTopic
-                || topology.allows(
-                    user: name, vhost: binding.vhost, .read, exchange: binding.source,
-                    key: String(decoding: binding.routingKey)))
+        return .changed(isNew: false)
     }
 }

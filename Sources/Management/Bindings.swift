@@ -1,4 +1,4 @@
-import Broker
+import Gateway
 import Hummingbird
 package import ManagementFormat
 import Primitives

@@ -1,4 +1,4 @@
-import Broker
+import Gateway
 import Topology
 
 /// Changes that depend on what is there, made by this node one after the other: each sees what those before it did.

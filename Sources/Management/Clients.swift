@@ -1,4 +1,4 @@
-package import Broker
+package import Gateway
 import Hummingbird
 package import ManagementFormat
 import Primitives

@@ -1,5 +1,5 @@
 import AMQP
-import Broker
+import Gateway
 import Hummingbird
 import ManagementFormat
 import Topology
@@ -18,7 +18,7 @@ struct ExchangeChanges {
             let ifUnused = request.query["if-unused"] == "true"
             return try await view.withChannel(to: vhost, context) { channel in
                 guard try await exists(name, vhost) else { throw HTTPError(.notFound) }
-                try await channel.call(.exchangeDelete(ExchangeDelete(exchange: name, ifUnused: ifUnused)))
+                try await channel.ask { $0.deleteExchange(name, ifUnused: ifUnused, $1) }
                 return Response.changed(isNew: false)
             }
         }
@@ -35,14 +35,14 @@ struct ExchangeChanges {
         guard let arguments = (body["arguments"] ?? .object([:])).fieldTable else {
             throw HTTPError(.badRequest, message: "'arguments' has to be an object")
         }
-        let declaration = ExchangeDeclare(
-            exchange: name, type: try body.name(of: "type"), durable: try body.flag("durable") ?? true,
-            autoDelete: try body.flag("auto_delete") ?? false, internal: try body.flag("internal") ?? false,
+        let wish = ExchangeWish(
+            name, type: try body.name(of: "type"), durable: try body.flag("durable") ?? true,
+            autoDelete: try body.flag("auto_delete") ?? false, isInternal: try body.flag("internal") ?? false,
             arguments: arguments)
         let vhost = try context.part("vhost")
         return try await view.withChannel(to: vhost, context) { channel in
             let isNew = try await !exists(name, vhost)
-            try await channel.call(.exchangeDeclare(declaration))
+            try await channel.ask { $0.declare(wish, $1) }
             return Response.changed(isNew: isNew)
         }
     }

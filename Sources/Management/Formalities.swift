@@ -1,5 +1,5 @@
 import AMQP
-import Broker
+import Gateway
 import Hummingbird
 import ManagementFormat
 import Primitives
@@ -37,12 +37,12 @@ struct Formalities {
         group.get("aliveness-test/:vhost") { _, context in
             try await view.withChannel(to: try context.part("vhost"), context) { channel in
                 let queue = "aliveness-test"
-                try await channel.call(.queueDeclare(QueueDeclare(queue: queue)))
-                try await channel.call(.confirmSelect(ConfirmSelect()))
+                try await channel.ask { $0.declare(QueueWish(queue, durable: false), $1) }
                 _ = try await channel.publish(
-                    BasicPublish(routingKey: queue), BasicProperties().encoded(), Bytes("test_message"))
-                guard case .basicGetOk = try await channel.call(.basicGet(BasicGet(queue: queue, noAck: true))).method
+                    Bytes("test_message"), to: "", key: queue, properties: BasicProperties().encoded())
+                guard try await channel.ask({ $0.take(from: queue, $1) }) != nil
                 else { throw HTTPError(.serviceUnavailable, message: "a message was lost on its way through a queue") }
+                try await channel.settle(.settle)
                 return Status()
             }
         }

@@ -1,5 +1,5 @@
-package import Broker
 import Foundation
+package import Gateway
 package import Hummingbird
 package import ManagementFormat
 import Primitives

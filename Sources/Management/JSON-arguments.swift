@@ -1,5 +1,5 @@
 package import AMQP
-import Broker
+import Gateway
 import ManagementFormat
 import Primitives
 package import Topology

@@ -1,4 +1,4 @@
-import Broker
+import Gateway
 import Hummingbird
 import ManagementFormat
 import Topology

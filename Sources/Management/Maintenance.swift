@@ -1,4 +1,4 @@
-import Broker
+import Gateway
 import Hummingbird
 
 /// `/api/maintenance`: takes the node that is asked out of service and back, as `rabbitmq-upgrade drain` and `revive`.

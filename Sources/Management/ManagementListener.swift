@@ -1,4 +1,4 @@
-package import Broker
+package import Gateway
 import HummingbirdCore
 import Logging
 import NIOCore

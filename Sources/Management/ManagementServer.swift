@@ -1,4 +1,4 @@
-package import Broker
+package import Gateway
 import Hummingbird
 package import Logging
 import NIOPosix

@@ -1,7 +1,7 @@
-import AMQP
-import Broker
+import Gateway
 import Hummingbird
 import Primitives
+import QuorumQueue
 import Replication
 import Topology
 
@@ -40,23 +40,24 @@ struct MessageMoves {
                 guard let queue = broker.topology.queue(destination, vhost: vhost) else {
                     throw HTTPError(.badRequest, message: "there is no queue '\(destination)'")
                 }
-                guard broker.topology.allows(user: user, vhost: vhost, .write, "") else { throw Refusals.accessRefused }
+                guard let loop = broker.loop, Access(loop, user: user, vhost: vhost).allows(.write, "") else {
+                    throw Refusals.accessRefused
+                }
                 return queue
             }
             var moved = Moved(messages: 0)
             while Instant.now < deadline {
-                let answer = try await channel.call(.basicGet(BasicGet(queue: source)))
-                guard case .basicGetOk(let got) = answer.method else { break }
+                guard let taken = try await channel.ask({ $0.take(from: source, $1) }) else { break }
                 do {
-                    try await store(MovedMessage(answer.properties, answer.body, to: destination), in: queue)
+                    try await store(MovedMessage(taken.properties, taken.body, to: destination), in: queue)
                 } catch {
                     // It was not tried to work on the message: that must not count as a failure.
-                    try await channel.call(.basicRecover(BasicRecover(requeue: true)))
+                    try await channel.settle(.giveBack(.unused))
                     throw error
                 }
-                try await channel.tell(.basicAck(BasicAck(deliveryTag: got.deliveryTag, multiple: false)))
+                try await channel.settle(.settle)
                 moved.messages += 1
-                moved.left = got.messageCount == 0 ? nil : Int(got.messageCount)
+                moved.left = taken.remaining == 0 ? nil : Int(clamping: taken.remaining)
             }
             return moved
         }

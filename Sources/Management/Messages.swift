@@ -1,6 +1,6 @@
 import AMQP
-import Broker
 import Foundation
+import Gateway
 import Hummingbird
 package import ManagementFormat
 import Primitives
@@ -39,31 +39,14 @@ struct Messages {
         return try await view.withChannel(to: try context.part("vhost"), context) { channel in
             var messages: [MessageView] = []
             var size = 0
-            var last: UInt64?
             while messages.count < wish.count && size < Messages.answerLimit {
-                let answer = try await channel.call(.basicGet(BasicGet(queue: queue)))
-                guard case .basicGetOk(let got) = answer.method else { break }
-                last = got.deliveryTag
-                let message = MessageView(got, answer, wish)
-                size += message.payload.utf8.count + answer.properties.count + Messages.messageOverhead
+                guard let taken = try await channel.ask({ $0.take(from: queue, $1) }) else { break }
+                let message = MessageView(taken, wish)
+                size += message.payload.utf8.count + taken.properties.count + Messages.messageOverhead
                 messages.append(message)
             }
-            if let last { try await settle(last, wish.mode, channel) }
+            try await channel.settle(wish.mode.verdict)
             return messages
-        }
-    }
-
-    /// Does with all messages up to `tag` what was asked for.
-    private func settle(_ tag: UInt64, _ mode: MessageWish.Mode, _ channel: UserChannel) async throws {
-        switch mode {
-        case .ack_requeue_true:
-            // Does not count as a failed delivery, however often somebody looks.
-            try await channel.call(.basicRecover(BasicRecover(requeue: true)))
-        case .ack_requeue_false: try await channel.tell(.basicAck(BasicAck(deliveryTag: tag, multiple: true)))
-        case .reject_requeue_true:
-            try await channel.tell(.basicNack(BasicNack(deliveryTag: tag, multiple: true, requeue: true)))
-        case .reject_requeue_false:
-            try await channel.tell(.basicNack(BasicNack(deliveryTag: tag, multiple: true, requeue: false)))
         }
     }
 
@@ -71,21 +54,19 @@ struct Messages {
         let key = try body.name(of: "routing_key")
         let payload = try Messages.payload(body)
         let properties = try BasicProperties(body["properties"] ?? .null).encoded()
-        let publish = BasicPublish(exchange: exchange, routingKey: key, mandatory: true)
         return try await view.withChannel(to: try context.part("vhost"), context) { channel in
             let isAlarmed = try await view.look { !($0.loop?.alarmedNodes.isEmpty ?? true) }
             if isAlarmed {
                 throw HTTPError(.serviceUnavailable, message: "publishers have to wait: there are alarms in effect")
             }
-            try await channel.call(.confirmSelect(ConfirmSelect()))
-            let answer = try await channel.publish(publish, properties, payload)
-            guard case .basicAck = answer.method else {
+            let fate = try await channel.publish(payload, to: exchange, key: key, properties: properties)
+            guard fate != .refused else {
                 throw HTTPError(
                     .badRequest,
                     message: "a queue refused the message: it is full; or no queue is known for it, and the leader of "
                         + "the cluster's metadata does not answer")
             }
-            return Publication(routed: !answer.isReturned)
+            return Publication(routed: fate == .stored)
         }
     }
 
@@ -125,6 +106,16 @@ package struct MessageWish: Hashable, Sendable {
 
         /// The queue keeps the messages.
         var isLook: Bool { self == .ack_requeue_true || self == .reject_requeue_true }
+
+        var verdict: Verdict {
+            switch self {
+            // Does not count as a failed delivery, however often somebody looks.
+            case .ack_requeue_true: .giveBack(.unused)
+            case .ack_requeue_false: .settle
+            case .reject_requeue_true: .nack
+            case .reject_requeue_false: .discard
+            }
+        }
     }
 
     package var mode: Mode
@@ -180,15 +171,15 @@ package struct MessageView: ResponseEncodable, Sendable {
     /// `string` or `base64`.
     package var payload_encoding: String
 
-    fileprivate init(_ got: BasicGetOk, _ answer: ChannelAnswer, _ wish: MessageWish) {
-        payload_bytes = answer.body.count
-        redelivered = got.redelivered
-        exchange = got.exchange
-        routing_key = got.routingKey
-        message_count = Int(got.messageCount)
-        let decoded = answer.properties.withUnsafeBytes { try? BasicProperties(decoding: $0) }
+    fileprivate init(_ taken: TakenMessage, _ wish: MessageWish) {
+        payload_bytes = taken.body.count
+        redelivered = taken.redelivered
+        exchange = String(decoding: taken.exchange)
+        routing_key = String(decoding: taken.routingKey)
+        message_count = Int(clamping: taken.remaining)
+        let decoded = taken.properties.withUnsafeBytes { try? BasicProperties(decoding: $0) }
         properties = JSON(decoded ?? BasicProperties())
-        (payload, payload_encoding) = MessageView.show(answer.body, wish)
+        (payload, payload_encoding) = MessageView.show(taken.body.toArray(), wish)
     }
 
     /// Nil for a message that cannot be read.

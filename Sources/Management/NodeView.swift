@@ -1,4 +1,4 @@
-package import Broker
+package import Gateway
 import Hummingbird
 package import NIOCore
 import Primitives
@@ -95,44 +95,22 @@ extension NodeView {
         guard isCurrent else { throw ProposeFailure.unavailable }
     }
 
-    /// What a queue holds, asked of its leader: nothing when it is gone, nil when nobody answers.
-    func counts(of record: QueueRecord) async throws -> QueueCounts? { try await countsAnswer(of: record).counts }
-
-    /// The same, told apart.
-    func countsAnswer(of record: QueueRecord) async throws -> CountsAnswer {
-        try await ask(within: NodeView.changeLimit) { broker, done in
-            guard let loop = broker.loop else { return done(.success(.timeout)) }
-            loop.counts(of: record) { done(.success($0)) }
-        }
-    }
-
-    /// Does something with all messages of a kind; nil when the queue is gone.
+    /// Has the gateway do something for a user, without a connection.
     ///
-    /// - Throws: `Timeout` when no leader answers.
-    func perform(_ action: BulkAction, on record: QueueRecord) async throws -> UInt64? {
-        try await ask(within: NodeView.changeLimit) { broker, done in
-            guard let loop = broker.loop else { return done(.success(nil)) }
-            loop.perform(action, on: record, within: NodeView.changePatience) { done(.success($0)) }
-        }
-    }
-
-    /// Has a queue take nothing any more, if the conditions hold; nil when it is gone.
-    ///
-    /// - Throws: `Timeout` when no leader answers.
-    func seal(_ record: QueueRecord, _ conditions: SealConditions) async throws -> Outcome? {
-        try await ask(within: NodeView.changeLimit) { broker, done in
-            guard let loop = broker.loop else { return done(.success(nil)) }
-            loop.seal(record, conditions, within: NodeView.changePatience) { done(.success($0)) }
-        }
-    }
-}
-
-extension NodeView {
-    /// Waits a moment for the dead letters of a queue that is to be deleted.
-    func whenBuried(_ record: QueueRecord) async throws {
-        try await ask(within: NodeView.changeLimit) { broker, done in
-            guard let loop = broker.loop else { return done(.success(())) }
-            loop.whenBuried(record) { done(.success(())) }
+    /// - Throws: 404 or 401 for a virtual host that he does not see, the refusal in few words, `Timeout`.
+    func operate<Value: Sendable>(
+        in vhost: String, for visitor: Visitor,
+        _ start: @escaping @Sendable (Operations, NodeBroker, @escaping Operations.Answer<Value>) throws -> Void
+    ) async throws -> Value {
+        do {
+            return try await ask(within: NodeView.changeLimit) { broker, done in
+                _ = try VirtualHosts.find(vhost, visitor, broker)
+                guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
+                let access = Access(loop, user: visitor.name, vhost: vhost)
+                try start(Operations(access, within: NodeView.changePatience), broker) { done($0.mapError { $0 }) }
+            }
+        } catch let refusal as Refusal {
+            throw refusal.terse
         }
     }
 }

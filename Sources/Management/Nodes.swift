@@ -1,5 +1,5 @@
-package import Broker
 import Foundation
+package import Gateway
 import Hummingbird
 import ManagementFormat
 import PeerLink

@@ -1,5 +1,5 @@
 import AMQP
-import Broker
+import Gateway
 import Hummingbird
 import ManagementFormat
 import Primitives
@@ -38,17 +38,12 @@ struct Queues {
             return queue
         }
         group.put("queues/:vhost/:name") { request, context in
-            var place = try Place(context)
-            let (name, vhost) = (place.name, place.vhost)
-            place.name = try await view.look { $0.topology.plainName(queue: name, vhost: vhost) }
-            return try await declare(place, try await request.json(context), context.visitor)
+            try await declare(try Place(context), try await request.json(context), context.visitor)
         }
         group.delete("queues/:vhost/:name") { request, context in
-            let place = try Place(context)
-            let conditions = request.query
-            return try await delete(
-                place, ifEmpty: conditions["if-empty"] == "true", ifUnused: conditions["if-unused"] == "true",
-                context.visitor)
+            let conditions = SealConditions(
+                ifEmpty: request.query["if-empty"] == "true", ifUnused: request.query["if-unused"] == "true")
+            return try await delete(try Place(context), conditions, context.visitor)
         }
         group.delete("queues/:vhost/:name/contents") { _, context in
             try await perform(.purge, on: try Place(context), context.visitor)
@@ -74,21 +69,6 @@ struct Queues {
         func find(_ broker: NodeBroker) throws -> QueueRecord {
             guard let record = broker.topology.queue(name, vhost: vhost) else { throw HTTPError(.notFound) }
             return record
-        }
-
-        /// Finds the virtual host and asks whether the visitor may do this to the queue.
-        func check(_ kind: PermissionKind, _ visitor: Visitor, _ broker: NodeBroker) throws {
-            _ = try VirtualHosts.find(vhost, visitor, broker)
-            guard broker.topology.allows(user: visitor.name, vhost: vhost, kind, name) else {
-                throw Refusals.accessRefused
-            }
-        }
-
-        /// Whether the visitor may have the queue's dead letters go to an exchange.
-        func mayLead(to exchange: String, _ visitor: Visitor, _ broker: NodeBroker) -> Bool {
-            let topology = broker.topology
-            return topology.allows(user: visitor.name, vhost: vhost, .read, name)
-                && topology.allows(user: visitor.name, vhost: vhost, .write, exchange)
         }
     }
 
@@ -143,105 +123,39 @@ struct Queues {
         guard let arguments = given == .null ? [:] : given.fieldTable else {
             throw HTTPError(.badRequest, message: "arguments must be an object")
         }
-        let declaration = try await view.look { broker in
-            try place.check(.configure, visitor, broker)
-            guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
-            return try loop.declaration(
-                of: place.name, vhost: place.vhost, durable: durable, autoDelete: autoDelete, arguments: arguments,
-                user: visitor.name)
-        }
-        if case .string(let exchange)? = declaration.arguments["x-dead-letter-exchange"],
-            !(try await view.look({ place.mayLead(to: exchange, visitor, $0) }))
-        {
-            return try await declareAgain(place, declaration)
-        }
-        while true {
-            let outcome = try await view.propose { _ in .declareQueue(declaration) }
-            try outcome.check()
-            guard case .queue(let record, let isCreated) = outcome else { return Response(status: .noContent) }
-            // Whoever is told of a queue finds it with a leader, and it is not about to go.
-            guard try await view.countsAnswer(of: record) == .queueGone, !isCreated else {
-                return Response(status: isCreated ? .created : .noContent)
+        let isNew = try await view.operate(in: place.vhost, for: visitor) { operations, broker, answer in
+            let name = operations.access.plain(queue: place.name)
+            try operations.access.check(.configure, queue: name)
+            try QueueWish.check(name: name, vhost: place.vhost)
+            operations.declare(QueueWish(name, durable: durable, autoDelete: autoDelete, arguments: arguments)) {
+                result in
+                guard case .success(let queue) = result, queue.isNew, let loop = broker.loop else {
+                    return answer(result.map(\.isNew))
+                }
+                // Whoever is told of a queue finds it with a leader.
+                loop.counts(of: queue.record) { _ in answer(.success(true)) }
             }
         }
+        return Response(status: isNew ? .created : .noContent)
     }
 
-    /// A declaration by somebody who may not have the queue send its dead letters where it is to: as over AMQP it is
-    /// right where the queue is there already.
-    private func declareAgain(_ place: Place, _ declaration: QueueDeclaration) async throws -> Response {
-        try await view.refresh()
-        return try await view.look { broker in
-            guard let existing = broker.topology.queue(place.name, vhost: place.vhost) else {
-                throw Refusals.accessRefused
-            }
-            try Queues.checkExclusive(existing)
-            if let difference = existing.difference(from: declaration) {
-                try TopologyOutcome.inequivalent(difference).check()
-            }
-            return Response(status: .noContent)
-        }
-    }
+    // A path names a queue byte for byte: what it does not find is not looked for without line ends.
 
-    private func delete(
-        _ place: Place, ifEmpty: Bool, ifUnused: Bool, _ visitor: Visitor
-    ) async throws -> Response {
-        // What is deleted is the queue that has the name now.
+    private func delete(_ place: Place, _ conditions: SealConditions, _ visitor: Visitor) async throws -> Response {
         try await view.refresh()
-        let record = try await find(place, .configure, visitor)
-        if ifEmpty || ifUnused {
-            try await seal(record, ifEmpty: ifEmpty, ifUnused: ifUnused)
-        } else {
-            try await view.whenBuried(record)
+        let ready = try await view.operate(in: place.vhost, for: visitor) { operations, _, answer in
+            _ = try operations.access.queue(named: place.name, .configure)
+            operations.deleteQueue(place.name, conditions, isCounted: false, answer)
         }
-        try await view.propose { _ in
-            .deleteQueue(vhost: place.vhost, name: place.name, expected: record.id)
-        }.check()
+        guard ready != nil else { throw HTTPError(.notFound) }
         return Response(status: .noContent)
     }
 
-    /// Refuses to delete a queue that is needed, and has one that is not take nothing from here on.
-    private func seal(_ record: QueueRecord, ifEmpty: Bool, ifUnused: Bool) async throws {
-        var refusal: String?
-        if try await view.look({ $0.topology.isEnabled(.queueRules2) }) {
-            var conditions: SealConditions = ifEmpty ? .ifEmpty : []
-            if ifUnused { conditions.insert(.ifUnused) }
-            if case .inUse(let ready, _, let consumers)? = try await view.seal(record, conditions) {
-                refusal = QueueCounts.objection(ready: ready, consumers: consumers)
-            }
-        } else {
-            guard let counts = try await view.counts(of: record) else { throw NodeView.Timeout() }
-            let (ready, consumers) = (ifEmpty ? counts.ready : 0, ifUnused ? counts.consumers : 0)
-            if ready + consumers > 0 { refusal = QueueCounts.objection(ready: ready, consumers: consumers) }
+    private func perform(_ action: BulkAction, on place: Place, _ visitor: Visitor) async throws -> Response {
+        _ = try await view.operate(in: place.vhost, for: visitor) { operations, _, answer in
+            _ = try operations.access.queue(named: place.name, .read)
+            operations.perform(action, on: place.name, answer)
         }
-        if let refusal { throw HTTPError(.badRequest, message: "the queue is \(refusal)") }
-    }
-
-    private func perform(
-        _ action: BulkAction, on place: Place, _ visitor: Visitor
-    ) async throws -> Response {
-        let record = try await find(place, .read, visitor)
-        if try await view.perform(action, on: record) != nil { return Response(status: .noContent) }
-        // Its name may lead to another one since.
-        try await view.refresh()
-        let successor = try await find(place, .read, visitor)
-        guard try await view.perform(action, on: successor) != nil else { throw HTTPError(.notFound) }
         return Response(status: .noContent)
-    }
-
-    /// The queue, if the visitor may do this to it.
-    private func find(_ place: Place, _ kind: PermissionKind, _ visitor: Visitor) async throws -> QueueRecord {
-        try await view.look { broker in
-            try place.check(kind, visitor, broker)
-            let record = try place.find(broker)
-            try Queues.checkExclusive(record)
-            return record
-        }
-    }
-
-    /// An exclusive queue is its connection's alone.
-    private static func checkExclusive(_ record: QueueRecord) throws {
-        guard record.isExclusive else { return }
-        let resource = TopologyResource.queue(record.name, vhost: record.vhost)
-        throw HTTPError(.badRequest, message: "RESOURCE_LOCKED - cannot obtain exclusive access to locked \(resource)")
     }
 }

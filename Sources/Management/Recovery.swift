@@ -1,4 +1,4 @@
-import Broker
+import Gateway
 import Hummingbird
 package import LogStore
 import Primitives

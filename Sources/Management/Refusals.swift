@@ -1,5 +1,5 @@
 import AMQP
-import Broker
+import Gateway
 import Hummingbird
 import NIOCore
 import Topology
@@ -19,8 +19,9 @@ struct Refusals: RouterMiddleware {
             return try await next(request, context)
         } catch let error as HTTPError {
             return try refuse(error.status, error.body, error.headers, request, context)
-        } catch let error as AMQPError {
-            return try refuse(.badRequest, error.replyText, [:], request, context)
+        } catch let refusal as Refusal {
+            let error = HTTPError(refusal)
+            return try refuse(error.status, error.body, [:], request, context)
         } catch ProposeFailure.unavailable {
             return try refuse(
                 .serviceUnavailable,
@@ -65,6 +66,39 @@ struct Refusals: RouterMiddleware {
     /// What a policy, parameter or limit must not be.
     static func validationFailed(_ reason: String) -> HTTPError {
         HTTPError(.badRequest, message: "Validation failed\n\n\(reason)\n")
+    }
+}
+
+extension HTTPError {
+    /// A refusal of the gateway as RabbitMQ's API passes on those of a channel.
+    init(_ refusal: Refusal) {
+        let (status, word): (HTTPResponse.Status, String) =
+            switch refusal {
+            case .forbidden, .reserved: (.unauthorized, "ACCESS_REFUSED")
+            case .notFound: (.notFound, "NOT_FOUND")
+            case .locked: (.badRequest, "RESOURCE_LOCKED")
+            case .invalid, .conflict, .needed: (.badRequest, "PRECONDITION_FAILED")
+            case .notAllowed: (.badRequest, "NOT_ALLOWED")
+            case .malformed: (.badRequest, "FRAME_ERROR")
+            case .unavailable: (.serviceUnavailable, "INTERNAL_ERROR")
+            }
+        self.init(status, message: "\(word) - \(refusal.text)")
+    }
+}
+
+extension Refusal {
+    /// As the routes word it that need no channel.
+    var terse: any Error {
+        switch self {
+        case .noMetadata: ProposeFailure.unavailable
+        case .forbidden: Refusals.accessRefused
+        case .notFound: HTTPError(.notFound)
+        case .reserved: HTTPError(.badRequest, message: HTTPError(self).body ?? text)
+        case .conflict: HTTPError(.badRequest, message: text)
+        case .needed(_, let objection): HTTPError(.badRequest, message: "the queue is \(objection)")
+        case .unavailable: HTTPError(.serviceUnavailable, message: text)
+        case .locked, .invalid, .notAllowed, .malformed: HTTPError(self)
+        }
     }
 }
 

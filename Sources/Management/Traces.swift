@@ -1,5 +1,5 @@
 import AMQP
-import Broker
+import Gateway
 import Hummingbird
 package import Primitives
 package import Replication
@@ -38,7 +38,7 @@ struct TracesQuestion: PeerQuestion {
     var visitor: Visitor
 
     func answer(_ view: NodeView) async throws -> Answer {
-        try await view.look(at: { $0.traces.records }) { [trace, visitor] broker, records in
+        try await view.look(at: { $0.tracing.journal.records }) { [trace, visitor] broker, records in
             let topology = broker.topology
             let node = Nodes.name(of: broker.nodeID, in: topology)
             let clock = WallClock()

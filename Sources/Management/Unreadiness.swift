@@ -1,4 +1,4 @@
-import Broker
+import Gateway
 import Primitives
 package import Replication
 import Topology

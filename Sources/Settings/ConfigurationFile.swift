@@ -1,4 +1,4 @@
-package import Broker
+package import Gateway
 
 /// Reads `key = value` lines by the rules of RabbitMQ's `rabbitmq.conf`.
 package enum ConfigurationFile {

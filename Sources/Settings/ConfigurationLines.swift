@@ -1,4 +1,4 @@
-import Broker
+import Gateway
 
 /// The lines of a configuration file, and what stands in them: the grammar of RabbitMQ's `rabbitmq.conf`.
 ///

@@ -1,4 +1,4 @@
-package import Broker
+package import Gateway
 
 /// Reads configuration files with all that they refer to: `include PATH`, `$(<FILE)`, `$(KEY)`, `$(VARIABLE)`.
 package struct ConfigurationReader {

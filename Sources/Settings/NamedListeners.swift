@@ -1,4 +1,4 @@
-package import Broker
+package import Gateway
 
 /// The listeners of a kind: `listeners.tcp.NAME`. The first that is given takes the place of the default.
 package struct NamedListeners: Hashable, Sendable {

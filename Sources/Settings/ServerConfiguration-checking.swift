@@ -1,4 +1,4 @@
-package import Broker
+package import Gateway
 
 /// All that is wrong with settings, and what becomes of those that contradict each other.
 extension ServerConfiguration {

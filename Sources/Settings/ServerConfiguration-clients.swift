@@ -1,4 +1,4 @@
-import Broker
+import Gateway
 import Primitives
 
 /// The keys that are about AMQP clients.

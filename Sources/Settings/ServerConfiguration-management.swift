@@ -1,4 +1,4 @@
-package import Broker
+package import Gateway
 
 /// Where the management API is served: RabbitMQ's rules.
 extension ServerConfiguration {

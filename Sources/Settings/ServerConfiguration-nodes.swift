@@ -1,4 +1,4 @@
-package import Broker
+package import Gateway
 package import Primitives
 import Replication
 

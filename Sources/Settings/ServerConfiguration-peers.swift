@@ -1,4 +1,4 @@
-package import Broker
+package import Gateway
 import PeerLink
 
 /// What protects the way between the nodes.

@@ -1,4 +1,4 @@
-import Broker
+import Gateway
 
 /// The keys of TLS, which are the same in each section.
 extension ServerConfiguration {

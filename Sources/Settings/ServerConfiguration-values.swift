@@ -1,4 +1,4 @@
-import Broker
+import Gateway
 import Primitives
 
 /// The kinds of values that several keys have.

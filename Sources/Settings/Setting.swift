@@ -1,4 +1,4 @@
-import Broker
+import Gateway
 
 /// One setting and where it was made.
 package struct Setting: Hashable, Sendable {

@@ -1,4 +1,4 @@
-import Broker
+import Gateway
 
 extension TLSOptions {
     /// For two sides that must both show a certificate.

@@ -1,5 +1,6 @@
 import AMQP
-import Broker
+import AMQPServer
+import Gateway
 import Primitives
 
 /// A client's connection to the broker of a process, without a socket: it speaks frames, and hears what the broker
@@ -28,7 +29,7 @@ final class SimulatedConnection: ConnectionTransport {
         self.delay = delay
         let endpoints = ConnectionEndpoints(
             peerHost: "127.0.0.1", peerPort: 40_000, host: "127.0.0.1", port: 5_672, isLoopback: true)
-        connection = process.broker.loop.accept(transport: self, endpoints: endpoints)
+        connection = process.broker.loop.accept(ClientConnection.self, transport: self, endpoints: endpoints)
         let capabilities: FieldTable = ["consumer_cancel_notify": .bool(true)]
         outgoing.write(ProtocolHeader.octets)
         send(

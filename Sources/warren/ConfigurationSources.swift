@@ -1,6 +1,6 @@
 import ArgumentParser
-import Broker
 import Foundation
+import Gateway
 import Settings
 
 /// Where a server's settings come from.

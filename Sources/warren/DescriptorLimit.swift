@@ -1,5 +1,5 @@
-import Broker
 import Foundation
+import Gateway
 import Glibc
 import Logging
 import Settings

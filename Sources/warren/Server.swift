@@ -1,6 +1,7 @@
-import Broker
+import AMQPServer
 import CPlatform
 import Foundation
+import Gateway
 import Glibc
 import LogStore
 import Logging
@@ -194,7 +195,7 @@ final class RunningNode {
             configuration.amqp.addresses.map { ($0, nil) } + configuration.amqps.addresses.map { ($0, certificates) }
         broker.onReady = { [unowned broker] in
             for (address, certificates) in listeners {
-                broker.listen(on: address, certificates: certificates).whenFailure {
+                broker.listen(for: ClientConnection.self, on: address, certificates: certificates).whenFailure {
                     onEnd(.failure("cannot listen for AMQP clients on \(address): \($0)"))
                 }
             }

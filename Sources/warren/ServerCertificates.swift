@@ -1,4 +1,4 @@
-import Broker
+import Gateway
 import Logging
 import Management
 import NIOCore

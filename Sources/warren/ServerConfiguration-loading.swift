@@ -1,5 +1,5 @@
-import Broker
 import Foundation
+import Gateway
 import Management
 import PeerLink
 import Settings

@@ -1,5 +1,5 @@
 import ArgumentParser
-import Broker
+import Gateway
 
 @main
 struct Warren: AsyncParsableCommand {

@@ -1,5 +1,6 @@
 import AMQP
-import Broker
+import AMQPServer
+import Gateway
 import NIOCore
 import NIOEmbedded
 import Primitives
@@ -14,7 +15,8 @@ import Testing
         var configuration = BrokerConfiguration()
         configuration.loopbackUsers = []
         cluster = FakeCluster(configuration: configuration)
-        channel = EmbeddedChannel(handler: ClientHandler(broker: cluster[1].broker, outgoing: WriteBuffer()))
+        channel = EmbeddedChannel(
+            handler: ClientHandler<ClientConnection>(broker: cluster[1].broker, outgoing: WriteBuffer()))
         try channel.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 5_672)).wait()
     }
 

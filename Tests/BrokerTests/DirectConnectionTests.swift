@@ -1,39 +1,38 @@
-import AMQP
-import Broker
+import Gateway
 import Primitives
 import Testing
 import Topology
 
 /// Connections that the node's own management opens, without a handshake.
 @Suite struct DirectConnectionTests {
-    @Test func opensAtOnceForAKnownUser() throws {
-        let cluster = FakeCluster()
-        let client = TestClient(cluster)
-        try client.connection.open("/", as: "guest")
-        client.send(.channelOpen(ChannelOpen()))
-        client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
-        client.publish("m", key: "q")
-        client.send(.basicGet(BasicGet(queue: "q")))
-        #expect(
-            client.hear() == [
-                "connection.open-ok", "channel.open-ok", "declare-ok q 0 0", "get-ok 1 of 0 [m]",
-            ])
-        #expect(client.connection.user == "guest" && client.connection.vhost == "/")
+    private func connection(_ cluster: FakeCluster) throws -> GatewayConnection {
+        try #require(
+            cluster[1].broker.accept(
+                ConnectionEndpoints(peerHost: "10.0.0.9", peerPort: 1, host: "10.0.0.1", port: 2, isLoopback: false)))
     }
 
-    @Test func keepsOthersOut() {
+    @Test func opensAtOnceForAKnownUser() throws {
+        let cluster = FakeCluster()
+        let connection = try connection(cluster)
+        #expect(throws: Refusal.notAllowed("the connection is not open")) { try connection.openChannel() }
+        try connection.open("/", as: "guest")
+        #expect(
+            cluster[1].broker.connectionSnapshots().map { [$0.user, $0.vhost, $0.state] } == [
+                ["guest", "/", "running"]
+            ])
+        connection.disconnected()
+        #expect(cluster[1].broker.connectionSnapshots().isEmpty)
+    }
+
+    @Test func keepsOthersOut() throws {
         let cluster = FakeCluster()
         cluster.change(.putUser(UserRecord(name: "eve", passwordHash: nil, tags: [])))
-        func refusal(_ vhost: String, _ user: String) -> ReplyCode? {
-            do throws(AMQPError) {
-                try TestClient(cluster).connection.open(vhost, as: user)
-                return nil
-            } catch {
-                return error.code
-            }
+        #expect(throws: Refusal.forbidden("no such user")) { try connection(cluster).open("/", as: "nobody") }
+        #expect(throws: Refusal.notAllowed("access to vhost '/' refused for user 'eve'")) {
+            try connection(cluster).open("/", as: "eve")
         }
-        #expect(refusal("/", "nobody") == .accessRefused)
-        #expect(refusal("/", "eve") == .notAllowed)
-        #expect(refusal("nowhere", "guest") == .notAllowed)
+        #expect(throws: Refusal.notAllowed("vhost nowhere not found")) {
+            try connection(cluster).open("nowhere", as: "guest")
+        }
     }
 }

@@ -1,4 +1,4 @@
-import Broker
+import Gateway
 import Logging
 import NIOCore
 import NIOEmbedded

@@ -1,4 +1,4 @@
-import Broker
+import Gateway
 import Testing
 
 @Suite struct HeapTrimmingTests {

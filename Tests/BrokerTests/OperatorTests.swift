@@ -1,5 +1,5 @@
 import AMQP
-import Broker
+import Gateway
 import Primitives
 import QueueClient
 import QuorumQueue
@@ -9,10 +9,15 @@ import Topology
 /// What operators ask of a broker without a connection.
 @Suite struct OperatorTests {
     private func start(_ cluster: FakeCluster) throws -> (client: TestClient, queue: QueueRecord) {
+        cluster.change(.raiseFeatureLevel(.newest))
         let client = TestClient.open(cluster)
         client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
         _ = client.hear()
         return (client, try #require(cluster[1].topology.queue("q", vhost: "/")))
+    }
+
+    private func operations(_ node: FakeNode, within patience: Interval = .seconds(8)) -> Operations {
+        Operations(Access(node.broker, user: "guest", vhost: "/"), within: patience)
     }
 
     @Test func purgesFromAnyNode() throws {
@@ -22,13 +27,13 @@ import Topology
         client.publish("two", key: "q")
         cluster.run()
         var answers: [UInt64?] = []
-        cluster[3].broker.perform(.purge, on: queue, within: .seconds(8)) { answers.append($0) }
+        operations(cluster[3]).perform(.purge, on: queue.name) { answers.append(try? $0.get()) }
         cluster.run()
         #expect(answers == [2])
         #expect(cluster.queue("q")?.machine.messagesReady == 0)
         // Its session goes, so that nothing is kept of it.
         #expect(cluster.queue("q")?.machine.sessionCount == 1)
-        cluster[3].broker.perform(.purge, on: queue, within: .seconds(8)) { answers.append($0) }
+        operations(cluster[3]).perform(.purge, on: queue.name) { answers.append(try? $0.get()) }
         cluster.run()
         #expect(answers == [2, 0])
     }
@@ -41,7 +46,7 @@ import Topology
         let group = queue.group
         cluster.depose(group)
         var answers: [UInt64?] = []
-        cluster[2].broker.perform(.purge, on: queue, within: .seconds(8)) { answers.append($0) }
+        operations(cluster[2]).perform(.purge, on: queue.name) { answers.append(try? $0.get()) }
         cluster.run()
         #expect(answers.isEmpty)
         cluster.elect(NodeID(3), group)
@@ -57,8 +62,8 @@ import Topology
         cluster.run()
         cluster.depose(queue.group)
         var answers: [UInt64?] = []
-        cluster[2].broker.perform(.purge, on: queue, within: .seconds(8)) { answers.append($0) }
-        cluster[2].broker.seal(queue, .ifUnused, within: .seconds(8)) { _ in answers.append(nil) }
+        operations(cluster[2]).perform(.purge, on: queue.name) { answers.append(try? $0.get()) }
+        operations(cluster[2]).deleteQueue(queue.name, .ifUnused) { _ in answers.append(nil) }
         cluster.tick(12_000)
         cluster.elect(NodeID(3), queue.group)
         cluster.run()
@@ -77,8 +82,8 @@ import Topology
         let other = TestClient.open(cluster, node: 2)
         queue.unheard = [NodeID(2)]
         var answers: [UInt64?] = []
-        cluster[2].broker.perform(.purge, on: record, within: .seconds(8)) { answers.append($0) }
-        cluster[2].broker.seal(record, .ifUnused, within: .seconds(8)) { _ in answers.append(nil) }
+        operations(cluster[2]).perform(.purge, on: record.name) { answers.append(try? $0.get()) }
+        operations(cluster[2]).deleteQueue(record.name, .ifUnused) { _ in answers.append(nil) }
         other.send(.queuePurge(QueuePurge(queue: "q")))
         cluster.tick(70_000)
         #expect(other.hear().contains { $0.hasPrefix("channel.close 541") })
@@ -104,7 +109,7 @@ import Topology
         let queue = try #require(cluster[1].topology.queue("q", vhost: "/"))
         #expect(cluster.queue("q")?.machine.leavingLetters == 1)
         var answers = 0
-        cluster[2].broker.seal(queue, .ifUnused, within: .seconds(1)) { _ in answers += 1 }
+        operations(cluster[2], within: .seconds(1)).deleteQueue(queue.name, .ifUnused) { _ in answers += 1 }
         cluster[3].broker.whenBuried(queue) { answers += 10 }
         cluster.tick(200)
         cluster.depose(queue.group)
@@ -122,7 +127,7 @@ import Topology
         let group = queue.group
         cluster.depose(group)
         var answers: [UInt64?] = []
-        cluster[2].broker.perform(.purge, on: queue, within: .seconds(8)) { answers.append($0) }
+        operations(cluster[2]).perform(.purge, on: queue.name) { answers.append(try? $0.get()) }
         cluster.run()
         cluster.change(.deleteQueue(vhost: "/", name: "q", expected: queue.id))
         #expect(answers == [nil])
@@ -136,7 +141,7 @@ import Topology
         _ = client.hear()
         let queue = try #require(cluster[2].topology.queue("t", vhost: "/"))
         var answers: [UInt64?] = []
-        cluster[2].broker.perform(.purge, on: queue, within: .seconds(8)) { answers.append($0) }
+        operations(cluster[2]).perform(.purge, on: queue.name) { answers.append(try? $0.get()) }
         cluster.run()
         #expect(answers == [1])
     }
@@ -146,9 +151,10 @@ import Topology
         let broker = cluster[2].broker
         func declare(
             _ name: String, durable: Bool = true, autoDelete: Bool = false, _ arguments: FieldTable = [:]
-        ) throws(AMQPError) -> QueueDeclaration {
+        ) throws(Refusal) -> QueueDeclaration {
             try broker.declaration(
-                of: name, vhost: "/", durable: durable, autoDelete: autoDelete, arguments: arguments, user: "guest")
+                QueueWish(name, durable: durable, autoDelete: autoDelete, arguments: arguments), vhost: "/",
+                user: "guest")
         }
         #expect(
             try declare("q").placement
@@ -157,18 +163,18 @@ import Topology
             try declare("q", autoDelete: true).placement
                 == .transient(owner: NodeID(2), incarnation: Incarnation(1), connection: nil))
         #expect(try declare("q", ["x-max-length": 5]).arguments["x-max-length"] == .int(5))
-        func refusal(_ name: String, _ arguments: FieldTable = [:]) -> ReplyCode? {
-            do throws(AMQPError) {
+        func refusal(_ name: String, _ arguments: FieldTable = [:]) -> String? {
+            do throws(Refusal) {
                 _ = try declare(name, arguments)
                 return nil
             } catch {
-                return error.code
+                return error.text
             }
         }
-        #expect(refusal("amq.mine") == .accessRefused)
-        #expect(refusal("") == .preconditionFailed)
-        #expect(refusal(String(repeating: "q", count: 256)) == .preconditionFailed)
-        #expect(refusal("q", ["x-queue-type": "stream"]) == .preconditionFailed)
-        #expect(refusal("q", ["x-max-length": "5"]) == .preconditionFailed)
+        #expect(refusal("amq.mine") == "queue 'amq.mine' in vhost '/' contains reserved prefix 'amq.*'")
+        #expect(refusal("") == "a queue's name has 1 to 255 bytes")
+        #expect(refusal(String(repeating: "q", count: 256)) == "a queue's name has 1 to 255 bytes")
+        #expect(refusal("q", ["x-queue-type": "stream"])?.hasSuffix("invalid value 'stream'") == true)
+        #expect(refusal("q", ["x-max-length": "5"])?.hasPrefix("invalid arg 'x-max-length'") == true)
     }
 }

@@ -1,5 +1,6 @@
 import AMQP
-import Broker
+import AMQPServer
+import Gateway
 import Primitives
 import QuorumQueue
 import Testing

@@ -1,5 +1,6 @@
 import AMQP
-import Broker
+import AMQPServer
+import Gateway
 import Primitives
 
 /// An AMQP client without a socket: what it says goes straight into its connection, what it hears is read as text.
@@ -25,7 +26,7 @@ final class TestClient: ConnectionTransport {
         let endpoints = ConnectionEndpoints(
             peerHost: isLoopback ? "127.0.0.1" : "10.0.0.9", peerPort: 40_000, host: "127.0.0.1", port: 5_672,
             isLoopback: isLoopback, isEncrypted: isEncrypted)
-        connection = cluster[node].broker(on: loop).accept(transport: self, endpoints: endpoints)
+        connection = cluster[node].broker(on: loop).accept(ClientConnection.self, transport: self, endpoints: endpoints)
     }
 
     /// A client with an open connection and channel 1.

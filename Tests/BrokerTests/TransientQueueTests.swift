@@ -1,5 +1,5 @@
 import AMQP
-import Broker
+import Gateway
 import Primitives
 import Testing
 import Topology

@@ -5,7 +5,7 @@ import re
 import pytest
 
 HERE = pathlib.Path(__file__).parent
-PAGE = HERE.parents[1] / "Sources/Broker/Broker.docc/Differences-from-RabbitMQ.md"
+PAGE = HERE.parents[1] / "Sources/AMQPServer/AMQPServer.docc/Differences-from-RabbitMQ.md"
 REASONS = sorted({
     reason for file in HERE.glob("test_*.py") for reason in re.findall(r'\bdiffers\("([^"]+)"', file.read_text())})
 

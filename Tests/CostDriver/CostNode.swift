@@ -1,4 +1,4 @@
-import Broker
+import Gateway
 import LogStore
 import Logging
 import NIOEmbedded

@@ -1,4 +1,4 @@
-import Broker
+import Gateway
 import Primitives
 import QueueClient
 import QuorumQueue

@@ -1,4 +1,4 @@
-import Broker
+import Gateway
 import PeerLink
 import Primitives
 import QueueClient

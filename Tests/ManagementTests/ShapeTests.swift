@@ -1,6 +1,6 @@
 import AMQP
-import Broker
 import Foundation
+import Gateway
 import LogStore
 import Management
 import PeerLink

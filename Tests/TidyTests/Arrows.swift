@@ -3,30 +3,32 @@ enum Arrows {
     /// The targets from the bottom up: one may import those before it.
     static let order = [
         "CCrypto", "CLZ4", "CPCRE2", "CPlatform", "CRelease", "Primitives", "AMQP", "Raft", "QuorumQueue",
-        "QueueClient", "Topology",
-        "LogStore", "PeerLink", "Replication", "Broker", "Settings", "ConsoleFiles", "ManagementFormat", "Management",
-        "ManagementClient", "Simulation", "AMQPClient",
-        "Bench", "warren",
+        "QueueClient", "Topology", "LogStore", "PeerLink", "Replication", "Gateway", "AMQPServer", "Settings",
+        "ConsoleFiles", "ManagementFormat", "Management", "ManagementClient", "Simulation", "AMQPClient", "Bench",
+        "warren",
     ]
 
     /// Targets that see a broker from outside only, and what of ours they may import.
     static let clientSide: [String: Set<String>] = [
         "AMQPClient": ["Primitives", "AMQP"],
-        "ManagementClient": ["Primitives", "Topology", "ManagementFormat"],
+        "ManagementClient": ["CPlatform", "Primitives", "Topology", "ManagementFormat"],
         "Bench": ["Primitives", "AMQP", "AMQPClient"],
     ]
 
     /// No clock, no randomness, no I/O, no threads, no event loop: time and entropy come in as arguments.
-    static let pure: Set = ["Primitives", "AMQP", "Raft", "QuorumQueue", "QueueClient", "Topology", "Settings"]
+    static let pure: Set = [
+        "Primitives", "AMQP", "Raft", "QuorumQueue", "QueueClient", "Topology", "AMQPServer", "Settings",
+    ]
     /// Pure but for the files in their `Shell` folder.
-    static let pureCore: Set = ["LogStore", "PeerLink", "Replication", "Broker"]
+    static let pureCore: Set = ["LogStore", "PeerLink", "Replication", "Gateway"]
 
     /// Libraries of a target; for one with a pure core, those of the core.
     static let libraries: [String: Set<String>] = [
         "Topology": ["HashTreeCollections"],
         "QuorumQueue": ["HeapModule"],
         "Replication": ["HeapModule"],
-        "Broker": ["Logging"],
+        "Gateway": ["Logging"],
+        "AMQPServer": ["Logging"],
         "Management": [
             "Foundation", "HTTPTypes", "Hummingbird", "HummingbirdCore", "NIOCore", "NIOFoundationCompat", "NIOHTTP1",
             "NIOPosix",
@@ -49,7 +51,7 @@ enum Arrows {
         "LogStore": ["Glibc", "Musl", "Synchronization"],
         "PeerLink": ["Glibc", "Musl", "Logging", "NIOCore", "NIOPosix", "Synchronization"],
         "Replication": ["Glibc", "Musl", "Logging", "NIOCore", "NIOPosix", "Synchronization"],
-        "Broker": ["NIOCore", "NIOPosix", "NIOSSL", "Synchronization"],
+        "Gateway": ["NIOCore", "NIOPosix", "NIOSSL", "Synchronization"],
     ]
 
     static func allows(_ imported: String, in file: SourceFile) -> Bool {

@@ -16,9 +16,9 @@ import Testing
         ("Sources/LogStore/X.swift", "import struct Glibc.timespec"),
         ("Sources/PeerLink/X.swift", "package import NIOCore"),
         ("Sources/Replication/X.swift", "import Logging"),
-        ("Sources/Replication/Shell/X.swift", "import Broker"),
-        ("Sources/Broker/X.swift", "import Management"),
-        ("Sources/AMQPClient/X.swift", "import Broker"),
+        ("Sources/Replication/Shell/X.swift", "import Gateway"),
+        ("Sources/Gateway/X.swift", "import Management"),
+        ("Sources/AMQPClient/X.swift", "import Gateway"),
         ("Sources/Unknown/X.swift", "import Primitives"),
     ])
     func forbiddenImports(_ path: String, _ text: String) {
@@ -31,7 +31,7 @@ import Testing
         ("Sources/LogStore/Shell/X.swift", "import Glibc\nimport Primitives"),
         ("Sources/Replication/X.swift", "import HeapModule\nimport class Raft.RaftCore"),
         ("Sources/Raft/X.swift", "// import NIOCore\nlet text = \"what to import Foundation for\""),
-        ("Sources/warren/X.swift", "import ArgumentParser\nimport Broker"),
+        ("Sources/warren/X.swift", "import ArgumentParser\nimport Gateway"),
     ])
     func allowedImports(_ path: String, _ text: String) {
         #expect(Rules.arrows(file(path, text)) == [])
@@ -48,6 +48,18 @@ import Testing
         #expect(Rules.purity(file("Sources/LogStore/X.swift", text)).map(\.line) == [1, 4])
         #expect(Rules.purity(file("Sources/LogStore/Shell/X.swift", text)) == [])
         #expect(Rules.purity(file("Sources/Management/X.swift", text)) == [])
+    }
+
+    @Test func namesOfTheWire() {
+        let text = """
+            func a() throws(AMQPError) {}
+            let b = QueueDeclaration(BasicProperties(), HTTPRequest.Method.get)  // QueueDeclare
+            let c = QueueDeclareOk.id
+            let d: [FrameType] = []
+            """
+        #expect(Rules.neutrality(file("Sources/Gateway/X.swift", text)).map(\.line) == [1, 3, 4])
+        #expect(Rules.neutrality(file("Sources/Management/X.swift", text)).count == 3)
+        #expect(Rules.neutrality(file("Sources/AMQPServer/X.swift", text)) == [])
     }
 
     @Test func forced() {

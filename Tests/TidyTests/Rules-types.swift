@@ -3,10 +3,7 @@ extension Rules {
     static let propertyLimit = 30
     /// Types that were larger when the limit came: each may shrink, not grow, and none is added.
     static let largerTypes: [String: Int] = [
-        "BrokerLoop": 51,
         "Checker": 39,
-        "ClientChannel": 44,
-        "ClientConnection": 33,
         "DiskLogWriter": 34,
         "FaultPlan": 56,
         "NodeStatus": 38,

@@ -30,6 +30,38 @@ enum Rules {
         }
     }
 
+    /// What belongs to the wire of AMQP 0-9-1: methods by their classes, frames, reply codes. Properties and field
+    /// tables are those of stored messages, and are for everybody.
+    private static func isWireName(_ word: Substring) -> Bool {
+        let names: Set<Substring> = [
+            "AMQPError", "ReplyCode", "Method", "MethodID", "Frame", "FrameType", "FrameFormat", "FrameParser",
+            "DeliveryFrames", "ContentHeader", "ContentProgress", "ProtocolHeader", "PublishArguments",
+        ]
+        let methods = [
+            "Connection": "Start Secure Tune Open Close Blocked Unblocked UpdateSecret", "Channel": "Open Flow Close",
+            "Exchange": "Declare Delete Bind Unbind", "Queue": "Declare Bind Unbind Purge Delete", "Confirm": "Select",
+            "Basic": "Qos Consume Cancel Publish Return Deliver Get GetEmpty Ack Reject Nack Recover RecoverAsync",
+            "Tx": "Select Commit Rollback",
+        ]
+        if names.contains(word) { return true }
+        guard let (prefix, verbs) = methods.first(where: { word.hasPrefix($0.key) }) else { return false }
+        let verb = word.dropFirst(prefix.count).dropLast(word.hasSuffix("Ok") ? 2 : 0)
+        return verbs.split(separator: " ").contains(verb)
+    }
+
+    /// What is true of every door speaks none's protocol.
+    static func neutrality(_ file: SourceFile) -> [Finding] {
+        guard ["Gateway", "Management"].contains(file.module) else { return [] }
+        return findings(file) { code in
+            // A member of another type, such as `HTTPRequest.Method`, is not meant.
+            let paths = code.split { !$0.isLetter && !$0.isNumber && $0 != "." }
+            let name = paths.lazy.map { $0.prefix { $0 != "." } }.first {
+                $0.first?.isUppercase == true && isWireName($0)
+            }
+            return name.map { "\($0) belongs to AMQPServer" }
+        }
+    }
+
     /// A bad byte, or a bug, must not end the process by a careless exclamation mark.
     static func force(_ file: SourceFile) -> [Finding] {
         findings(file) { code in ["try!", "as!"].first { code.contains($0) }.map { "\($0) ends the process" } }

@@ -20,6 +20,7 @@ import Testing
 
     @Test func importsFollowTheArrows() throws { try check(["Sources"], Rules.arrows) }
     @Test func pureCodeHasNoClockAndNoChance() throws { try check(["Sources"], Rules.purity) }
+    @Test func theGatewaySpeaksNoProtocol() throws { try check(["Sources"], Rules.neutrality) }
     @Test func nothingIsForced() throws { try check(["Sources"], Rules.force) }
     @Test func linesFit() throws { try check(["Sources", "Tests"], Rules.width) }
     @Test func filesAreSmall() throws { try check(["Sources", "Tests"], Rules.size) }

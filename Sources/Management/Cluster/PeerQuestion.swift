@@ -1,5 +1,5 @@
-import Broker
 import Foundation
+import Gateway
 import NIOCore
 import Primitives
 import QuorumQueue
@@ -54,7 +54,7 @@ extension NodeView {
         let view = self
         try await look { broker in
             let eventLoop = broker.replication.eventLoop
-            broker.loop?.onQuestion = { text, answer in
+            broker.loop?.mail.onQuestion = { text, answer in
                 let answer = NIOLoopBound(answer, eventLoop: eventLoop)
                 Task {
                     let text = Data(text.toArray())

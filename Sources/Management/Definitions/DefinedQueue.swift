@@ -1,5 +1,5 @@
 package import AMQP
-import Broker
+import Gateway
 import Primitives
 package import Topology
 
@@ -33,13 +33,13 @@ extension DefinedQueue {
     ///
     /// - Returns: the declaration with those of its arguments that a queue takes, and why it does not take the others.
     /// - Throws: when there cannot be such a queue with any arguments.
-    func declaration(_ loop: BrokerLoop) throws(AMQPError) -> (QueueDeclaration, [AMQPError]) {
-        func declare(_ arguments: FieldTable) throws(AMQPError) -> QueueDeclaration {
+    func declaration(_ loop: BrokerLoop) throws(Refusal) -> (QueueDeclaration, [Refusal]) {
+        func declare(_ arguments: FieldTable) throws(Refusal) -> QueueDeclaration {
             try loop.declaration(
-                of: name, vhost: vhost, durable: durable, autoDelete: autoDelete,
-                type: durable && !autoDelete ? type : nil, arguments: arguments, user: user)
+                QueueWish(name, durable: durable, autoDelete: autoDelete, arguments: arguments), vhost: vhost,
+                type: durable && !autoDelete ? type : nil, user: user)
         }
-        let whole: AMQPError
+        let whole: Refusal
         do {
             return (try declare(arguments), [])
         } catch {
@@ -49,7 +49,7 @@ extension DefinedQueue {
         let limit = 100
         var taken = FieldTable(arguments.fields.filter { $0.name == "x-queue-type" })
         guard arguments.fields.count <= limit, var declaration = try? declare(taken) else { throw whole }
-        var problems: [AMQPError] = []
+        var problems: [Refusal] = []
         for field in arguments.fields where field.name != "x-queue-type" {
             do {
                 declaration = try declare(FieldTable(taken.fields + [field]))

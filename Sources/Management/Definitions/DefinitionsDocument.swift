@@ -1,4 +1,4 @@
-import Broker
+import Gateway
 package import ManagementFormat
 package import Topology
 

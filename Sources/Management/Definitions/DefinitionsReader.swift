@@ -1,5 +1,5 @@
 import AMQP
-import Broker
+import Gateway
 import Hummingbird
 package import ManagementFormat
 package import Topology

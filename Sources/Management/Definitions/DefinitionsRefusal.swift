@@ -1,4 +1,4 @@
-import AMQP
+import Gateway
 import Hummingbird
 
 /// An item of definitions that cannot be taken, or not all of it.
@@ -17,7 +17,7 @@ package struct DefinitionsRefusal: Hashable, Sendable, CustomStringConvertible {
         let text =
             switch error {
             case let error as HTTPError: error.body ?? error.status.reasonPhrase
-            case let error as AMQPError: error.text
+            case let error as Refusal: error.text
             default: "\(error)"
             }
         self.init(item, text.split(whereSeparator: \.isNewline).joined(separator: ": "))

@@ -1,4 +1,4 @@
-import Broker
+import Gateway
 import ManagementFormat
 import Primitives
 package import Topology

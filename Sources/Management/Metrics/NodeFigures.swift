@@ -1,5 +1,5 @@
-import Broker
 import Foundation
+import Gateway
 import PeerLink
 import Primitives
 import QuorumQueue
@@ -41,10 +41,10 @@ struct NodeFigures: Sendable {
 
         init(_ loop: BrokerLoop) {
             clients = loop.clientTotals
-            churn = loop.churn
+            churn = loop.statistics.churn
             traffic = loop.traffic
-            messageSizes = loop.messageSizes
-            confirms = loop.confirmTimes
+            messageSizes = loop.statistics.messageSizes
+            confirms = loop.statistics.confirmTimes
         }
     }
 

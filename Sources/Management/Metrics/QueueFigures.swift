@@ -1,4 +1,4 @@
-import Broker
+import Gateway
 import Replication
 import Topology
 

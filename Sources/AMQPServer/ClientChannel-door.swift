@@ -1,0 +1,48 @@
+import AMQP
+import Gateway
+import Primitives
+
+// What the gateway says to a channel, and asks it, besides confirms, returns and direct replies.
+extension ClientChannel: DoorChannel {
+    func fail(_ refusal: Refusal) { report(AMQPError(refusal)) }
+
+    /// With the sources of earlier gets.
+    func holdsMessages(of session: QueueSession) -> Bool {
+        sources.contains { $0.map { $0.session === session && ($0.state != .getting || $0.outstanding > 0) } ?? false }
+    }
+
+    func describe(_ snapshot: inout ChannelSnapshot) {
+        snapshot.prefetch = prefetch
+        snapshot.unacknowledged = unacked.count
+    }
+
+    func count(into traffic: inout MessageTraffic) {
+        for source in sources { source?.add(to: &traffic) }
+    }
+
+    var consumersInOrder: [DeliverySource] { consumers.values.sorted { $0.slot < $1.slot } }
+    var consumerCount: Int { consumers.count }
+    var consumerSnapshots: [ConsumerSnapshot] { consumersInOrder.map(\.snapshot) }
+}
+
+extension DeliverySource {
+    func add(to traffic: inout MessageTraffic) {
+        var own = DeliveryTraffic()
+        if noAck { own.toAutoAckConsumers = deliveredCount } else { own.toConsumers = deliveredCount }
+        own.redelivered = redeliveredCount
+        own.acknowledged = acknowledgedCount
+        if isClassic { traffic.classic += own } else { traffic.quorum += own }
+    }
+
+    var snapshot: ConsumerSnapshot {
+        let (endpoints, access) = (channel.connection.endpoints, channel.gateway.access)
+        var snapshot = ConsumerSnapshot(
+            connectionName: endpoints.name, channel: channel.number, tag: tag, queue: queue, vhost: access.vhost,
+            user: access.user, ackRequired: !noAck, isExclusive: isExclusive, prefetch: prefetch)
+        snapshot.arguments = arguments
+        snapshot.timeout = timeout
+        snapshot.peerHost = endpoints.peerHost
+        snapshot.peerPort = endpoints.peerPort
+        return snapshot
+    }
+}

@@ -1,0 +1,40 @@
+import AMQP
+import Gateway
+import Primitives
+import Topology
+
+extension ClientChannel {
+    func basicGet(_ get: BasicGet) throws(AMQPError) {
+        if get.queue.hasPrefix(ReplyAddress.queue) {
+            throw AMQPError(
+                .notImplemented,
+                "basic.get not supported by volatile \(TopologyResource.queue(get.queue, vhost: vhost))",
+                method: BasicGet.id)
+        }
+        let name = try expand(get.queue, method: BasicGet.id)
+        ask(BasicGet.id) {
+            $0.get(from: name, autoAck: get.noAck, $1)
+        } reply: { [self] got in
+            if let got { write(got, noAck: get.noAck) } else { send(.basicGetEmpty(BasicGetEmpty())) }
+        }
+    }
+
+    private func write(_ got: GotMessage, noAck: Bool) {
+        let source = makeSource(
+            tag: "", queue: got.queue, noAck: noAck, isExclusive: false, prefetch: 0,
+            timeout: acknowledgementTimeout(got.queue), state: .getting)
+        source.session = got.session
+        let tag = source.take(got.number)
+        got.withEnvelope { envelope in
+            gateway.noteDelivery(envelope, from: source.queue, tag: noAck ? nil : tag, redelivered: got.redelivered)
+            connection.output.writeGetOk(
+                channel: number, deliveryTag: tag, redelivered: got.redelivered, exchange: envelope.exchange,
+                routingKey: envelope.routingKey, messageCount: UInt32(clamping: got.remaining))
+            got.properties.withUnsafeBytes {
+                connection.output.writeContent(
+                    channel: number, properties: $0, body: envelope.body, frameMax: connection.tuning.frameMax)
+            }
+        }
+        connection.markDirty()
+    }
+}

@@ -1,0 +1,96 @@
+import AMQP
+import Gateway
+import Primitives
+
+// From the frames of a publish to the channel's publisher, and its answers back.
+extension ClientChannel {
+    func confirmSelect(_ select: ConfirmSelect) throws(AMQPError) {
+        guard transaction == nil else {
+            throw AMQPError(.preconditionFailed, "cannot switch from tx to confirm mode", method: ConfirmSelect.id)
+        }
+        publisher.mode = .confirming
+        if !select.noWait { send(.confirmSelectOk(ConfirmSelectOk())) }
+    }
+
+    // MARK: Frames
+
+    @inline(__always)
+    func beginPublish(_ payload: UnsafeRawBufferPointer) throws(AMQPError) {
+        let arguments = try PublishArguments(payload: payload)
+        if arguments.immediate { throw AMQPError(.notImplemented, "immediate=true", method: BasicPublish.id) }
+        try asking(for: BasicPublish.id) { () throws(Refusal) in
+            try publisher.begin(
+                exchange: arguments.exchange, routingKey: arguments.routingKey, mandatory: arguments.mandatory)
+        }
+    }
+
+    func contentHeader(_ payload: UnsafeRawBufferPointer) throws(AMQPError) {
+        let header = try ContentHeader(payload: payload)
+        try asking(for: BasicPublish.id) { () throws(Refusal) in try publisher.checkSize(header.bodySize) }
+        let isComplete = try content.header(bodySize: header.bodySize)
+        let scan = try PropertyScan(header.properties)
+        try asking(for: BasicPublish.id) { () throws(Refusal) in
+            try publisher.describe(scan, header.properties, bodySize: Int(header.bodySize))
+        }
+        if isComplete { try finishPublish(UnsafeRawBufferPointer(start: nil, count: 0)) }
+    }
+
+    func contentBody(_ payload: UnsafeRawBufferPointer) throws(AMQPError) {
+        let isComplete = try content.body(count: payload.count)
+        if isComplete && body.isEmpty { return try finishPublish(payload) }
+        if body.isEmpty { body.reserve(publisher.bodySize) }
+        body.write(payload)
+        guard isComplete else { return }
+        let whole = body.take()
+        try whole.withUnsafeBytes { bytes throws(AMQPError) in try finishPublish(bytes) }
+    }
+
+    @inline(__always)
+    private func finishPublish(_ body: UnsafeRawBufferPointer) throws(AMQPError) {
+        let isRouted = try asking(for: BasicPublish.id) { () throws(Refusal) in
+            try publisher.finish(body, age: replayedAge)
+        }
+        if !isRouted { finishWhenSure(Bytes(copying: body)) }
+    }
+
+    /// What follows on the channel waits.
+    private func finishWhenSure(_ body: Bytes) {
+        let token = begin(BasicPublish.id)
+        publisher.finishWhenSure(body) { [self] refusal in
+            finish(token) { () throws(AMQPError) in if let refusal { throw AMQPError(refusal, method: BasicPublish.id) }
+            }
+        }
+    }
+
+    // MARK: Answers
+
+    func returned(_ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer) {
+        head.withParts { exchange, key, properties in
+            connection.output.writeReturn(channel: number, .noRoute, exchange: exchange, routingKey: key)
+            ContentRoom.returned(properties, room: gateway.connection.propertiesRoom).withUnsafeBytes {
+                connection.output.writeContent(
+                    channel: number, properties: $0, body: body, frameMax: connection.tuning.frameMax)
+            }
+        }
+        connection.markDirty()
+    }
+
+    func confirmsAreDue() {
+        if let transaction { return continueCommit(transaction) }
+        connection.confirming.append(self)
+        connection.markDirty()
+    }
+
+    /// Writes the acks and nacks that are due.
+    func writeConfirms() {
+        guard !hasEnded && transaction == nil else { return }
+        publisher.takeConfirms { answer in
+            if answer.isAck {
+                connection.output.writeAck(channel: number, deliveryTag: answer.tag, multiple: answer.multiple)
+            } else {
+                connection.output.writeNack(
+                    channel: number, deliveryTag: answer.tag, multiple: answer.multiple, requeue: false)
+            }
+        }
+    }
+}

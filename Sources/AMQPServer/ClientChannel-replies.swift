@@ -1,0 +1,71 @@
+import AMQP
+import Gateway
+import Logging
+import Primitives
+import QuorumQueue
+import Topology
+
+/// Direct reply-to: see `ReplyAddress`.
+extension ClientChannel {
+    /// Bytes of replies that may wait for a client that does not read: what comes beyond them is dropped.
+    private static let replyBacklog = 64 << 20
+
+    func consumeReplies(_ consume: BasicConsume) throws(AMQPError) {
+        func refuse(_ text: String) -> AMQPError { AMQPError(.preconditionFailed, text, method: BasicConsume.id) }
+        guard consumers[consume.consumerTag] == nil else {
+            throw AMQPError(
+                .notAllowed, "attempt to reuse consumer tag '\(consume.consumerTag)'", method: BasicConsume.id)
+        }
+        guard consume.noAck else { throw refuse("reply consumer cannot acknowledge") }
+        guard replyTag == nil else { throw refuse("reply consumer already set") }
+        let tag = consume.consumerTag.isEmpty ? broker.uniqueName("amq.ctag-") : consume.consumerTag
+        replyTag = Bytes(tag)
+        gateway.takeReplies()
+        if !consume.noWait { send(.basicConsumeOk(BasicConsumeOk(consumerTag: tag))) }
+    }
+
+    func takeReply(_ reply: Envelope) {
+        guard let replyTag, connection.waitingBytes < ClientChannel.replyBacklog else { return }
+        guard let properties = reply.properties(MessageHistory(), room: gateway.connection.propertiesRoom) else {
+            return tellLostReply(reply)
+        }
+        gateway.earlierTraffic.classic.toAutoAckConsumers &+= 1
+        let deliveryTag = unacked.skip()
+        replyTag.withUnsafeBytes { consumerTag in
+            properties.withUnsafeBytes { properties in
+                connection.output.write(
+                    DeliveryFrames(
+                        channel: number, consumerTag: consumerTag, deliveryTag: deliveryTag, redelivered: false,
+                        exchange: reply.exchange, routingKey: reply.routingKey, properties: properties,
+                        body: reply.body, frameMax: connection.tuning.frameMax))
+            }
+        }
+        if connection.output.count >= ClientConnection.spillSize { connection.spill() }
+        connection.markDirty()
+    }
+
+    /// There is no queue where the reply could wait for somebody else.
+    private func tellLostReply(_ reply: Envelope) {
+        broker.logger.warning(
+            "a direct reply is dropped: its headers do not fit into a frame of the requester",
+            metadata: [
+                "connection": "\(connection.endpoints.name)", "properties": "\(reply.properties.count) bytes",
+                "frame_max": "\(connection.tuning.frameMax)",
+            ])
+    }
+
+    /// `queue.declare` of the pseudo-queue, or of a requester's name: says whether it is there.
+    func declareReplies(_ declare: QueueDeclare) {
+        let name = declare.queue
+        let token = begin(QueueDeclare.id)
+        let answer = { [self] (isThere: Bool) in
+            finish(token) { () throws(AMQPError) in
+                guard isThere else { throw AMQPError(.missing(.queue(name, vhost: vhost)), method: QueueDeclare.id) }
+                self.recentQueue = name
+                guard !declare.noWait else { return }
+                self.send(.queueDeclareOk(QueueDeclareOk(queue: name, messageCount: 0, consumerCount: 1)))
+            }
+        }
+        if name == ReplyAddress.queue { answer(true) } else { broker.findRequester(name, answer) }
+    }
+}

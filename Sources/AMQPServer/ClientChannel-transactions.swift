@@ -1,0 +1,78 @@
+import AMQP
+import Gateway
+import Primitives
+import Topology
+
+/// What a channel in transaction mode holds back until its commit, besides its publisher's messages.
+final class Transaction {
+    /// Deliveries acknowledged, given back or rejected.
+    var settlements: [(run: AcknowledgedRun, verdict: Verdict)] = []
+    /// The commit that waits for the queues.
+    fileprivate var commit: UInt64?
+    /// A queue refused a message of that commit.
+    fileprivate var isPartial = false
+}
+
+/// The `tx` class. Publishes are routed at once and, like acknowledgements, take effect with the commit, which is
+/// answered when all queues have stored their messages.
+extension ClientChannel {
+    func txSelect() throws(AMQPError) {
+        guard publisher.mode != .confirming else {
+            throw AMQPError(.preconditionFailed, "cannot switch from confirm to tx mode", method: TxSelect.id)
+        }
+        if transaction == nil { transaction = Transaction() }
+        publisher.mode = .transactional
+        send(.txSelectOk(TxSelectOk()))
+    }
+
+    private func openTransaction(_ method: MethodID) throws(AMQPError) -> Transaction {
+        guard let transaction else {
+            throw AMQPError(.preconditionFailed, "channel is not transactional", method: method)
+        }
+        return transaction
+    }
+
+    func txRollback() throws(AMQPError) {
+        try openTransaction(TxRollback.id).settlements.removeAll()
+        unacked.giveHeldBack()
+        publisher.rollBack()
+        send(.txRollbackOk(TxRollbackOk()))
+    }
+
+    func txCommit() throws(AMQPError) {
+        let transaction = try openTransaction(TxCommit.id)
+        let token = begin(TxCommit.id)
+        let sessions = transaction.settlements.compactMap { source(at: $0.run.slot)?.session }
+        publisher.commit(settlements: sessions) { [self] in
+            settle(transaction)
+        } done: { [self] in
+            transaction.commit = token
+            continueCommit(transaction)
+        }
+    }
+
+    private func settle(_ transaction: Transaction) {
+        unacked.dropHeld()
+        gateway.noteVerdicts()
+        for held in transaction.settlements { settle(held.run, held.verdict) }
+        transaction.settlements.removeAll()
+    }
+
+    /// Answers the commit under way once all queues have answered.
+    func continueCommit(_ transaction: Transaction) {
+        guard let token = transaction.commit else { return }
+        publisher.takeConfirms { if !$0.isAck { transaction.isPartial = true } }
+        guard publisher.unconfirmed == 0 else { return }
+        let isPartial = transaction.isPartial
+        transaction.commit = nil
+        transaction.isPartial = false
+        // What is not settled goes back to its queues with the channel.
+        if !isPartial { settle(transaction) }
+        finish(token) { () throws(AMQPError) in
+            guard !isPartial else {
+                throw AMQPError(.preconditionFailed, "partial tx completion", method: TxCommit.id)
+            }
+            self.send(.txCommitOk(TxCommitOk()))
+        }
+    }
+}

@@ -1,0 +1,336 @@
+import AMQP
+import Gateway
+import Logging
+import Primitives
+import QuorumQueue
+import Topology
+
+/// One AMQP channel: its publishes, consumers, acknowledgements and the operation it waits for.
+///
+/// Methods are done strictly in order. One that has to wait, for the topology or for a queue's leader, keeps the frames
+/// behind it back until it is answered; deliveries and confirms go on meanwhile.
+final class ClientChannel {
+    /// A frame kept back.
+    private struct DeferredFrame {
+        var type: FrameType
+        var payload: Bytes
+        var age: MetadataAge
+    }
+
+    let number: UInt16
+    let gateway: GatewayChannel
+    let publisher: Publisher
+    let connection: ClientConnection
+    let broker: BrokerLoop
+
+    /// Our `channel.close` is out: frames are thrown away until its answer.
+    private(set) var isClosing = false
+    /// The channel holds nothing any more.
+    private(set) var hasEnded = false
+
+    // Publishing
+    var content = ContentProgress()
+    /// The beginning of a body that comes in several frames.
+    var body = ByteWriter()
+    /// Set in transaction mode.
+    var transaction: Transaction?
+
+    /// The queue that an empty name stands for.
+    var recentQueue = ""
+
+    // Consuming
+    var unacked = UnackedRing()
+    /// By slot; what the tags in `unacked` name.
+    var sources: [DeliverySource?] = []
+    var freeSlots: [UInt32] = []
+    /// Scratch memory of `acknowledge`, kept so that an ack allocates nothing.
+    var acknowledged: [AcknowledgedRun] = []
+    var consumers: [String: DeliverySource] = [:]
+    /// The tag of the consumer that takes the channel's direct replies.
+    var replyTag: Bytes?
+    /// Unacknowledged deliveries per consumer; 0 leaves it to the queue.
+    var prefetch: UInt32 = 0
+    /// Some sources have messages that the client cannot read.
+    var hasLeftDeliveries = false
+
+    // Waiting
+    /// The operation under way; 0 for none.
+    private var operation: UInt64 = 0
+    private var lastOperation: UInt64 = 0
+    private var operationSince = Instant.zero
+    private var operationMethod = MethodID(rawValue: 0)
+    private var deferred = Ring<DeferredFrame>()
+    private var deferredBytes = 0
+    private var isReplaying = false
+    /// When the frame came that is being replayed.
+    private(set) var replayedAge: MetadataAge?
+    private var holdsReading = false
+    /// Ends the `basic.cancel` under way, whether or not the queue has answered.
+    var endCancel: (() -> Void)?
+
+    private static let cancelPatience = Interval.seconds(1)
+
+    init(_ gateway: GatewayChannel, connection: ClientConnection) {
+        number = gateway.number
+        self.gateway = gateway
+        publisher = gateway.publisher
+        self.connection = connection
+        broker = connection.broker
+        gateway.door = self
+    }
+
+    var vhost: String { gateway.access.vhost }
+    var topology: Topology { broker.node.topology }
+
+    // MARK: Frames
+
+    /// Takes the next frame of the channel.
+    @inline(__always)
+    func receive(_ type: FrameType, _ payload: UnsafeRawBufferPointer) throws(AMQPError) {
+        if operation == 0 && !isClosing && deferred.isEmpty {
+            try perform(type, payload)
+        } else {
+            try keepBack(type, payload)
+        }
+    }
+
+    private func keepBack(_ type: FrameType, _ payload: UnsafeRawBufferPointer) throws(AMQPError) {
+        guard !isClosing else {
+            try receiveWhileClosing(type, payload)
+            return
+        }
+        deferred.append(
+            DeferredFrame(type: type, payload: Bytes(copying: payload), age: broker.metadataAge))
+        deferredBytes += payload.count + FrameFormat.overhead
+        if deferredBytes > broker.configuration.deferredLimit && !holdsReading {
+            holdsReading = true
+            gateway.connection.holdReading()
+        }
+    }
+
+    private func receiveWhileClosing(_ type: FrameType, _ payload: UnsafeRawBufferPointer) throws(AMQPError) {
+        guard type == .method else { return }
+        switch MethodID.peek(payload) {
+        case ChannelCloseOk.id: connection.forget(self)
+        case ChannelClose.id:
+            send(.channelCloseOk(ChannelCloseOk()))
+            connection.forget(self)
+        default: break
+        }
+    }
+
+    @inline(__always)
+    private func perform(_ type: FrameType, _ payload: UnsafeRawBufferPointer) throws(AMQPError) {
+        switch type {
+        case .method:
+            switch MethodID.peek(payload) {
+            case BasicPublish.id:
+                try content.method(hasContent: true)
+                try beginPublish(payload)
+            case BasicAck.id:
+                try content.method(hasContent: false)
+                let ack = try BasicAck(payload: payload)
+                try acknowledge(tag: ack.deliveryTag, multiple: ack.multiple, .settle, method: BasicAck.id)
+            default:
+                let method = try Method(payload: payload)
+                try content.method(hasContent: false)
+                try perform(method)
+            }
+        case .header: try contentHeader(payload)
+        case .body: try contentBody(payload)
+        case .heartbeat: throw .frame("heartbeat on channel \(number)")
+        }
+    }
+
+    private func perform(_ method: Method) throws(AMQPError) {
+        switch method {
+        case .channelOpen: throw AMQPError(.channelError, "second 'channel.open' seen", method: method.id)
+        case .channelClose:
+            end()
+            connection.forget(self)
+            send(.channelCloseOk(ChannelCloseOk()))
+        case .channelCloseOk: break
+        case .channelFlow(let flow):
+            guard flow.active else { throw AMQPError(.notImplemented, "active=false", method: method.id) }
+            send(.channelFlowOk(ChannelFlowOk(active: true)))
+        case .channelFlowOk: break
+        case .confirmSelect(let select): try confirmSelect(select)
+        case .exchangeDeclare(let declare): exchangeDeclare(declare)
+        case .exchangeDelete(let delete): exchangeDelete(delete)
+        case .exchangeBind(let bind): exchangeBind(bind)
+        case .exchangeUnbind(let unbind): exchangeUnbind(unbind)
+        case .queueDeclare(let declare): try queueDeclare(declare)
+        case .queueBind(let bind): try queueBind(bind)
+        case .queueUnbind(let unbind): try queueUnbind(unbind)
+        case .queuePurge(let purge): try queuePurge(purge)
+        case .queueDelete(let delete): try queueDelete(delete)
+        case .basicQos(let qos): try basicQos(qos)
+        case .basicConsume(let consume): try basicConsume(consume)
+        case .basicCancel(let cancel): basicCancel(cancel)
+        case .basicCancelOk: break
+        case .basicGet(let get): try basicGet(get)
+        case .basicReject(let reject):
+            try acknowledge(
+                tag: reject.deliveryTag, multiple: false, reject.requeue ? .giveBack(.failed) : .discard,
+                method: BasicReject.id)
+        case .basicNack(let nack):
+            try acknowledge(
+                tag: nack.deliveryTag, multiple: nack.multiple,
+                nack.requeue ? .nack : .discard, method: BasicNack.id)
+        case .basicRecover(let recover):
+            try basicRecover(requeue: recover.requeue, method: BasicRecover.id)
+            send(.basicRecoverOk(BasicRecoverOk()))
+        case .basicRecoverAsync(let recover):
+            try basicRecover(requeue: recover.requeue, method: BasicRecoverAsync.id)
+        case .txSelect: try txSelect()
+        case .txCommit: try txCommit()
+        case .txRollback: try txRollback()
+        case .accessRequest: send(.accessRequestOk(AccessRequestOk()))
+        default: throw AMQPError(.commandInvalid, "unexpected method on a channel", method: method.id)
+        }
+    }
+
+    func send(_ method: Method) { connection.send(method, channel: number) }
+
+    // MARK: Operations that wait
+
+    /// Keeps the frames that follow back until `finish` with the token given.
+    func begin(_ method: MethodID) -> UInt64 {
+        precondition(operation == 0)
+        lastOperation += 1
+        operation = lastOperation
+        operationSince = broker.now
+        operationMethod = method
+        return operation
+    }
+
+    /// Something that the client has sent is not done yet.
+    var isBusy: Bool { (operation != 0 || !deferred.isEmpty) && !isClosing && !hasEnded }
+
+    func isCurrent(_ token: UInt64) -> Bool { operation == token && !hasEnded }
+
+    /// Ends the operation: `answer` says what the client hears. Does nothing for an operation that is over.
+    func finish(_ token: UInt64, _ answer: () throws(AMQPError) -> Void) {
+        guard isCurrent(token) else { return }
+        operation = 0
+        do throws(AMQPError) {
+            try answer()
+        } catch {
+            report(error)
+        }
+        replay()
+    }
+
+    private func replay() {
+        guard !isReplaying else { return }
+        isReplaying = true
+        while operation == 0, !isClosing, !hasEnded, let frame = deferred.popFirst() {
+            deferredBytes -= frame.payload.count + FrameFormat.overhead
+            replayedAge = frame.age
+            do throws(AMQPError) {
+                try frame.payload.withUnsafeBytes { payload throws(AMQPError) in try perform(frame.type, payload) }
+            } catch {
+                report(error)
+            }
+        }
+        isReplaying = false
+        replayedAge = nil
+        if isClosing || hasEnded { dropDeferred() }
+        if holdsReading && deferredBytes <= broker.configuration.deferredLimit / 2 {
+            holdsReading = false
+            gateway.connection.releaseReading()
+        }
+        if connection.leavesSince != nil && !isBusy && connection.stage == .open { connection.leave() }
+    }
+
+    private func dropDeferred() {
+        deferred.removeAll()
+        deferredBytes = 0
+    }
+
+    /// Has the gateway do what a method asks for, and ends the operation with `reply` or the refusal.
+    func ask<Value>(
+        _ method: MethodID, _ start: (Operations, @escaping Operations.Answer<Value>) -> Void,
+        reply: @escaping (Value) -> Void
+    ) {
+        let token = begin(method)
+        start(Operations(on: gateway, age: replayedAge) { [self] in isCurrent(token) }) { [self] result in
+            finish(token) { () throws(AMQPError) in
+                reply(try asking(for: method) { () throws(Refusal) in try result.get() })
+            }
+        }
+    }
+
+    // MARK: Ending
+
+    /// Closes whatever the error is about.
+    func report(_ error: AMQPError) {
+        if error.scope == .channel { fail(error) } else { connection.fail(error) }
+    }
+
+    /// Closes the channel for a reason.
+    func fail(_ error: AMQPError) {
+        guard !isClosing && !hasEnded else { return }
+        broker.logger.info(
+            "channel closed: \(error.replyText)",
+            metadata: ["connection": "\(connection.endpoints.name)", "channel": "\(number)"])
+        // Confirms for what was stored before go out first.
+        writeConfirms()
+        let isLeaving = isClosedByClient
+        end()
+        isClosing = true
+        send(.channelClose(error.channelClose))
+        // Its own close has come already, and it waits for the answer to that.
+        guard isLeaving else { return }
+        send(.channelCloseOk(ChannelCloseOk()))
+        connection.forget(self)
+    }
+
+    /// The client's `channel.close` is among the frames kept back.
+    private var isClosedByClient: Bool {
+        (0..<deferred.count).contains { place in
+            deferred[place].type == .method
+                && deferred[place].payload.withUnsafeBytes { MethodID.peek($0) == ChannelClose.id }
+        }
+    }
+
+    /// Gives everything back that the channel holds. Idempotent.
+    func end() {
+        guard !hasEnded else { return }
+        leaveDeliveries()
+        hasEnded = true
+        operation = 0
+        content.reset()
+        body = ByteWriter()
+        transaction = nil
+        dropDeferred()
+        if holdsReading {
+            holdsReading = false
+            gateway.connection.releaseReading()
+        }
+        for consumer in consumersInOrder { gateway.announce("consumer.deleted", consumer.snapshot) }
+        gateway.end()
+        for source in sources {
+            source?.session = nil
+            source?.attached = nil
+        }
+        sources.removeAll()
+        consumers.removeAll()
+        endCancel = nil
+        unacked = UnackedRing()
+    }
+
+    func tick(now: Instant) {
+        if !isClosing && !hasEnded {
+            expireDeliveries()
+            returnLeftDeliveries(now: now)
+        }
+        // Whoever stops a consumer while its queue has no leader is not to wait for one.
+        if let endCancel, now - operationSince > ClientChannel.cancelPatience { endCancel() }
+        guard operation != 0, now - operationSince > broker.configuration.operationTimeout else { return }
+        fail(
+            AMQPError(
+                .internalError, "the queue has no leader, or it did not answer in time", method: operationMethod,
+                scope: .channel))
+    }
+}

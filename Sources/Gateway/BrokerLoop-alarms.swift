@@ -1,0 +1,128 @@
+import AMQP
+import LogStore
+import Logging
+package import Primitives
+import QuorumQueue
+import Replication
+import Topology
+
+struct Alarms {
+    /// Why publishers have to wait.
+    fileprivate(set) var reason: String?
+    /// This node's memory and disk.
+    var monitor: ResourceMonitor
+    /// What the nodes that can be reached have told of theirs.
+    var peerResources: [NodeID: NodeResources] = [:]
+    /// When the other nodes were last told of this one's.
+    var lastReport = Instant.zero
+}
+
+/// Memory and disk alarms. An alarm of any node keeps the publishers of all nodes waiting, as in RabbitMQ: what is
+/// published here may be stored there.
+extension BrokerLoop {
+    /// How often the other nodes are told without a change: a message may have been lost with its link.
+    private static let reportInterval = Interval.seconds(1)
+
+    /// Takes a measurement of this node, and tells the other nodes. To be called a few times a second.
+    package func observe(_ reading: ResourceReading) {
+        let changed = alarms.monitor.observe(reading)
+        note(changed)
+        guard !changed.isEmpty || now - alarms.lastReport >= BrokerLoop.reportInterval else { return }
+        tellResources()
+    }
+
+    /// The node log begins or ceases to lack space: the alarm does not wait for the next measurement.
+    func observe(logSpace space: LogSpace) {
+        let changed = alarms.monitor.observe(logSpace: space)
+        guard !changed.isEmpty else { return }
+        note(changed)
+        tellResources()
+    }
+
+    /// Alarms of this node were raised, or are over.
+    private func note(_ changed: ResourceAlarms) {
+        let raised = alarms.monitor.state.alarms.resources
+        for alarm in changed.resources {
+            let isRaised = raised.contains(alarm)
+            switch alarm {
+            case .memory: logMemory()
+            case .disk: logDisk()
+            }
+            node.alarmChanged(alarm, isRaised: isRaised)
+            announce(isRaised ? "alarm.set" : "alarm.cleared") { ["resource": .string(alarm.rawValue)] }
+        }
+    }
+
+    private func tellResources() {
+        alarms.lastReport = now
+        for other in node.topology.nodes.map(\.id).sorted() where other != node.nodeID { reportResources(to: other) }
+        applyAlarms()
+    }
+
+    /// A node's last measurement and its alarms; nil when it has not told since it could be reached.
+    package func resources(of node: NodeID) -> NodeResources? {
+        node == self.node.nodeID ? alarms.monitor.state : alarms.peerResources[node]
+    }
+
+    /// Nodes with an alarm, this one among them, in order.
+    package var alarmedNodes: [NodeID] {
+        let peers = alarms.peerResources.filter { !$0.value.alarms.isEmpty }.map(\.key)
+        return (alarms.monitor.state.alarms.isEmpty ? peers : peers + [node.nodeID]).sorted()
+    }
+
+    /// Tells another node of this one's resources.
+    func reportResources(to other: NodeID) {
+        post(.resources(alarms.monitor.state), to: GatewayID(node: other, shard: 0))
+    }
+
+    /// Another node told of its resources.
+    func take(_ resources: NodeResources, of sender: NodeID) {
+        let known = alarms.peerResources.updateValue(resources, forKey: sender)
+        // It has only now become reachable, and may not have heard of this node yet.
+        if known == nil { reportResources(to: sender) }
+        guard known?.alarms ?? [] != resources.alarms else { return }
+        logger.warning(
+            "alarms of another node changed",
+            metadata: ["node": "\(sender)", "alarm": "\(resources.alarms.reason ?? "none")"])
+        applyAlarms()
+    }
+
+    /// A node is gone, and its alarms with it.
+    func forgetResources(of lost: NodeID) {
+        if isHome { usage.learn(nil, of: lost) }
+        guard let known = alarms.peerResources.removeValue(forKey: lost), !known.alarms.isEmpty else { return }
+        logger.warning("alarms of a lost node are dropped", metadata: ["node": "\(lost)"])
+        applyAlarms()
+    }
+
+    private func applyAlarms() {
+        let all = alarms.peerResources.values.reduce(alarms.monitor.state.alarms) { $0.union($1.alarms) }
+        setAlarm(all.reason)
+    }
+
+    /// Raises or lowers the alarm that keeps publishers away: a connection that publishes under the alarm is not read
+    /// any further and told why, if it wants to know.
+    ///
+    /// - Parameter reason: nil when publishing may go on.
+    func setAlarm(_ reason: String?) {
+        guard alarms.reason != reason else { return }
+        alarms.reason = reason
+        guard reason == nil else { return }
+        for connection in connections.values.sorted(by: { $0.id < $1.id }) { connection.alarmCleared() }
+    }
+
+    private func logMemory() {
+        let state = alarms.monitor.state
+        logger.warning(
+            state.alarms.contains(.memory)
+                ? "memory alarm raised: publishers have to wait" : "memory alarm cleared",
+            metadata: ["used": "\(state.reading.memoryUsed ?? 0)", "limit": "\(state.limits.memory)"])
+    }
+
+    private func logDisk() {
+        let state = alarms.monitor.state
+        logger.warning(
+            state.alarms.contains(.disk) ? "disk alarm raised: publishers have to wait" : "disk alarm cleared",
+            metadata: ["free": "\(state.reading.diskFree ?? 0)", "limit": "\(state.limits.diskFree)"])
+    }
+}

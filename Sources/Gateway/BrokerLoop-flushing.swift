@@ -1,0 +1,107 @@
+import Primitives
+import QueueClient
+
+/// What waits for the end of the tick, or for a link.
+struct Flushing {
+    fileprivate var dirtyConnections: [GatewayConnection] = []
+    fileprivate var dirtyQueues: [QueueHandle] = []
+    /// Queues whose commands wait until the link to the leader has drained.
+    fileprivate var heldUp: [QueueHandle] = []
+    /// Connections that sent direct replies elsewhere and are not read until a link has drained.
+    var waitingForLink: [GatewayConnection] = []
+    /// Queues whose commands wait for others.
+    var deferring = PerDeferral<[QueueHandle]>([])
+    fileprivate var hasAskedForFlush = false
+    var spareEvents: [QueueClientEvent] = []
+    fileprivate var spareMessages: [(NodeID, ClientMessage)] = []
+}
+
+extension BrokerLoop {
+    func linkDrained() {
+        var held: [QueueHandle] = []
+        swap(&held, &flushing.heldUp)
+        for handle in held {
+            handle.isHeldUp = false
+            handle.markDirty()
+        }
+        readOn()
+    }
+
+    /// Lets those go on that sent direct replies elsewhere; where there is no room yet, their next one is the last.
+    func readOn() {
+        guard !flushing.waitingForLink.isEmpty else { return }
+        let waiting = flushing.waitingForLink
+        flushing.waitingForLink = []
+        for connection in waiting { connection.linkDrained() }
+    }
+
+    /// The end of a tick of the event loop: everything gathered leaves.
+    package func flush() {
+        flushing.hasAskedForFlush = false
+        var connections: [GatewayConnection] = []
+        swap(&connections, &flushing.dirtyConnections)
+        for connection in connections {
+            connection.isDirty = false
+            connection.door?.flush()
+        }
+        var handles: [QueueHandle] = []
+        swap(&handles, &flushing.dirtyQueues)
+        var messages: [(NodeID, ClientMessage)] = []
+        swap(&messages, &flushing.spareMessages)
+        for handle in handles {
+            handle.isDirty = false
+            flush(handle, &messages)
+            handle.noteUnanswered()
+            // What a new leader knows to be applied leaves the client here.
+            handle.relieve()
+        }
+        admitBodies()
+        swap(&messages, &flushing.spareMessages)
+        connections.removeAll(keepingCapacity: true)
+        if flushing.dirtyConnections.isEmpty { swap(&connections, &flushing.dirtyConnections) }
+        handles.removeAll(keepingCapacity: true)
+        if flushing.dirtyQueues.isEmpty { swap(&handles, &flushing.dirtyQueues) }
+        flushGateways()
+    }
+
+    /// Sends what the queue's client has, as far as the way to the leader takes it: after an outage many queues have
+    /// all that they keep to send at once.
+    private func flush(_ handle: QueueHandle, _ messages: inout [(NodeID, ClientMessage)]) {
+        guard let leader = handle.client.leader else { return }
+        handle.withdrawUnawaited()
+        let room = node.commandRoom(to: leader)
+        let isPatient = !handle.isDeferralOver
+        handle.client.flush(room: room ?? 0, isPatient: isPatient, into: &messages)
+        handle.isDeferralOver = false
+        for (node, message) in messages { self.node.send(message, group: handle.group, to: node) }
+        messages.removeAll(keepingCapacity: true)
+        if !handle.followed.isEmpty { handle.tellTraces() }
+        guard handle.client.needsFlush else { return }
+        if isPatient, let deferral = handle.client.deferral {
+            wait(handle, deferral)
+        } else if room != nil {
+            handle.markDirty()
+        } else if !handle.isHeldUp {
+            handle.isHeldUp = true
+            flushing.heldUp.append(handle)
+        }
+    }
+
+    func enlist(_ connection: GatewayConnection) {
+        connection.isDirty = true
+        flushing.dirtyConnections.append(connection)
+        askForFlush()
+    }
+
+    func enlist(_ handle: QueueHandle) {
+        handle.isDirty = true
+        flushing.dirtyQueues.append(handle)
+        askForFlush()
+    }
+
+    func askForFlush() {
+        guard !flushing.hasAskedForFlush else { return }
+        flushing.hasAskedForFlush = true
+        node.setNeedsFlush()
+    }
+}

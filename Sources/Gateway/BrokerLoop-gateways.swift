@@ -1,0 +1,84 @@
+import Logging
+package import Primitives
+import QuorumQueue
+
+/// Messages to the broker of one other event loop, gathered until the flush.
+final class GatewayOutbox {
+    var writer = ByteWriter()
+}
+
+/// What is under way between this broker and others.
+package struct GatewayMail {
+    /// To leave with the next flush.
+    fileprivate var outboxes: [GatewayID: GatewayOutbox] = [:]
+    /// Who waits to hear whether a requester is there, by request.
+    var requesterQueries: [UInt64: RequesterQuery] = [:]
+    /// What other nodes were asked, by number.
+    var questions: [UInt64: OpenQuestion] = [:]
+    /// Answers what another node asks; the answer may be given later, on the event loop.
+    package var onQuestion: ((Bytes, _ answer: @escaping (Bytes) -> Void) -> Void)?
+}
+
+// What the brokers of different event loops and nodes say to each other, past the queues.
+extension BrokerLoop {
+    /// Bytes of messages to one broker at which they leave without waiting for the flush.
+    private static let outboxLimit = 1 << 20
+
+    /// Whether this is the node's first event loop, which watches its resources.
+    var isHome: Bool { gateway.shard == 0 }
+
+    /// Sends a message with the next flush; lost with the link.
+    func post(_ message: GatewayMessage, to gateway: GatewayID) {
+        let outbox: GatewayOutbox
+        if let known = mail.outboxes[gateway] {
+            outbox = known
+        } else {
+            outbox = GatewayOutbox()
+            mail.outboxes[gateway] = outbox
+        }
+        if outbox.writer.isEmpty { outbox.writer.write(GatewayMessage.version) }
+        message.encode(into: &outbox.writer)
+        if outbox.writer.count >= BrokerLoop.outboxLimit {
+            node.sendToGateway(gateway, outbox.writer.take())
+        } else {
+            askForFlush()
+        }
+    }
+
+    func flushGateways() {
+        guard mail.outboxes.contains(where: { !$0.value.writer.isEmpty }) else { return }
+        for (gateway, outbox) in mail.outboxes.sorted(by: { $0.key < $1.key }) where !outbox.writer.isEmpty {
+            node.sendToGateway(gateway, outbox.writer.take())
+        }
+    }
+
+    func takeGateway(_ payload: Bytes, from sender: NodeID) {
+        do throws(DecodingFailure) {
+            try payload.withUnsafeBytes { buffer throws(DecodingFailure) in
+                var reader = ByteReader(buffer)
+                guard try reader.read(UInt8.self) == GatewayMessage.version else {
+                    throw .invalid("gateway payload version")
+                }
+                while !reader.isAtEnd { take(try GatewayMessage(decoding: &reader), from: sender) }
+            }
+        } catch {
+            logger.error("a broker's message cannot be read: \(error)", metadata: ["node": "\(sender)"])
+        }
+    }
+
+    private func take(_ message: GatewayMessage, from sender: NodeID) {
+        switch message {
+        case .resources(let resources): take(resources, of: sender)
+        case .directReply(let message): take(message, from: sender)
+        case .usage(let counts): usage.learn(counts, of: sender)
+        case .question(let question): take(question, from: sender)
+        case .trace(let trace, let group): node.trace(trace, in: group)
+        }
+    }
+
+    /// The link to another node was lost with what was on its way.
+    func gatewayLost(_ lost: NodeID) {
+        guard lost != node.nodeID else { return }
+        mail.outboxes = mail.outboxes.filter { $0.key.node != lost }
+    }
+}

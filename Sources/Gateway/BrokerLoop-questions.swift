@@ -1,0 +1,57 @@
+package import Primitives
+import QuorumQueue
+import Topology
+
+/// What one node asks another for people who look at the cluster.
+package enum NodeQuestion: Sendable {
+    case question(UInt64, Bytes)
+    case answer(UInt64, Bytes)
+
+    /// Most bytes of an answer.
+    static let limit = 64 << 20
+}
+
+/// A question that is not answered yet.
+struct OpenQuestion {
+    var node: NodeID
+    var deadline: Instant
+    var answer: (Bytes?) -> Void
+}
+
+// Only the first event loop of a node asks and is asked.
+extension BrokerLoop {
+    /// Asks another node something that its `onQuestion` understands.
+    ///
+    /// - Parameters:
+    ///   - limit: how long to wait, a tenth of a second more at most.
+    ///   - answer: gets nil when the other node cannot be reached, runs an older release or does not answer in time.
+    package func ask(_ other: NodeID, _ question: Bytes, within limit: Interval, _ answer: @escaping (Bytes?) -> Void) {
+        guard node.topology.isEnabled(.nodeQuestions), node.isUp(other) else { return answer(nil) }
+        let number = nextNumber()
+        mail.questions[number] = OpenQuestion(node: other, deadline: now + limit, answer: answer)
+        post(.question(.question(number, question)), to: GatewayID(node: other, shard: 0))
+    }
+
+    func take(_ question: NodeQuestion, from sender: NodeID) {
+        switch question {
+        case .question(let number, let text):
+            mail.onQuestion?(text) { [weak self] answer in
+                guard let self, answer.count <= NodeQuestion.limit else { return }
+                post(.question(.answer(number, answer)), to: GatewayID(node: sender, shard: 0))
+            }
+        case .answer(let number, let answer):
+            guard mail.questions[number]?.node == sender else { return }
+            mail.questions.removeValue(forKey: number)?.answer(answer)
+        }
+    }
+
+    /// Nobody waits for a lost node, or longer than he wanted to.
+    func endQuestions(of lost: NodeID? = nil) {
+        guard !mail.questions.isEmpty else { return }
+        for (number, question) in mail.questions.sorted(by: { $0.key < $1.key })
+        where question.node == lost || question.deadline <= now {
+            mail.questions[number] = nil
+            question.answer(nil)
+        }
+    }
+}

@@ -1,0 +1,81 @@
+import Primitives
+import QueueClient
+import Replication
+package import Topology
+
+extension BrokerLoop {
+    /// For what is asked of a queue besides the clients' channels; nil when the queue is gone.
+    func existing(_ group: GroupID) -> QueueHandle? {
+        node.topology.queue(group: group).map { _ in handle(for: group) }
+    }
+
+    /// What a queue holds, asked of its leader.
+    package func counts(of record: QueueRecord, _ answer: @escaping (CountsAnswer) -> Void) {
+        guard let handle = existing(record.group) else { return answer(.queueGone) }
+        handle.requestCounts(deadline: now + configuration.countsTimeout, answer)
+    }
+
+    /// What must not happen later than its asker waits for it is said to a queue only once that answers.
+    func whenAnswered(
+        by record: QueueRecord, while isAwaited: @escaping () -> Bool, _ action: @escaping () -> Void
+    ) {
+        counts(of: record) { [self] answer in
+            guard isAwaited() else { return }
+            if answer == .timeout { whenAnswered(by: record, while: isAwaited, action) } else { action() }
+        }
+    }
+
+    /// One event loop of the cluster says yes.
+    func isFirstHome(of queue: QueueRecord) -> Bool {
+        guard isHome else { return false }
+        switch queue.placement {
+        case .quorum(_, let leader): return leader == node.nodeID
+        case .transient(let owner, _, _): return owner == node.nodeID
+        }
+    }
+
+    /// A connection with exclusive queues has ended. `completion` runs when they are gone, or will be in a while.
+    func connectionGone(_ owner: ConnectionOwner, completion: @escaping () -> Void) {
+        let queues = node.topology.exclusiveQueues(of: owner)
+        whenBuried(queues, within: BrokerLoop.shortLetterPatience) { [self] in
+            cleanUp(.connectionClosed(owner), completion: completion)
+        }
+    }
+
+    /// Proposes a change again and again until it is made.
+    private func cleanUp(_ command: TopologyCommand, completion: @escaping () -> Void = {}) {
+        node.propose(command) { [self] result in
+            if case .failure = result { cleanups.append(command) }
+            completion()
+        }
+    }
+
+    func retryCleanups() {
+        guard !cleanups.isEmpty else { return }
+        let due = cleanups
+        cleanups.removeAll()
+        for command in due { cleanUp(command) }
+    }
+
+    /// The members of a new quorum queue: this node, then the others that are up, then the rest. The first leader is
+    /// this node, where the client is, or on request the member that is to lead the fewest queues.
+    func placeQuorumQueue(size: Int, isBalanced: Bool) -> QueuePlacement {
+        let topology = node.topology
+        let here = node.nodeID
+        var candidates = node.members
+        if !candidates.contains(here) { candidates.append(here) }
+        // Rotated, so that the queues of a cluster larger than a group spread.
+        let start = Int(nextNumber() % UInt64(candidates.count))
+        let rotated = candidates[start...] + candidates[..<start]
+        let others = rotated.filter { $0 != here }
+        let ordered = [here] + others.filter { node.isUp($0) } + others.filter { !node.isUp($0) }
+        let members = ordered.prefix(max(1, min(size, GroupDescriptor.voterLimit))).sorted()
+        guard isBalanced else { return .quorum(members: members, preferredLeader: here) }
+        var load: [NodeID: Int] = [:]
+        for queue in topology.queues {
+            if case .quorum(_, let leader) = queue.placement { load[leader, default: 0] += 1 }
+        }
+        let leader = members.min { (load[$0] ?? 0, $0) < (load[$1] ?? 0, $1) } ?? here
+        return .quorum(members: members, preferredLeader: leader)
+    }
+}

@@ -1,0 +1,48 @@
+package import Topology
+
+// What changes of the metadata mean for the clients.
+extension BrokerLoop {
+    /// The local copy of the topology has changed so.
+    package func topologyChanged(_ changes: [TopologyChange]) {
+        topologyGeneration += 1
+        certainty.note(changes, in: node.topology)
+        for change in changes {
+            switch change {
+            case .virtualHostDeleted(let name): close("vhost '\(name)' is down") { $0.vhost.hasSameBytes(as: name) }
+            case .userDeleted(let name): close("user '\(name)' is deleted") { $0.user.hasSameBytes(as: name) }
+            case .permissionsSet(let record): endForbiddenConsumers { $0.isOf(record.user, in: record.vhost) }
+            case .permissionsCleared(let user, let vhost): endForbiddenConsumers { $0.isOf(user, in: vhost) }
+            // Many changes at once may have taken rights away.
+            case .replaced: endForbiddenConsumers { _ in true }
+            case .queueCreated(let record) where isFirstHome(of: record): statistics.churn.queuesCreated += 1
+            case .queueDeleted(let record) where isFirstHome(of: record): statistics.churn.queuesDeleted += 1
+            default: break
+            }
+        }
+        announce(changes)
+    }
+
+    /// A right that was taken away ends what it was needed for.
+    private func endForbiddenConsumers(where isConcerned: (GatewayConnection) -> Bool) {
+        for connection in sortedConnections(where: isConcerned) { connection.door?.rightsChanged() }
+    }
+
+    /// Closes the connections of this name for a reason.
+    package func closeConnections(named name: String, reason: String) {
+        close(reason) { $0.endpoints.name == name }
+    }
+
+    private func close(_ reason: String, where isMeant: (GatewayConnection) -> Bool) {
+        for connection in sortedConnections(where: isMeant) { connection.door?.shutDown(reason) }
+    }
+
+    private func sortedConnections(where isMeant: (GatewayConnection) -> Bool) -> [GatewayConnection] {
+        connections.values.filter(isMeant).sorted { $0.id < $1.id }
+    }
+}
+
+extension GatewayConnection {
+    fileprivate func isOf(_ user: String, in vhost: String) -> Bool {
+        self.user.hasSameBytes(as: user) && self.vhost.hasSameBytes(as: vhost)
+    }
+}

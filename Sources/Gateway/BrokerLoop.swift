@@ -1,0 +1,290 @@
+package import Logging
+package import Primitives
+import QueueClient
+package import QuorumQueue
+package import Replication
+import Topology
+
+/// One event loop's way to the queues: its clients' connections, of all doors, and the queue clients that serve them.
+///
+/// Everything happens on the event loop. The node pushes what it learns (`take`); the broker
+/// answers through `BrokerNode`. Output is gathered and leaves in `flush`, once per tick of the loop.
+package final class BrokerLoop {
+    package unowned let node: any BrokerNode
+    package let configuration: BrokerConfiguration
+    package let logger: Logger
+    /// This loop as the queues know it.
+    package let gateway: GatewayID
+
+    /// The time of the last tick; a few milliseconds old at most.
+    package private(set) var now: Instant
+    private var lastSweep = Instant.zero
+    private var random: SeededRandom
+    private var lastNumber: UInt64 = 0
+    /// Grows whenever the topology has changed: cached routes hold for one value.
+    var topologyGeneration: UInt64 = 1
+    /// All nodes take messages whose key and properties are any bytes; see `checkText`.
+    var takesAnyBytes = false
+    /// How far the copy of the topology is known to be current.
+    var certainty = MetadataCertainty()
+
+    var alarms: Alarms
+    /// What large messages may take.
+    var largeBodies: LargeBodies
+
+    /// Of all event loops of the node.
+    let connectionCount: ConnectionCount
+    /// What the limits of users and virtual hosts are held against.
+    var usage: UsageCount { connectionCount.usage }
+    var usageReport = UsageReport()
+    /// By id.
+    var connections: [UInt64: GatewayConnection] = [:]
+    /// By serial number.
+    var channels: [UInt64: GatewayChannel] = [:]
+    /// The queues in use.
+    var queues: [GroupID: QueueHandle] = [:]
+    private(set) lazy var deadLetters = DeadLetterPublisher(self)
+    private(set) lazy var notices = NoticePublisher(self)
+    package internal(set) var tracing = Tracing()
+    /// Only in tests of the checkers.
+    let sabotage: Sabotage?
+    /// Only in simulations.
+    package var bug: BrokerBug?
+    private var nextClientGeneration: UInt32 = 0
+    package var mail = GatewayMail()
+    /// Changes of the topology that must happen and could not be proposed yet.
+    var cleanups: [TopologyCommand] = []
+
+    var flushing = Flushing()
+    var listeners: [Listener] = []
+    /// The node stops: no client is taken any more.
+    var isShuttingDown = false
+    package internal(set) var statistics = Statistics()
+
+    /// - Parameters:
+    ///   - node: must outlive the broker.
+    ///   - shard: the loop's number within the node.
+    ///   - connectionCount: shared by all loops of the node.
+    ///   - seed: entropy for generated names.
+    ///   - now: the present; clients may come before the first tick.
+    package init(
+        node: any BrokerNode, configuration: BrokerConfiguration, logger: Logger, shard: UInt16 = 0,
+        connectionCount: ConnectionCount = ConnectionCount(), seed: UInt64, now: Instant
+    ) {
+        self.node = node
+        self.configuration = configuration
+        self.logger = logger
+        gateway = GatewayID(node: node.nodeID, shard: shard)
+        alarms = Alarms(monitor: ResourceMonitor(configuration.resourceLimits))
+        largeBodies = LargeBodies(memory: configuration.resourceLimits.memory, loops: configuration.eventLoops)
+        self.connectionCount = connectionCount
+        sabotage = configuration.sabotage.map { Sabotage($0) }
+        random = SeededRandom(seed: seed)
+        self.now = now
+    }
+
+    // MARK: What the node pushes
+
+    /// Takes what the node has learned. Ticks have to come every 10 to 100 ms.
+    package func take(_ news: NodeNews) {
+        switch news {
+        case .tick(let now): tick(now: now)
+        case .leaderChanged(let group, let leader, let term): leaderChanged(group, node: leader, term: term)
+        case .leaderMessage(let message, let group, let sender, _): received(message, group: group, from: sender)
+        case .topologyApplied(let applied):
+            for one in applied where !one.changes.isEmpty { topologyChanged(one.changes) }
+        case .gatewayMessage(let payload, let sender, _): takeGateway(payload, from: sender)
+        case .deadLettersWait(let group): deadLetters.serve(group)
+        case .nodeUp(let node): nodeUp(node)
+        case .nodeDown(let node), .linkReset(let node): linkReset(node)
+        case .linkDrained: linkDrained()
+        case .logSpaceChanged(let space): observe(logSpace: space)
+        case .topologyStepped, .topologyExpired, .metadataAnswer: break
+        }
+    }
+
+    private func leaderChanged(_ group: GroupID, node: NodeID?, term: Term) {
+        guard let handle = queues[group] else { return }
+        handle.client.leaderChanged(to: node, term: term)
+        if term == .zero { turn(handle, to: node) }
+        handle.markDirty()
+    }
+
+    private func received(_ message: LeaderMessage, group: GroupID, from node: NodeID) {
+        guard let handle = queues[group] else { return }
+        var events: [QueueClientEvent] = []
+        swap(&events, &flushing.spareEvents)
+        handle.client.receive(message, from: node, into: &events)
+        for event in events { handle.handle(event) }
+        events.removeAll(keepingCapacity: true)
+        swap(&events, &flushing.spareEvents)
+        handle.relieve()
+        handle.markDirty()
+    }
+
+    private func nodeUp(_ node: NodeID) {
+        for handle in handles {
+            handle.client.nodeUp(node)
+            askAnother(handle)
+            handle.markDirty()
+        }
+        if isHome && node != self.node.nodeID { reportResources(to: node) }
+    }
+
+    /// In order, so that the same things happen in the same way again.
+    private var handles: [QueueHandle] { queues.values.sorted { $0.group < $1.group } }
+
+    private func linkReset(_ node: NodeID) {
+        for handle in handles {
+            handle.client.linkReset(node)
+            askAnother(handle)
+            handle.markDirty()
+        }
+        gatewayLost(node)
+        forgetRequesterQueries(at: node)
+        endQuestions(of: node)
+        forgetResources(of: node)
+    }
+
+    /// A tick that comes so late finds a process that did not run.
+    private static let stall = Interval.seconds(1)
+
+    private func tick(now: Instant) {
+        // What clients sent while the loop stood still is not read yet: their silence says nothing.
+        if now - self.now > BrokerLoop.stall { for connection in connections.values { connection.lastReceived = now } }
+        self.now = now
+        guard now - lastSweep >= Interval.milliseconds(100) else { return }
+        let isHalfSecond = now.nanoseconds / 500_000_000 != lastSweep.nanoseconds / 500_000_000
+        lastSweep = now
+        if isHome { tellUsage() }
+        endQuestions()
+        takeSample()
+        admitBodies()
+        // A link that was lost with what it had too much does not drain.
+        readOn()
+        var idle: [QueueHandle] = []
+        let due = queues.values.filter { $0.hasCountRequests || $0.client.needsTick || $0.client.isIdle }
+        for handle in due.sorted(by: { $0.group < $1.group }) {
+            if handle.hasCountRequests { handle.expireCounts(now: now) }
+            if handle.client.needsTick {
+                handle.client.tick(now: now)
+                askAnother(handle)
+                handle.markDirty()
+            } else if handle.client.isIdle {
+                idle.append(handle)
+            }
+        }
+        // What waited behind the counts of another queue may have begun to use it.
+        for handle in idle where handle.client.isIdle { forget(handle) }
+        deadLetters.tick(now: now)
+        notices.tick(now: now)
+        guard isHalfSecond else { return }
+        tracing.follow(node.topology)
+        for connection in connections.values.sorted(by: { $0.id < $1.id }) { connection.door?.tick(now: now) }
+        retryCleanups()
+    }
+
+    // MARK: Connections
+
+    /// Connections beyond the limit that get as far as `connection.open`, and are refused there.
+    private static let connectionSpare = 100
+
+    /// Whether the node serves as many connections as it is to.
+    package var hasReachedConnectionLimit: Bool { connectionCount.isAbove(configuration.connectionLimit - 1) }
+
+    /// Whether the node has more connections than it is to serve.
+    var isOverConnectionLimit: Bool { connectionCount.isAbove(configuration.connectionLimit) }
+
+    /// Takes a client who speaks a door's protocol; nil when the node takes none.
+    package func accept<Kind: Door>(
+        _ kind: Kind.Type, transport: any ConnectionTransport, endpoints: ConnectionEndpoints
+    ) -> Kind? {
+        guard let connection = accept(endpoints) else { return nil }
+        let door = Kind(connection, transport: transport)
+        connection.door = door
+        return door
+    }
+
+    /// Takes a client, whose door the caller sets; nil when the node takes none.
+    package func accept(_ endpoints: ConnectionEndpoints) -> GatewayConnection? {
+        if isShuttingDown { return nil }
+        // Some more than the limit are let in to be told so.
+        guard connectionCount.admit(limit: configuration.connectionLimit + BrokerLoop.connectionSpare) else {
+            logger.warning("connection refused: connection limit", metadata: ["connection": "\(endpoints.name)"])
+            return nil
+        }
+        let connection = GatewayConnection(self, endpoints: endpoints)
+        connections[connection.id] = connection
+        statistics.churn.connectionsOpened += 1
+        return connection
+    }
+
+    func forget(_ connection: GatewayConnection) {
+        guard connections.removeValue(forKey: connection.id) != nil else { return }
+        statistics.churn.connectionsClosed += 1
+        connectionCount.leave()
+    }
+
+    func register(_ channel: GatewayChannel) {
+        channels[channel.serial] = channel
+        statistics.churn.channelsOpened += 1
+        channel.announce("channel.created")
+    }
+
+    func unregister(_ channel: GatewayChannel) {
+        guard channels.removeValue(forKey: channel.serial) != nil else { return }
+        statistics.churn.channelsClosed += 1
+        channel.announce("channel.closed")
+    }
+
+    /// A number that this loop never gave before.
+    func nextNumber() -> UInt64 {
+        lastNumber += 1
+        return lastNumber
+    }
+
+    /// A number never given before on this node in this incarnation; see `GatewayID.init(of:on:)`.
+    func nextSerial() -> UInt64 { gateway.serial(nextNumber()) }
+
+    /// For choices that nobody foresees.
+    func randomNumber() -> UInt64 { random.next() }
+
+    /// A name nobody has, as RabbitMQ generates them: the prefix and 22 letters or digits.
+    package func uniqueName(_ prefix: String) -> String {
+        let letters = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_")
+        return prefix + String((0..<22).map { _ in letters[Int(random.next(below: 64))] })
+    }
+
+    // MARK: Queues
+
+    /// The queue's client on this loop, made when it is first needed.
+    func handle(for group: GroupID) -> QueueHandle {
+        if let known = queues[group] { return known }
+        nextClientGeneration += 1
+        let handle = QueueHandle(group: group, broker: self, generation: nextClientGeneration)
+        queues[group] = handle
+        let (leader, term) = node.leader(of: group)
+        handle.client.leaderChanged(to: leader, term: term)
+        return handle
+    }
+
+    /// Where this node has no replica of the queue, nobody tells it of a new leader: when the one it knows is not heard
+    /// any more, a member that is knows. Nor is it told again of one that was not heard for a while.
+    private func askAnother(_ handle: QueueHandle) {
+        guard handle.client.mustAskAnother(isUp: node.isUp) else { return }
+        let (member, _) = node.leader(of: handle.group)
+        if let member, node.isUp(member) { handle.client.turn(to: member) }
+    }
+
+    /// A node without a replica of the queue names a member that may know its leader.
+    private func turn(_ handle: QueueHandle, to member: NodeID?) {
+        guard let member, handle.client.mustAskAnother(isUp: node.isUp) else { return }
+        handle.client.turn(to: member)
+    }
+
+    func forget(_ handle: QueueHandle) {
+        guard queues[handle.group] === handle else { return }
+        handle.noteUnanswered()
+        queues[handle.group] = nil
+    }
+}

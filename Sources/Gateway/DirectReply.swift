@@ -1,0 +1,166 @@
+package import Primitives
+import QuorumQueue
+import Topology
+
+/// Where direct replies go (RabbitMQ's direct reply-to): to the channel that consumes from the pseudo-queue
+/// `amq.rabbitmq.reply-to`, wherever it is. There is no queue; a reply is delivered once or not at all.
+///
+/// The name that a requester's messages carry in `reply-to` holds the address: node, the channel's serial number, and a
+/// secret, without which nobody else can write to the channel.
+package struct ReplyAddress: Hashable, Sendable {
+    /// What requesters consume from, and name in `reply-to`.
+    package static let queue = "amq.rabbitmq.reply-to"
+    private static let prefix = "amq.rabbitmq.reply-to."
+
+    package let node: NodeID
+    /// The channel's serial number.
+    package let channel: UInt64
+
+    package init(node: NodeID, channel: UInt64) {
+        self.node = node
+        self.channel = channel
+    }
+
+    /// The event loop that has the channel.
+    var gateway: GatewayID { GatewayID(of: channel, on: node) }
+
+    /// The name for `reply-to`.
+    package func name(secret: String) -> String {
+        ReplyAddress.prefix + "\(node.rawValue)." + String(channel, radix: 16) + "." + secret
+    }
+
+    /// Reads the address out of a name; nil for every other name.
+    package init?(name: UnsafeRawBufferPointer) {
+        guard name.count > ReplyAddress.prefix.utf8.count, name.starts(with: ReplyAddress.prefix.utf8) else {
+            return nil
+        }
+        let parts = String(decoding: name.dropFirst(ReplyAddress.prefix.utf8.count), as: UTF8.self)
+            .split(separator: ".", omittingEmptySubsequences: false)
+        guard parts.count == 3, let node = UInt16(parts[0]), let channel = UInt64(parts[1], radix: 16) else {
+            return nil
+        }
+        self.init(node: NodeID(node), channel: channel)
+    }
+
+    /// See `init(name:)`.
+    package init?(name: String) {
+        guard let address = Bytes(name).withUnsafeBytes({ ReplyAddress(name: $0) }) else { return nil }
+        self = address
+    }
+}
+
+/// What brokers say to each other about direct replies. Layout, within a ``GatewayMessage``: a kind octet, numbers as
+/// varints, bytes with a varint length.
+package enum DirectReplyMessage: Sendable {
+    /// An envelope whose routing key is the requester's name.
+    case deliver(channel: UInt64, message: Bytes)
+    /// Asks whether the requester is there.
+    case find(request: UInt64, channel: UInt64, name: String)
+    /// The answer.
+    case found(request: UInt64, Bool)
+
+    func encode(into writer: inout ByteWriter) {
+        switch self {
+        case .deliver(let channel, let message):
+            writer.write(UInt8(1))
+            writer.writeVarint(channel)
+            writer.writeLengthPrefixed(message)
+        case .find(let request, let channel, let name):
+            writer.write(UInt8(2))
+            writer.writeVarint(request)
+            writer.writeVarint(channel)
+            writer.writeLengthPrefixed(name)
+        case .found(let request, let isThere):
+            writer.write(UInt8(isThere ? 4 : 3))
+            writer.writeVarint(request)
+        }
+    }
+
+    init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+        switch try reader.read(UInt8.self) {
+        case 1:
+            self = .deliver(
+                channel: try reader.readVarint(),
+                message: Bytes(copying: try reader.readLengthPrefixed(limit: GatewayMessage.messageLimit)))
+        case 2:
+            self = .find(
+                request: try reader.readVarint(), channel: try reader.readVarint(),
+                name: String(decoding: try reader.readLengthPrefixed(limit: 255), as: UTF8.self))
+        case 3: self = .found(request: try reader.readVarint(), false)
+        case 4: self = .found(request: try reader.readVarint(), true)
+        default: throw .invalid("direct reply kind")
+        }
+    }
+}
+
+/// Somebody who asked another event loop whether a requester is there.
+struct RequesterQuery {
+    var node: NodeID
+    var answer: (Bool) -> Void
+}
+
+extension BrokerLoop {
+    /// Brings a reply, an envelope, to the requester's channel. Nobody hears whether it is still there.
+    func deliverReply(_ message: Bytes, to address: ReplyAddress) {
+        if address.gateway == gateway {
+            channels[address.channel]?.takeReply(message)
+        } else {
+            post(.directReply(.deliver(channel: address.channel, message: message)), to: address.gateway)
+        }
+    }
+
+    /// Asks whether the channel behind a name still consumes replies.
+    package func findRequester(_ name: String, _ answer: @escaping (Bool) -> Void) {
+        guard let address = ReplyAddress(name: name), isMember(address.node), node.isUp(address.node) else {
+            return answer(false)
+        }
+        guard address.gateway != gateway else { return answer(hasRequester(address.channel, name)) }
+        let request = nextSerial()
+        mail.requesterQueries[request] = RequesterQuery(node: address.node, answer: answer)
+        post(.directReply(.find(request: request, channel: address.channel, name: name)), to: address.gateway)
+    }
+
+    private func hasRequester(_ channel: UInt64, _ name: String) -> Bool {
+        channels[channel]?.replyName == name
+    }
+
+    /// Whether the node is one of the cluster: names come from clients.
+    func isMember(_ other: NodeID) -> Bool { other == node.nodeID || node.topology.nodes.contains { $0.id == other } }
+
+    func take(_ message: DirectReplyMessage, from sender: NodeID) {
+        switch message {
+        case .deliver(let channel, let message): channels[channel]?.takeReply(message)
+        case .find(let request, let channel, let name):
+            post(
+                .directReply(.found(request: request, hasRequester(channel, name))),
+                to: GatewayID(of: request, on: sender))
+        case .found(let request, let isThere):
+            guard mail.requesterQueries[request]?.node == sender else { return }
+            mail.requesterQueries.removeValue(forKey: request)?.answer(isThere)
+        }
+    }
+
+    /// The link to a node was lost: nobody there answers.
+    func forgetRequesterQueries(at lost: NodeID) {
+        for (request, query) in mail.requesterQueries.sorted(by: { $0.key < $1.key }) where query.node == lost {
+            mail.requesterQueries[request] = nil
+            query.answer(false)
+        }
+    }
+}
+
+extension GatewayChannel {
+    /// Has the channel take direct replies, until `replyName` is nil again.
+    package func takeReplies() {
+        replyName = ReplyAddress(node: broker.node.nodeID, channel: serial).name(secret: broker.node.newSecret())
+    }
+
+    /// A reply for this channel, an envelope, if it has the requester's name for a key.
+    fileprivate func takeReply(_ message: Bytes) {
+        guard let replyName else { return }
+        message.withUnsafeBytes { buffer in
+            guard let reply = try? Envelope(buffer), reply.routingKey.elementsEqual(replyName.utf8) else { return }
+            door?.takeReply(reply)
+        }
+    }
+}

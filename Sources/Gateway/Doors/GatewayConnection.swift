@@ -1,0 +1,135 @@
+package import AMQP
+package import Logging
+package import Primitives
+import Topology
+
+/// One client's connection, whatever it speaks: who it is, its place within the limits, and when it is read.
+///
+/// It and its door hold each other until `disconnected`.
+package final class GatewayConnection {
+    /// Unique on this node in this incarnation.
+    package let id: UInt64
+    package let broker: BrokerLoop
+    package let endpoints: ConnectionEndpoints
+    package let connectedAt: Instant
+    package var door: (any DoorConnection)?
+
+    package internal(set) var user = ""
+    package internal(set) var vhost = ""
+    /// From `open` to `close`.
+    package internal(set) var isOpen = false
+    /// How the user logs in, such as `PLAIN`.
+    package var mechanism = ""
+    /// What the client said of itself.
+    package var clientProperties = FieldTable()
+    /// Somebody uses it over HTTP: he may take messages past a single active consumer.
+    var isOperators = false
+    /// Most bytes of a message's properties that the client can read.
+    package var propertiesRoom = Int.max
+    /// When the client was last heard, or its silence said nothing.
+    package var lastReceived: Instant
+    /// The metadata must hear of the end.
+    package internal(set) var ownsExclusiveQueues = false
+
+    /// The next flush calls the door.
+    package internal(set) var isDirty = false
+    /// Reasons not to read.
+    package private(set) var readingHolds = 0
+    /// Not read because of an alarm.
+    package private(set) var isAlarmed = false
+    /// Not read because of direct replies that a link cannot take yet.
+    private var waitsForLink = false
+    /// Channels that receive a large body which has room.
+    var bodiesWithRoom = 0
+
+    init(_ broker: BrokerLoop, endpoints: ConnectionEndpoints) {
+        id = broker.nextSerial()
+        self.broker = broker
+        self.endpoints = endpoints
+        connectedAt = broker.now
+        lastReceived = broker.now
+    }
+
+    /// As the owner of exclusive queues.
+    var owner: ConnectionOwner {
+        ConnectionOwner(node: broker.node.nodeID, incarnation: broker.node.incarnation, connection: id)
+    }
+
+    /// Something that happens all the time. Requests over HTTP have lines of their own.
+    package func log(_ message: Logger.Message, level: Logger.Level = .info) {
+        broker.logger.log(
+            level: isOperators ? .debug : level, message,
+            metadata: ["connection": "\(endpoints.name)", "user": "\(user)", "vhost": "\(vhost)"])
+    }
+
+    /// Has the next flush call the door.
+    package func markDirty() {
+        if !isDirty { broker.enlist(self) }
+    }
+
+    // MARK: Reading
+
+    /// Stops reading until as many `releaseReading` have come.
+    package func holdReading() {
+        readingHolds += 1
+        if readingHolds == 1 { door?.setReading(false) }
+    }
+
+    package func releaseReading() {
+        precondition(readingHolds > 0)
+        readingHolds -= 1
+        if readingHolds == 0 { door?.setReading(true) }
+    }
+
+    /// The connection published under an alarm.
+    func blockForAlarm(_ reason: String) {
+        guard !isAlarmed else { return }
+        isAlarmed = true
+        holdReading()
+        door?.alarmChanged(to: reason)
+    }
+
+    /// The alarm is over, or the connection publishes no more.
+    package func alarmCleared() {
+        guard isAlarmed else { return }
+        isAlarmed = false
+        releaseReading()
+        door?.alarmChanged(to: nil)
+    }
+
+    /// The connection sent a direct reply elsewhere, and the way there has more than it can take.
+    func waitForLink() {
+        guard !waitsForLink else { return }
+        waitsForLink = true
+        holdReading()
+        broker.flushing.waitingForLink.append(self)
+    }
+
+    func linkDrained() {
+        waitsForLink = false
+        releaseReading()
+    }
+
+    // MARK: Ending
+
+    /// Leaves the virtual host, once the door has ended its channels. Idempotent.
+    ///
+    /// - Parameter done: called when its exclusive queues are gone, or will be in a while.
+    package func close(done: @escaping () -> Void = {}) {
+        guard isOpen else { return done() }
+        isOpen = false
+        broker.usage.leave(Usage(.connections, of: .virtualHost(vhost)))
+        broker.usage.leave(Usage(.connections, of: .user(user)))
+        announce("connection.closed")
+        guard ownsExclusiveQueues else { return done() }
+        ownsExclusiveQueues = false
+        broker.connectionGone(owner, completion: done)
+    }
+
+    /// The client is gone: closes, and lets go of the door. Idempotent.
+    package func disconnected() {
+        close()
+        door = nil
+        broker.forget(self)
+    }
+}

@@ -1,0 +1,69 @@
+import Topology
+
+/// When a request came: how many questions about the metadata had been asked by then.
+package struct MetadataAge {
+    fileprivate let asked: UInt64
+}
+
+/// Which questions about the copy of the metadata were answered. Each says of everything that came before it was asked
+/// that the copy is at least as new.
+struct MetadataCertainty {
+    /// How many were asked.
+    fileprivate var asked: UInt64 = 0
+    private var confirmed: UInt64 = 0
+    /// Grows whenever messages may find a way that they had not before.
+    private(set) var openedWays: UInt64 = 0
+
+    mutating func note(_ changes: [TopologyChange], in topology: Topology) {
+        if changes.contains(where: { $0.opensWay(in: topology) }) { openedWays += 1 }
+    }
+
+    /// Whether the copy is known to show what was there then.
+    func covers(_ age: MetadataAge) -> Bool { confirmed > age.asked }
+
+    /// - Returns: the question's number.
+    fileprivate mutating func ask() -> UInt64 {
+        asked += 1
+        return asked
+    }
+
+    fileprivate mutating func confirm(_ question: UInt64) { confirmed = max(confirmed, question) }
+}
+
+extension BrokerLoop {
+    /// Of a request that comes now; for doors that keep it back a while.
+    package var metadataAge: MetadataAge { MetadataAge(asked: certainty.asked) }
+
+    /// Calls `answer` when the copy of the topology shows all that any node has answered before this call; with false
+    /// when nobody could say so in time.
+    func confirmMetadata(_ answer: @escaping (Bool) -> Void) {
+        let question = certainty.ask()
+        node.confirmMetadata { [self] isCurrent in
+            if isCurrent { certainty.confirm(question) }
+            answer(isCurrent)
+        }
+    }
+}
+
+extension TopologyChange {
+    /// Whether a message may reach a queue that it did not reach before.
+    fileprivate func opensWay(in topology: Topology) -> Bool {
+        switch self {
+        case .queueCreated, .bindingCreated, .exchangeCreated, .policySet, .policyCleared, .replaced: true
+        case .bindingDeleted(let binding): topology.turnsElsewhere(without: binding)
+        default: false
+        }
+    }
+}
+
+extension Topology {
+    /// Whether an exchange has another queue for what it sent by a binding that is gone.
+    fileprivate func turnsElsewhere(without binding: Binding) -> Bool {
+        guard let exchange = exchange(binding.source, vhost: binding.vhost) else { return false }
+        switch exchange.routingType {
+        case .consistentHash, .modulusHash, .random, .localRandom: return true
+        case .direct, .fanout, .topic, .headers, .recentHistory, .delayedMessage:
+            return exchange.alternate != nil || effectivePolicy(of: exchange)["alternate-exchange"] != nil
+        }
+    }
+}

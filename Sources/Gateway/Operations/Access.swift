@@ -1,0 +1,80 @@
+import Primitives
+package import Topology
+
+/// A user in a virtual host: what he finds there, and may do. The only place that looks at permissions of resources.
+package struct Access {
+    let broker: BrokerLoop
+    package let user: String
+    package let vhost: String
+    /// Whose exclusive queues are open to him; nil for somebody without a connection.
+    let connection: GatewayConnection?
+
+    package init(_ broker: BrokerLoop, user: String, vhost: String, connection: GatewayConnection? = nil) {
+        self.broker = broker
+        self.user = user
+        self.vhost = vhost
+        self.connection = connection
+    }
+
+    var topology: Topology { broker.node.topology }
+
+    // MARK: Finding
+
+    /// The name that a queue has, or gets.
+    package func plain(queue name: String) -> String { topology.plainName(queue: name, vhost: vhost) }
+    func plain(exchange name: String) -> String { topology.plainName(exchange: name, vhost: vhost) }
+
+    /// The queue of this name, which the user may use so. Who may not is not told whether it is there.
+    ///
+    /// - Parameter kind: nil when any right will do.
+    package func queue(named name: String, _ kind: PermissionKind?) throws(Refusal) -> QueueRecord {
+        if let kind { try check(kind, queue: name) } else { try checkAny(name, .queue(name, vhost: vhost)) }
+        guard let record = topology.queue(name, vhost: vhost) else { throw .missing(.queue(name, vhost: vhost)) }
+        try checkExclusive(record)
+        return record
+    }
+
+    /// Exclusive queues are for the connection that declared them.
+    func isOpen(_ record: QueueRecord) -> Bool {
+        record.exclusiveOwner == nil || record.exclusiveOwner == connection?.owner
+    }
+
+    func checkExclusive(_ record: QueueRecord) throws(Refusal) {
+        guard isOpen(record) else { throw .exclusive(.queue(record.name, vhost: vhost)) }
+    }
+
+    // MARK: Permissions
+
+    package func allows(_ kind: PermissionKind, _ name: String) -> Bool {
+        topology.allows(user: user, vhost: vhost, kind, name)
+    }
+
+    package func check(_ kind: PermissionKind, queue name: String) throws(Refusal) {
+        guard allows(kind, name) else { throw refused(kind, .queue(name, vhost: vhost)) }
+    }
+
+    package func check(_ kind: PermissionKind, exchange name: String) throws(Refusal) {
+        guard allows(kind, name) else {
+            throw refused(kind, .exchange(name.isEmpty ? "amq.default" : name, vhost: vhost))
+        }
+    }
+
+    /// Asks whether the user has any right to it, as RabbitMQ does from 4.3.1 on before it tells what is there.
+    func checkAny(_ name: String, _ resource: TopologyResource) throws(Refusal) {
+        guard PermissionKind.allCases.contains(where: { allows($0, name) }) else { throw refused(.configure, resource) }
+    }
+
+    /// Asks whether the user may publish to a topic exchange with this key, or bind from it; other exchanges take all.
+    func check(_ kind: PermissionKind, key: String, of exchange: ExchangeRecord?) throws(Refusal) {
+        guard let exchange, exchange.routingType == .topic,
+            !topology.allows(user: user, vhost: vhost, kind, exchange: exchange.name, key: key)
+        else { return }
+        throw .forbidden(
+            "\(kind) access to topic '\(key)' in exchange '\(exchange.name)' in vhost '\(vhost)' refused for user "
+                + "'\(user)'")
+    }
+
+    private func refused(_ kind: PermissionKind, _ resource: TopologyResource) -> Refusal {
+        .forbidden("\(kind) access to \(resource) refused for user '\(user)'")
+    }
+}

@@ -1,0 +1,66 @@
+import AMQP
+import Primitives
+import Topology
+
+// What is bound to an exchange that remembers its last messages gets these first.
+extension BrokerLoop {
+    /// Messages of a history that are in memory at once.
+    private static let historyPortion = 20
+
+    /// Publishes what an exchange remembers to a queue, or through another exchange. `done` is called also when the
+    /// history cannot be had.
+    func tellHistory(
+        of exchange: ExchangeRecord, to destination: BindingDestination, told: Int = 0, _ done: @escaping () -> Void
+    ) {
+        guard let name = exchange.historyQueue, let queue = node.topology.queue(name, vhost: exchange.vhost) else {
+            return done()
+        }
+        look(at: queue, skipping: told, count: BrokerLoop.historyPortion) { [self] seen in
+            guard let seen, !seen.isEmpty else { return done() }
+            var shares: [GroupID: [RestoredMessage]] = [:]
+            for message in seen.map(\.message) {
+                guard let copy = try? RestoredMessage(message, due: .zero, now: node.wallTime, id: nil) else {
+                    continue
+                }
+                for group in ways(of: message, to: destination, vhost: exchange.vhost) {
+                    shares[group, default: []].append(copy)
+                }
+            }
+            let told = told + seen.count
+            let isLast = seen.count < BrokerLoop.historyPortion || told >= exchange.historyLength ?? 0
+            var open = 1
+            func answered() {
+                open -= 1
+                guard open == 0 else { return }
+                if isLast { done() } else { tellHistory(of: exchange, to: destination, told: told, done) }
+            }
+            for (group, messages) in shares.sorted(by: { $0.key < $1.key }) {
+                open += 1
+                restore(messages, into: group) { _ in answered() }
+            }
+            answered()
+        }
+    }
+
+    /// The queues that a message gets to by what it is bound to.
+    private func ways(of message: Bytes, to destination: BindingDestination, vhost: String) -> [GroupID] {
+        let topology = node.topology
+        switch destination {
+        case .queue(let name): return topology.queue(name, vhost: vhost).map { [$0.group] } ?? []
+        case .exchange(let name):
+            guard let host = topology.virtualHostRef(vhost),
+                let exchange = Bytes(name).withUnsafeBytes({ topology.exchangeRef($0, in: host) })
+            else { return [] }
+            var buffer = RouteBuffer(seed: randomNumber(), at: node.nodeID)
+            message.withUnsafeBytes { bytes in
+                guard let envelope = try? Envelope(bytes),
+                    let properties = try? BasicProperties(decoding: envelope.properties)
+                else { return }
+                _ = topology.route(
+                    exchange, in: host, key: envelope.routingKey, into: &buffer,
+                    headers: { properties.headers?[$0].map { TopologyValue($0) } }, properties: { properties[$0] })
+            }
+            return buffer.targets
+        }
+    }
+}

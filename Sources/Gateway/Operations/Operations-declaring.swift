@@ -1,0 +1,152 @@
+package import AMQP
+import Primitives
+package import Topology
+
+/// A queue as a client wants it.
+package struct QueueWish: Sendable {
+    /// Empty for one that the broker makes up.
+    var name: String
+    var durable: Bool
+    /// It belongs to the connection that asks.
+    var exclusive: Bool
+    var autoDelete: Bool
+    var arguments: FieldTable
+
+    package init(
+        _ name: String, durable: Bool, exclusive: Bool = false, autoDelete: Bool = false, arguments: FieldTable = [:]
+    ) {
+        self.name = name
+        self.durable = durable
+        self.exclusive = exclusive
+        self.autoDelete = autoDelete
+        self.arguments = arguments
+    }
+
+    /// For doors whose names may be of any length, and that make none up.
+    package static func check(name: String, vhost: String) throws(Refusal) {
+        guard (1...255).contains(name.utf8.count) else { throw .invalid("a queue's name has 1 to 255 bytes") }
+        guard ExchangeRecord.isReserved(name) else { return }
+        throw .reserved("\(TopologyResource.queue(name, vhost: vhost)) contains reserved prefix 'amq.*'")
+    }
+}
+
+/// A queue that is there.
+package struct DeclaredQueue: Sendable {
+    package let record: QueueRecord
+    /// Zeros when it is silent.
+    package let counts: QueueCounts
+    package let isNew: Bool
+}
+
+// Finding and making queues.
+extension Operations {
+    package func findQueue(_ name: String, _ answer: @escaping Answer<DeclaredQueue>) {
+        withQueue(name, nil, answer) { record, ifGone in describe(record, answer, ifGone: ifGone) }
+    }
+
+    package func declare(_ asked: QueueWish, _ answer: @escaping Answer<DeclaredQueue>) {
+        attempt(answer) { () throws(Refusal) in
+            var wish = asked
+            wish.name = access.plain(queue: asked.name)
+            try Operations.checkNotReserved("queue", wish.name)
+            if wish.name.isEmpty { wish.name = broker.uniqueName("amq.gen-") }
+            try access.check(.configure, queue: wish.name)
+            try broker.checkText(wish.arguments)
+            let arguments = try QueueArguments(
+                wish, vhost: vhost, defaultType: broker.type(impliedBy: wish.arguments, in: vhost))
+            if let exchange = arguments.deadLetterExchange {
+                do throws(Refusal) {
+                    try access.check(.read, queue: wish.name)
+                    try access.check(.write, exchange: exchange)
+                } catch {
+                    return try declareAgain(wish, error, answer)
+                }
+            }
+            // Another connection's queue may be gone already, unknown to this node: the cluster decides.
+            guard let existing = topology.queue(wish.name, vhost: vhost), access.isOpen(existing),
+                existing.isExclusive == wish.exclusive, existing.isTransient == arguments.isTransient,
+                difference(of: existing, from: wish) == nil
+            else { return make(wish, arguments, answer) }
+            describe(existing, answer) { make(wish, arguments, answer) }
+        }
+    }
+
+    private func make(_ wish: QueueWish, _ arguments: QueueArguments, _ answer: @escaping Answer<DeclaredQueue>) {
+        let owner = wish.exclusive ? access.connection : nil
+        owner?.ownsExclusiveQueues = true
+        let declaration = broker.declaration(wish, arguments, vhost: vhost, user: access.user, connection: owner?.id)
+        broker.node.propose(.declareQueue(declaration)) { result in
+            guard isAwaited() else { return }
+            switch result {
+            case .success(.inequivalent(let difference))
+            where difference.argument == "x-queue-type" && wish.arguments["x-queue-type"] == nil:
+                // The queue came meanwhile, and whoever names no type takes its.
+                var arguments = arguments
+                arguments.arguments = TopologyArguments(wish.arguments)
+                make(wish, arguments, answer)
+            // A new queue is empty, and whoever uses it waits for its first leader: its declarer need not.
+            case .success(.queue(let record, created: true)): tell(record, .empty, isNew: true, answer)
+            case .success(.queue(let record, created: false)):
+                describe(record, answer) { make(wish, arguments, answer) }
+            case .success(let outcome): answer(.failure(Refusal(outcome) ?? .unavailable("unexpected outcome")))
+            case .failure: answer(.failure(.noMetadata))
+            }
+        }
+    }
+
+    /// A declaration by somebody who could not make the queue. Where it is there already nothing has to be made, so
+    /// that applications with few rights may declare what others have made for them, as in RabbitMQ (`rabbit_channel`).
+    private func declareAgain(
+        _ wish: QueueWish, _ refusal: Refusal, _ answer: @escaping Answer<DeclaredQueue>
+    ) throws(Refusal) {
+        try checkCurrent()
+        guard let existing = topology.queue(wish.name, vhost: vhost) else { throw refusal }
+        guard existing.isExclusive == wish.exclusive, access.isOpen(existing) else {
+            throw .exclusive(.queue(wish.name, vhost: vhost))
+        }
+        if let difference = difference(of: existing, from: wish) { throw .conflict(difference.description) }
+        describe(existing, answer) { answer(.failure(refusal)) }
+    }
+
+    /// In what a queue is not as the client asks. Whoever names no type takes the queue's.
+    private func difference(of record: QueueRecord, from wish: QueueWish) -> Inequivalence? {
+        record.difference(
+            from: QueueDeclaration(
+                vhost: vhost, name: record.name, durable: wish.durable, autoDelete: wish.autoDelete,
+                arguments: TopologyArguments(wish.arguments), placement: record.placement, user: access.user))
+    }
+
+    /// - Parameter ifGone: called when the queue is deleted meanwhile, as an auto-delete one is whose last consumer has
+    ///   just left.
+    private func describe(
+        _ record: QueueRecord, _ answer: @escaping Answer<DeclaredQueue>, ifGone: @escaping () -> Void
+    ) {
+        broker.counts(of: record) { counted in
+            guard isAwaited() else { return }
+            switch counted {
+            case .queueGone: ifGone()
+            case .timeout: describeSilent(record, answer, ifGone: ifGone)
+            case .counts(let counts): tell(record, counts, isNew: false, answer)
+            }
+        }
+    }
+
+    /// The queue may have been deleted unknown to this node, and what the client publishes next would be confirmed as
+    /// unrouted; a lease is renewed by the queue's leader alone.
+    private func describeSilent(
+        _ record: QueueRecord, _ answer: @escaping Answer<DeclaredQueue>, ifGone: @escaping () -> Void
+    ) {
+        broker.confirmMetadata { isKnown in
+            guard isAwaited() else { return }
+            guard isKnown, let queue = topology.queue(group: record.group),
+                topology.effectiveArguments(of: queue)["expires"] == nil
+            else { return describe(record, answer, ifGone: ifGone) }
+            tell(record, .empty, isNew: false, answer)
+        }
+    }
+
+    private func tell(_ record: QueueRecord, _ counts: QueueCounts, isNew: Bool, _ answer: Answer<DeclaredQueue>) {
+        broker.statistics.churn.queuesDeclared += 1
+        answer(.success(DeclaredQueue(record: record, counts: counts, isNew: isNew)))
+    }
+}

@@ -1,0 +1,139 @@
+package import AMQP
+import Primitives
+package import Topology
+
+/// An exchange as a client wants it.
+package struct ExchangeWish: Sendable {
+    var name: String
+    var type: String
+    var durable: Bool
+    var autoDelete: Bool
+    var isInternal: Bool
+    var arguments: FieldTable
+
+    package init(
+        _ name: String, type: String, durable: Bool, autoDelete: Bool, isInternal: Bool, arguments: FieldTable
+    ) {
+        self.name = name
+        self.type = type
+        self.durable = durable
+        self.autoDelete = autoDelete
+        self.isInternal = isInternal
+        self.arguments = arguments
+    }
+}
+
+extension Operations {
+    // MARK: Exchanges
+
+    /// Succeeds when the exchange is there.
+    package func findExchange(_ name: String, _ answer: @escaping Answer<Void>) {
+        attempt(answer) { () throws(Refusal) in
+            let name = try ownName(exchange: name)
+            try access.checkAny(name, .exchange(name, vhost: vhost))
+            guard topology.exchange(name, vhost: vhost) != nil else { throw .missing(.exchange(name, vhost: vhost)) }
+            answer(.success(()))
+        }
+    }
+
+    package func declare(_ wish: ExchangeWish, _ answer: @escaping Answer<Void>) {
+        attempt(answer) { () throws(Refusal) in
+            guard let type = ExchangeType(rawValue: wish.type) else {
+                throw .invalid("unknown exchange type '\(wish.type)'")
+            }
+            let name = try ownName(exchange: wish.name)
+            try access.check(.configure, exchange: name)
+            let existing = topology.exchange(name, vhost: vhost)
+            if existing == nil { try Operations.checkNotReserved("exchange", name) }
+            let record = ExchangeRecord(
+                vhost: vhost, name: name, type: type, durable: wish.durable, autoDelete: wish.autoDelete,
+                isInternal: wish.isInternal, arguments: TopologyArguments(wish.arguments), user: access.user)
+            if let problem = record.problem { throw .invalid(problem) }
+            do throws(Refusal) {
+                try checkAlternate(of: name, wish.arguments)
+            } catch {
+                // Where it is there already nothing has to be made: its maker had the right.
+                guard case .forbidden = error, let existing else { throw error }
+                try checkCurrent()
+                if let difference = existing.difference(from: record) { throw .conflict(difference.description) }
+                return answer(.success(()))
+            }
+            propose(.declareExchange(record), answer) { answer(.success(())) }
+        }
+    }
+
+    private func checkAlternate(of name: String, _ arguments: FieldTable) throws(Refusal) {
+        guard let value = arguments["alternate-exchange"] else { return }
+        let alternate = try value.exchangeName(for: "alternate-exchange", in: .exchange(name, vhost: vhost))
+        try access.check(.read, exchange: name)
+        try access.check(.write, exchange: alternate)
+    }
+
+    package func deleteExchange(_ name: String, ifUnused: Bool, _ answer: @escaping Answer<Void>) {
+        attempt(answer) { () throws(Refusal) in
+            let name = try ownName(exchange: name)
+            guard !ExchangeRecord.isReserved(name) else {
+                throw .reserved("deletion of system \(TopologyResource.exchange(name, vhost: vhost)) not allowed")
+            }
+            try access.check(.configure, exchange: name)
+            propose(.deleteExchange(vhost: vhost, name: name, ifUnused: ifUnused), answer) { answer(.success(())) }
+        }
+    }
+
+    /// The name that an exchange has or gets. Nobody declares, binds or deletes the default exchange.
+    private func ownName(exchange name: String) throws(Refusal) -> String {
+        let name = access.plain(exchange: name)
+        guard !name.isEmpty else { throw .reserved("operation not permitted on the default exchange") }
+        return name
+    }
+
+    // MARK: Bindings
+
+    /// Answers when what the binding leads to has the exchange's last messages, if that remembers any.
+    package func bind(_ asked: Binding, _ answer: @escaping Answer<Void>) {
+        attempt(answer) { () throws(Refusal) in
+            let binding = try checked(asked)
+            if let problem = binding.arguments.problem { throw .invalid(problem) }
+            let exchange = topology.exchange(binding.source, vhost: vhost)
+            let hasHistory =
+                exchange?.historyQueue != nil
+                && !topology.bindings(source: binding.source, vhost: vhost).contains(binding)
+            propose(.bind(binding), answer) {
+                guard hasHistory, let exchange else { return answer(.success(())) }
+                broker.tellHistory(of: exchange, to: binding.destination) { answer(.success(())) }
+            }
+        }
+    }
+
+    package func unbind(_ asked: Binding, _ answer: @escaping Answer<Void>) {
+        attempt(answer) { () throws(Refusal) in propose(.unbind(try checked(asked)), answer) { answer(.success(())) } }
+    }
+
+    /// The binding in this virtual host, with the names that its ends have, if the user may make or end it.
+    private func checked(_ asked: Binding) throws(Refusal) -> Binding {
+        var binding = asked
+        binding.vhost = vhost
+        binding.source = try ownName(exchange: asked.source)
+        switch asked.destination {
+        case .queue(let name):
+            let name = access.plain(queue: name)
+            guard ReplyAddress(name: name) == nil else {
+                throw .reserved("cannot bind or unbind to a volatile (direct reply-to) queue")
+            }
+            try access.check(.write, queue: name)
+            try access.check(.read, exchange: binding.source)
+            if let record = topology.queue(name, vhost: vhost) { try access.checkExclusive(record) }
+            binding.destination = .queue(name)
+        case .exchange(let name):
+            let name = try ownName(exchange: name)
+            try access.check(.write, exchange: name)
+            try access.check(.read, exchange: binding.source)
+            binding.destination = .exchange(name)
+        }
+        // By the exchange's record the key is judged: one that this node has not heard of has to be asked for.
+        let source = topology.exchange(binding.source, vhost: vhost)
+        if source == nil { try checkCurrent() }
+        try access.check(.read, key: String(decoding: binding.routingKey), of: source)
+        return binding
+    }
+}

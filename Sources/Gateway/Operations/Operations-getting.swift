@@ -1,0 +1,121 @@
+package import Primitives
+package import QuorumQueue
+package import Topology
+
+/// A message that was taken from its queue for a client, who has to say what becomes of it.
+package struct GotMessage {
+    package let queue: QueueRecord
+    package let session: QueueSession
+    /// Of the delivery to consumer 0 of the session.
+    package let number: UInt64
+    package let redelivered: Bool
+    /// Messages that wait behind it.
+    package let remaining: UInt64
+    /// Flags and list as the client is to have them.
+    package let properties: Bytes
+    fileprivate let message: Bytes
+
+    package func withEnvelope(_ body: (Envelope) -> Void) {
+        message.withUnsafeBytes { if let envelope = try? Envelope($0) { body(envelope) } }
+    }
+}
+
+/// The parts of a message that a channel holds.
+package struct TakenMessage: Sendable {
+    package let exchange: Bytes
+    package let routingKey: Bytes
+    /// Flags and list.
+    package let properties: Bytes
+    package let body: Bytes
+    package let redelivered: Bool
+    /// Messages that wait behind it.
+    package let remaining: UInt64
+}
+
+// Taking messages one by one, which needs a channel.
+extension Operations {
+    /// Messages that the client cannot read and that a get passes over.
+    private static let passLimit = 100
+
+    /// Takes the next message of a queue; nil when there is none. The door keeps track of it and settles it at its
+    /// session, also with `autoAck`.
+    package func get(from name: String, autoAck: Bool, _ answer: @escaping Answer<GotMessage?>) {
+        withQueue(name, .read, answer) { record, ifGone throws(Refusal) in
+            guard let channel else { throw .invalid("messages are taken on a channel") }
+            guard channel.connection.isOperators || record.hasClassicRules || !broker.isOrdered(record) else {
+                throw .locked(
+                    "cannot obtain access to locked \(TopologyResource.queue(record.name, vhost: vhost)). basic.get "
+                        + "operations are not supported by quorum queues with single active consumer")
+            }
+            get(record, channel.session(for: record.group), autoAck: autoAck, passed: [], answer, ifGone: ifGone)
+        }
+    }
+
+    /// As `get`; the channel holds the message until ``GatewayChannel/settleHeld(_:)`` or its end.
+    package func take(from name: String, _ answer: @escaping Answer<TakenMessage?>) {
+        get(from: name, autoAck: false) { result in
+            guard case .success(let got?) = result else { return answer(result.map { _ in nil }) }
+            got.withEnvelope { envelope in
+                channel?.hold(got, envelope)
+                let taken = TakenMessage(
+                    exchange: Bytes(copying: envelope.exchange), routingKey: Bytes(copying: envelope.routingKey),
+                    properties: got.properties, body: Bytes(copying: envelope.body), redelivered: got.redelivered,
+                    remaining: got.remaining)
+                answer(.success(taken))
+            }
+        }
+    }
+
+    private func get(
+        _ record: QueueRecord, _ session: QueueSession, autoAck: Bool, passed: [UInt64],
+        _ answer: @escaping Answer<GotMessage?>, ifGone: @escaping () -> Void
+    ) {
+        func end(_ got: GotMessage?, passed: [UInt64]) {
+            for number in passed { session.giveBack(0, number...number, .unused) }
+            answer(.success(got))
+        }
+        session.get(autoAck: autoAck) { result in
+            switch result {
+            case .queueGone: ifGone()
+            case .empty:
+                session.channel.earlierTraffic[record].emptyGets += 1
+                end(nil, passed: passed)
+            case .message(let number, let history, let message, let remaining):
+                guard isAwaited() else { return (passed + [number]).forEach { session.giveBack(0, $0...$0, .unused) } }
+                guard let properties = readable(message, history, from: record, session) else {
+                    let passed = passed + [number]
+                    guard passed.count < Operations.passLimit else { return end(nil, passed: passed) }
+                    return get(record, session, autoAck: autoAck, passed: passed, answer, ifGone: ifGone)
+                }
+                session.channel.earlierTraffic[record].countGet(autoAck: autoAck, redelivered: history.redelivered)
+                let got = GotMessage(
+                    queue: record, session: session, number: number, redelivered: history.redelivered,
+                    remaining: remaining, properties: properties, message: message)
+                end(got, passed: passed)
+            }
+        }
+    }
+
+    /// The properties for the client; nil when he cannot read the message.
+    private func readable(
+        _ message: Bytes, _ history: MessageHistory, from queue: QueueRecord, _ session: QueueSession
+    ) -> Bytes? {
+        message.withUnsafeBytes { buffer in
+            do throws(DecodingFailure) {
+                let envelope = try Envelope(buffer)
+                let shown = queue.hasClassicRules ? history.uncounted : history
+                let properties = envelope.properties(shown, room: session.channel.connection.propertiesRoom)
+                if properties == nil { session.tell(.tooLarge(envelope.properties.count), in: queue.name) }
+                return properties
+            } catch {
+                session.tell(.unreadable(error), in: queue.name)
+                return nil
+            }
+        }
+    }
+}
+
+extension MessageHistory {
+    /// What a classic queue tells of a message's past.
+    package var uncounted: MessageHistory { MessageHistory(redelivered: redelivered, death: death) }
+}

@@ -1,0 +1,96 @@
+import Primitives
+import QueueClient
+package import QuorumQueue
+import Topology
+
+// Emptying and deleting queues.
+extension Operations {
+    /// Does something with all messages of a kind in a queue, and answers with their number. It does not happen later
+    /// than somebody waits for it.
+    package func perform(_ action: BulkAction, on name: String, _ answer: @escaping Answer<UInt64>) {
+        withQueue(name, .read, answer) { record, ifGone in
+            let done = { (outcome: Outcome?) in
+                if case .purged(let count)? = outcome { answer(.success(count)) } else { ifGone() }
+            }
+            broker.whenAnswered(by: record, while: isAwaited) {
+                if let channel { return channel.session(for: record.group).perform(action, while: isAwaited, done) }
+                guard let handle = broker.existing(record.group) else { return ifGone() }
+                Errand.run(at: handle, while: isAwaited, { $0.perform($1, action) }, done)
+            }
+        }
+    }
+
+    /// Deletes the queue that has the name now, if the conditions hold. The answer is how many messages were ready; nil
+    /// when there is no such queue.
+    ///
+    /// - Parameter isCounted: false when nobody needs that number, for which a queue without a leader is waited for.
+    package func deleteQueue(
+        _ name: String, _ conditions: SealConditions, isCounted: Bool = true, _ answer: @escaping Answer<UInt64?>
+    ) {
+        attempt(answer) { () throws(Refusal) in
+            let name = access.plain(queue: name)
+            try access.check(.configure, queue: name)
+            try checkCurrent()
+            guard let record = topology.queue(name, vhost: vhost) else { return answer(.success(nil)) }
+            try access.checkExclusive(record)
+            if !conditions.isEmpty, topology.isEnabled(.queueRules2), broker.bug != .deletesUnsealed {
+                deleteSealed(record, conditions, answer)
+            } else if isCounted || !conditions.isEmpty {
+                deleteCounted(record, conditions, answer)
+            } else {
+                broker.whenBuried(record) { delete(record, ready: 0, answer) }
+            }
+        }
+    }
+
+    private func deleteSealed(_ record: QueueRecord, _ conditions: SealConditions, _ answer: @escaping Answer<UInt64?>)
+    {
+        broker.seal(record, conditions, while: isAwaited) { outcome in
+            guard isAwaited() else { return }
+            switch outcome {
+            case .sealed(let ready)?: delete(record, ready: ready, answer)
+            case .inUse(let ready, _, let consumers)?:
+                answer(.failure(needed(record, ready: ready, consumers: consumers)))
+            // Somebody else has deleted it.
+            case _?, nil: delete(record, ready: 0, answer)
+            }
+        }
+    }
+
+    /// Conditions are judged by the counts of a moment ago, while some nodes can do no better.
+    private func deleteCounted(_ record: QueueRecord, _ conditions: SealConditions, _ answer: @escaping Answer<UInt64?>)
+    {
+        broker.counts(of: record) { counted in
+            guard isAwaited() else { return }
+            guard let counts = counted.counts ?? (conditions.isEmpty ? .empty : nil) else {
+                return answer(
+                    .failure(.unavailable("\(TopologyResource.queue(record.name, vhost: vhost)) does not answer")))
+            }
+            let consumers = conditions.contains(.ifUnused) ? counts.consumers : 0
+            let ready = conditions.contains(.ifEmpty) ? counts.ready : 0
+            guard consumers + ready == 0 else {
+                return answer(.failure(needed(record, ready: ready, consumers: consumers)))
+            }
+            broker.whenBuried(record) { delete(record, ready: counts.ready, answer) }
+        }
+    }
+
+    /// In RabbitMQ's words, as far as it has any.
+    private func needed(_ record: QueueRecord, ready: UInt64, consumers: UInt64) -> Refusal {
+        let unready = "not empty: it has messages that are delayed, set aside or being worked on"
+        return .needed(
+            .queue(record.name, vhost: vhost), objection: consumers > 0 ? "in use" : ready > 0 ? "not empty" : unready)
+    }
+
+    private func delete(_ record: QueueRecord, ready: UInt64, _ answer: @escaping Answer<UInt64?>) {
+        propose(.deleteQueue(vhost: vhost, name: record.name, expected: record.id), answer) { answer(.success(ready)) }
+    }
+}
+
+extension SealConditions {
+    package init(ifEmpty: Bool, ifUnused: Bool) {
+        self = []
+        if ifEmpty { insert(.ifEmpty) }
+        if ifUnused { insert(.ifUnused) }
+    }
+}

@@ -1,0 +1,76 @@
+import AMQP
+import Primitives
+import Topology
+
+/// What the arguments of a `queue.declare` come to.
+struct QueueArguments {
+    /// Whether the queue lives on one node alone and ends with it: exclusive and auto-delete ones do.
+    var isTransient: Bool
+    var arguments: TopologyArguments
+    /// `x-quorum-initial-group-size`.
+    var groupSize: Int?
+    /// `x-queue-leader-locator` asks for the node with the fewest leaders.
+    var isBalanced = false
+    /// `x-dead-letter-exchange`.
+    var deadLetterExchange: String?
+
+    /// Checks a declaration.
+    ///
+    /// - Parameter defaultType: the type of a durable queue that is declared without one, if it needs one.
+    /// - Throws: for arguments of a wrong type or value, or properties that the asked-for type cannot have.
+    init(_ wish: QueueWish, vhost: String, defaultType: QueueType?) throws(Refusal) {
+        let resource = TopologyResource.queue(wish.name, vhost: vhost)
+        func invalid(_ argument: String, _ reason: String) -> Refusal {
+            .invalid("invalid arg '\(argument)' for \(resource): \(reason)")
+        }
+        let table = wish.arguments
+        for field in table.fields {
+            guard let problem = ArgumentRule.all[field.name]?.problem(field.value) else { continue }
+            throw invalid(field.name, problem)
+        }
+        if let exchange = table["x-dead-letter-exchange"] {
+            deadLetterExchange = try exchange.exchangeName(for: "x-dead-letter-exchange", in: resource)
+            if let problem = ArgumentRule.name.problem(exchange) { throw invalid("x-dead-letter-exchange", problem) }
+        } else if table["x-dead-letter-routing-key"] != nil {
+            throw invalid("x-dead-letter-routing-key", "routing key but no dead letter exchange")
+        }
+        isTransient = wish.exclusive || wish.autoDelete
+        if table["x-queue-type"]?.text == "quorum" {
+            if let property = QueueArguments.refusedProperty(wish) {
+                throw .invalid("invalid property '\(property)' for \(resource)")
+            }
+            for field in table.fields where ArgumentRule.foreignToQuorumQueues.contains(field.name) {
+                let isPriority = field.name == "x-max-priority"
+                throw invalid(
+                    field.name,
+                    "not an argument of quorum queues" + (isPriority ? ", which have priorities 0 to 31 anyway" : ""))
+            }
+        }
+        arguments = TopologyArguments(table)
+        if let problem = arguments.problem { throw .invalid(problem) }
+        // The type then shows in the arguments, as in RabbitMQ, and stays when the default changes.
+        if defaultType == .classic && !isTransient && table["x-queue-type"] == nil {
+            let type = (name: "x-queue-type", value: TopologyValue.string(QueueType.classic.rawValue))
+            arguments = TopologyArguments(arguments.fields.map { ($0.name, $0.value) } + [type])
+        }
+        groupSize = table["x-quorum-initial-group-size"]?.integer.map { Int(clamping: $0) }
+        if let locator = table["x-queue-leader-locator"]?.text { isBalanced = locator != "client-local" }
+    }
+
+    private static func refusedProperty(_ wish: QueueWish) -> String? {
+        if !wish.durable { return "non-durable" }
+        if wish.exclusive { return "exclusive-owner" }
+        if wish.autoDelete { return "auto-delete" }
+        return nil
+    }
+}
+
+extension FieldValue {
+    /// The name of an exchange that an argument of a declaration gives.
+    ///
+    /// - Throws: for another type, in RabbitMQ's words.
+    func exchangeName(for argument: String, in resource: TopologyResource) throws(Refusal) -> String {
+        if let text { return text }
+        throw .invalid("invalid type '\(typeName)' for arg '\(argument)' in \(resource)")
+    }
+}

@@ -1,0 +1,24 @@
+import AMQP
+
+// Messages are stored with the properties of AMQP 0-9-1, whatever door they came by. What their reader cannot read is
+// refused in the words of every door.
+extension PropertyScan {
+    init(checking raw: UnsafeRawBufferPointer) throws(Refusal) {
+        do { try self.init(raw) } catch { throw .malformed(error.text) }
+    }
+
+    func checkedHeaders(in raw: UnsafeRawBufferPointer) throws(Refusal) -> FieldTable? {
+        do { return try headerTable(in: raw) } catch { throw .malformed(error.text) }
+    }
+
+    /// Milliseconds.
+    func checkedExpiration(in raw: UnsafeRawBufferPointer) throws(Refusal) -> UInt64? {
+        do { return try expirationMilliseconds(in: raw) } catch { throw .invalid(error.text) }
+    }
+}
+
+extension BasicProperties {
+    init(checking raw: UnsafeRawBufferPointer) throws(Refusal) {
+        do { try self.init(decoding: raw) } catch { throw .malformed(error.text) }
+    }
+}

@@ -1,0 +1,65 @@
+package import Primitives
+import Topology
+
+// A node's copy of the metadata may be behind: where it knows no way for a message, there may be one since a moment.
+// Nobody is told that a message went nowhere before that is sure.
+extension Publisher {
+    /// Whether somebody relies on hearing where the message went that is complete, and this node may not know.
+    func mustConfirmNowhere(_ age: MetadataAge?) -> Bool {
+        (mode != .unconfirmed || publish.mandatory) && !broker.certainty.covers(age ?? broker.metadataAge)
+            && broker.bug != .trustsOwnMetadata
+    }
+
+    /// Routes the message again, by a copy of the metadata that is as new as the message.
+    ///
+    /// - Parameter done: called when it is on its way or refused, unless the channel has ended; the next message must
+    ///   not begin before.
+    package func finishWhenSure(_ body: Bytes, _ done: @escaping (Refusal?) -> Void) {
+        broker.confirmMetadata { [self, channel] isCurrent in
+            guard !channel.hasEnded else { return }
+            do throws(Refusal) {
+                try body.withUnsafeBytes { bytes throws(Refusal) in
+                    guard isCurrent else { return try self.refuse(bytes) }
+                    try self.take(try self.resolve(bytes, isLast: true), bytes)
+                }
+            } catch {
+                return done(error)
+            }
+            done(nil)
+        }
+    }
+
+    /// Nobody knows where the message belongs.
+    private func refuse(_ body: UnsafeRawBufferPointer) throws(Refusal) {
+        switch mode {
+        case .transactional:
+            throw .unavailable("the cluster's metadata has no leader that says where the message belongs")
+        case .unconfirmed: store([], body)
+        case .confirming:
+            let tag = ledger.publish(targets: 1)
+            ledger.refuse(tag)
+            confirm(tag...tag)
+        }
+    }
+
+    /// The queue that these publishes went to is gone, and they with it. They count as unrouted, unless there may have
+    /// been another way for them, or somebody wants to have back what goes nowhere.
+    func lost(_ publishes: [ClosedRange<UInt64>], _ routing: RoutingMark?) {
+        guard !publishes.isEmpty else { return }
+        broker.confirmMetadata { [self, channel] isCurrent in
+            guard !channel.hasEnded else { return }
+            let isNowhere = isCurrent && routing == RoutingMark(ways: broker.certainty.openedWays, isMandatory: false)
+            for tags in publishes {
+                if !isNowhere { for tag in tags { ledger.refuse(tag) } }
+                confirm(tags)
+            }
+        }
+    }
+}
+
+/// What a queue's deletion has to know of the publishes that it took along.
+struct RoutingMark: Hashable {
+    /// `MetadataCertainty.openedWays` when they were routed.
+    var ways: UInt64
+    var isMandatory: Bool
+}

@@ -1,0 +1,297 @@
+package import AMQP
+package import Primitives
+import QuorumQueue
+import Replication
+import Topology
+
+/// The publish under way on a channel: from the method to the last octet of the body.
+struct PublishState {
+    var mandatory = false
+    var bodySize = 0
+    var wishes = MessageWishes()
+    /// The message has a header table.
+    var hasHeaders = false
+    /// The name of its trace; nil for nearly all.
+    var trace: String?
+    /// `MetadataCertainty.openedWays` when it was routed.
+    var ways: UInt64 = 0
+}
+
+/// A channel's way for messages into queues: checks, marks, routes, confirms and back-pressure.
+///
+/// A door that reads a message in parts calls `begin`, `checkSize`, `describe` and `finish`; others call `publish`. On
+/// that way nothing is allocated, and head and body are copied once, into the batch for the queue's leader.
+package final class Publisher {
+    /// What the client hears of its messages.
+    package enum Mode: Sendable {
+        case unconfirmed
+        /// An answer for each, by its number from 1.
+        case confirming
+        /// They are held back until `commit`, and answered from then on.
+        case transactional
+    }
+
+    /// It owns this; what calls back later holds both.
+    unowned let channel: GatewayChannel
+    let connection: GatewayConnection
+    let broker: BrokerLoop
+    package var mode = Mode.unconfirmed
+    var publish = PublishState()
+    var head = EnvelopeHead()
+    var room = BodyRoom.none
+    var routes = RouteCache()
+    var ledger = ConfirmLedger()
+    var held = HeldPublishes()
+    var publishedCount: UInt64 = 0
+    /// The publish whose way to its confirm is timed, and when it came; 0 for none.
+    private var timed = (tag: UInt64(0), since: Instant.zero)
+    /// The door knows that there are confirms to take.
+    private var isDoorTold = false
+    /// Queues that are too far behind for more publishes of this connection.
+    private var blockedOn: [QueueHandle] = []
+
+    init(_ channel: GatewayChannel) {
+        self.channel = channel
+        connection = channel.connection
+        broker = channel.broker
+    }
+
+    func end() {
+        publish = PublishState()
+        head = EnvelopeHead()
+        held = HeldPublishes()
+        giveRoomBack()
+        for handle in blockedOn { handle.forgetWaiter(self) }
+        for _ in blockedOn { connection.releaseReading() }
+        blockedOn.removeAll()
+        routes.removeAll()
+    }
+
+    // MARK: A message
+
+    /// Publishes a message that is at hand as a whole.
+    ///
+    /// - Parameters:
+    ///   - properties: flags and list, as in AMQP 0-9-1.
+    ///   - done: called when it is on its way or refused; the next one must not come before.
+    package func publish(
+        _ body: Bytes, to exchange: String, key: String, properties: Bytes, mandatory: Bool = false,
+        _ done: @escaping (Refusal?) -> Void
+    ) {
+        do throws(Refusal) {
+            guard exchange.utf8.count <= 255, key.utf8.count <= 255 else {
+                throw .invalid("the names of exchanges and routing keys have at most 255 bytes")
+            }
+            try Bytes(exchange).withUnsafeBytes { exchange throws(Refusal) in
+                try Bytes(key).withUnsafeBytes { key throws(Refusal) in
+                    try begin(exchange: exchange, routingKey: key, mandatory: mandatory)
+                }
+            }
+            try checkSize(UInt64(body.count))
+            try properties.withUnsafeBytes { raw throws(Refusal) in
+                try describe(try PropertyScan(checking: raw), raw, bodySize: body.count)
+            }
+            let isRouted = try body.withUnsafeBytes { bytes throws(Refusal) in try finish(bytes, age: nil) }
+            if isRouted { done(nil) } else { finishWhenSure(body, done) }
+        } catch {
+            giveRoomBack()
+            done(error)
+        }
+    }
+
+    /// Both names have at most 255 bytes.
+    package func begin(
+        exchange: UnsafeRawBufferPointer, routingKey: UnsafeRawBufferPointer, mandatory: Bool
+    ) throws(Refusal) {
+        if !broker.takesAnyBytes { try broker.checkText(routingKey: routingKey) }
+        publish.mandatory = mandatory
+        head.begin(exchange: exchange, routingKey: routingKey)
+    }
+
+    package func checkSize(_ size: UInt64) throws(Refusal) {
+        let limit = broker.configuration.maxMessageSize
+        guard size <= UInt64(limit) else {
+            throw .invalid("message size \(size) is larger than configured max size \(limit)")
+        }
+    }
+
+    /// Of the message under way, in bytes.
+    package var bodySize: Int { publish.bodySize }
+
+    /// Takes the properties. A large body may have to wait for room: the connection is not read then.
+    package func describe(_ scan: PropertyScan, _ properties: UnsafeRawBufferPointer, bodySize: Int) throws(Refusal) {
+        if !broker.takesAnyBytes { try broker.checkText(properties: properties) }
+        publish.bodySize = bodySize
+        broker.statistics.messageSizes.note(UInt64(bodySize))
+        publish.wishes = MessageWishes()
+        publish.hasHeaders = scan.flags.contains(.headers)
+        publish.trace = nil
+        if publish.hasHeaders {
+            publish.wishes = try MessageWishes(headers: scan, in: properties, trace: &publish.trace)
+        }
+        if scan.flags.contains(.priority) { publish.wishes.priority = scan.priority }
+        if scan.flags.contains(.expiration) { publish.wishes.expiration = try scan.checkedExpiration(in: properties) }
+        if scan.flags.contains(.userID) { try checkUserID(UnsafeRawBufferPointer(rebasing: properties[scan.userID])) }
+        if publish.wishes.delay == nil && publish.wishes.publishingID == nil && broker.tracing.interval == 0 {
+            try finishHead(scan, properties)
+        } else {
+            try finishMarkedHead(scan, properties)
+        }
+        if bodySize >= LargeBodies.least { takeRoom(bodySize) }
+    }
+
+    /// Some headers are the broker's to set.
+    private func finishMarkedHead(_ scan: PropertyScan, _ properties: UnsafeRawBufferPointer) throws(Refusal) {
+        var marks: [(name: StaticString, value: Int64)] = []
+        // As RabbitMQ's plugin does it: who publishes the message again, with the headers that it came with, does not
+        // mean to delay it again.
+        if let delay = publish.wishes.delay { marks.append(("x-delay", -Int64(clamping: delay))) }
+        // Nor that it is the same message.
+        if let id = publish.wishes.publishingID {
+            marks.append(("x-publishing-id", id.number == 0 ? .min : -Int64(clamping: id.number)))
+        }
+        if broker.tracing.interval > 0, publish.trace == nil, broker.tracing.isDue() {
+            marks.append(("x-trace", channel.beginTrace()))
+        }
+        guard !marks.isEmpty else { return try finishHead(scan, properties) }
+        var writer = ByteWriter()
+        scan.write(properties, settingHeaders: marks, into: &writer)
+        try writer.withUnsafeBytes { marked throws(Refusal) in
+            try finishHead(try PropertyScan(checking: marked), marked)
+        }
+    }
+
+    /// A request for a direct reply gets the requester's name in its `reply-to`.
+    private func finishHead(_ scan: PropertyScan, _ properties: UnsafeRawBufferPointer) throws(Refusal) {
+        guard scan.flags.contains(.replyTo), properties[scan.replyTo].elementsEqual(ReplyAddress.queue.utf8) else {
+            return head.finish(properties: properties)
+        }
+        guard let name = channel.replyName else { throw .invalid("fast reply consumer does not exist") }
+        var named = ByteWriter()
+        scan.write(properties, replacingReplyTo: name, into: &named)
+        named.withUnsafeBytes { head.finish(properties: $0) }
+    }
+
+    private func checkUserID(_ claimed: UnsafeRawBufferPointer) throws(Refusal) {
+        let user = connection.user
+        guard !claimed.elementsEqual(user.utf8), broker.node.topology.user(user)?.tags.contains("impersonator") != true
+        else { return }
+        throw .invalid(
+            "user_id property set to '\(String(decoding: claimed, as: UTF8.self))' but authenticated user was '\(user)'"
+        )
+    }
+
+    /// Takes the body, and sends the message on its way.
+    ///
+    /// - Parameter age: when the message came; nil for now.
+    /// - Returns: false when this node knows no way, and there may be one: the door calls `finishWhenSure`.
+    package func finish(_ body: UnsafeRawBufferPointer, age: MetadataAge?) throws(Refusal) -> Bool {
+        publishedCount &+= 1
+        if let alarm = broker.alarms.reason { connection.blockForAlarm(alarm) }
+        defer { if publish.bodySize >= LargeBodies.least { giveRoomBack() } }
+        let generation = broker.topologyGeneration
+        let known = head.withAddress { routes.find($0, generation: generation) }
+        let targets: [RouteTarget]
+        if let known, !publish.hasHeaders || !hasExtraKeys() {
+            targets = routes[known].targets
+        } else {
+            do throws(Refusal) {
+                targets = try resolve(body, isLast: !mustConfirmNowhere(age))
+            } catch {
+                guard case .notFound = error, !broker.certainty.covers(age ?? broker.metadataAge) else { throw error }
+                return false
+            }
+        }
+        if targets.isEmpty && mustConfirmNowhere(age) { return false }
+        try take(targets, body)
+        return true
+    }
+
+    /// The message's way is sure.
+    @inline(__always)
+    func take(_ targets: [RouteTarget], _ body: UnsafeRawBufferPointer) throws(Refusal) {
+        publish.ways = broker.certainty.openedWays
+        if publish.trace != nil || broker.tracing.isCopying { channel.noteReceived(targets, body) }
+        if mode == .transactional { try hold(targets, body) } else { store(targets, body) }
+    }
+
+    @inline(__always)
+    func store(_ targets: [RouteTarget], _ body: UnsafeRawBufferPointer) {
+        let tag = mode == .unconfirmed ? 0 : ledger.publish(targets: targets.count)
+        if timed.tag == 0 && mode == .confirming { timed = (tag, broker.node.instant) }
+        defer { if publish.trace != nil { channel.follow(targets, tag: tag) } }
+        if targets.isEmpty {
+            if publish.mandatory {
+                channel.earlierTraffic.returned &+= 1
+                channel.door?.returned(head, body)
+            } else {
+                channel.earlierTraffic.dropped &+= 1
+            }
+            if mode == .confirming { tellDoor() }
+            return
+        }
+        for target in targets {
+            switch target {
+            case .queue(let session): session.publish(self, body, tag: tag)
+            case .requester(let address):
+                reply(head.message(body: body), to: address)
+                if tag != 0 { confirm(tag...tag) }
+            }
+        }
+    }
+
+    private func reply(_ message: Bytes, to address: ReplyAddress) {
+        broker.deliverReply(message, to: address)
+        guard address.gateway != broker.gateway, broker.node.commandRoom(to: address.node) == nil else { return }
+        connection.waitForLink()
+    }
+
+    // MARK: Confirms
+
+    /// One queue has answered the publishes of these numbers.
+    func confirm(_ tags: ClosedRange<UInt64>) {
+        ledger.applied(tags)
+        if !isDoorTold { tellDoor() }
+    }
+
+    private func tellDoor() {
+        guard !isDoorTold else { return }
+        isDoorTold = mode == .confirming
+        channel.door?.confirmsAreDue()
+    }
+
+    /// Publishes without an answer.
+    package var unconfirmed: Int { ledger.unconfirmed }
+
+    /// Gives the answers that are due, as few as will do.
+    package func takeConfirms(_ emit: (ConfirmAnswer) -> Void) {
+        isDoorTold = false
+        guard ledger.hasAnswers else { return }
+        let channel = channel
+        ledger.drain { answer in
+            emit(answer)
+            if channel.traced.hasPublishes { channel.noteAnswer(answer) }
+        }
+        if timed.tag != 0 && timed.tag < ledger.oldest {
+            broker.statistics.confirmTimes.note(broker.node.instant - timed.since)
+            timed.tag = 0
+        }
+    }
+
+    // MARK: Back-pressure
+
+    /// Stops reading from the connection until the queue has caught up.
+    func block(on handle: QueueHandle) {
+        guard !blockedOn.contains(where: { $0 === handle }) else { return }
+        blockedOn.append(handle)
+        handle.waiters.append(self)
+        connection.holdReading()
+    }
+
+    /// The queue has caught up.
+    func unblock(from handle: QueueHandle) {
+        guard let index = blockedOn.firstIndex(where: { $0 === handle }) else { return }
+        blockedOn.remove(at: index)
+        connection.releaseReading()
+    }
+}

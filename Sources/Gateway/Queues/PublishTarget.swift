@@ -1,0 +1,97 @@
+import Primitives
+import QueueClient
+import QuorumQueue
+
+/// The queues that the broker itself publishes to, with a session at each until it was not used for a while.
+final class PublishTargets {
+    /// Sessions end when they were not used for so long.
+    static let idleLimit = Interval.seconds(10)
+
+    fileprivate var targets: [GroupID: PublishTarget] = [:]
+
+    var isEmpty: Bool { targets.isEmpty }
+
+    /// The target for a queue, opened when it is first needed.
+    func target(_ group: GroupID, _ broker: BrokerLoop) -> PublishTarget {
+        if let known = targets[group] { return known }
+        let handle = broker.handle(for: group)
+        let target = handle.open { PublishTarget(handle, $0, among: self) }
+        targets[group] = target
+        return target
+    }
+
+    /// Ends what is not used.
+    func endIdle(now: Instant) {
+        for (group, target) in targets.filter({ $0.value.isIdle(now) }).sorted(by: { $0.key < $1.key }) {
+            targets[group] = nil
+            target.handle.close(target.session)
+        }
+    }
+}
+
+/// The broker's own session at a queue that it publishes to.
+final class PublishTarget: QueueUser {
+    private struct Publish {
+        var sequence: UInt64
+        var isRefused = false
+        var answer: (_ isStored: Bool) -> Void
+    }
+
+    fileprivate let handle: QueueHandle
+    fileprivate let session: SessionID
+    private let all: PublishTargets
+    /// Those that somebody waits for, in order.
+    private var unconfirmed = Ring<Publish>()
+    private var lastUse: Instant
+
+    fileprivate init(_ handle: QueueHandle, _ session: SessionID, among all: PublishTargets) {
+        self.handle = handle
+        self.session = session
+        self.all = all
+        lastUse = handle.broker.now
+    }
+
+    /// - Parameter answer: hears later whether the queue has the message.
+    /// - Returns: false when the queue or the session is gone: there is no answer, and the next message begins anew.
+    @discardableResult
+    func publish(
+        _ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer, priority: UInt8? = nil, trace: String? = nil,
+        _ answer: ((_ isStored: Bool) -> Void)? = nil
+    ) -> Bool {
+        lastUse = handle.broker.now
+        let sequence = handle.client.publish(session, MessageWishes(priority: priority), head, body)
+        handle.markDirty()
+        guard sequence != 0 else {
+            forget()
+            return false
+        }
+        if let trace { handle.follow(trace) }
+        if let answer { unconfirmed.append(Publish(sequence: sequence, answer: answer)) }
+        return true
+    }
+
+    private func forget() {
+        if all.targets[handle.group] === self { all.targets[handle.group] = nil }
+    }
+
+    fileprivate func isIdle(_ now: Instant) -> Bool { unconfirmed.isEmpty && now - lastUse >= PublishTargets.idleLimit }
+
+    func applied(through: UInt64) {
+        while let first = unconfirmed.first, first.sequence <= through {
+            unconfirmed.popFirst()
+            first.answer(!first.isRefused)
+        }
+    }
+
+    func outcome(_ outcome: Outcome, of sequence: UInt64) {
+        guard case .rejected(.full) = outcome else { return }
+        for place in 0..<unconfirmed.count where unconfirmed[place].sequence == sequence {
+            unconfirmed[place].isRefused = true
+        }
+    }
+
+    func ended(_ end: SessionEnd) {
+        forget()
+        while let publish = unconfirmed.popFirst() { publish.answer(false) }
+    }
+}

@@ -1,0 +1,297 @@
+import Logging
+package import Primitives
+package import QueueClient
+package import QuorumQueue
+import Topology
+
+/// A door's consumer, as its queue's session knows it.
+package protocol QueueConsumer: AnyObject {
+    /// Envelopes, numbered from `firstNumber` on.
+    func deliver(firstNumber: UInt64, _ history: MessageHistory, _ bodies: MessageBodies)
+    /// The queue was deleted, or has given the consumer up.
+    func endedByQueue()
+}
+
+/// One channel's use of one queue.
+package final class QueueSession: QueueUser {
+    /// What a numbered command other than a publish came to.
+    package enum Result {
+        case done
+        case outcome(Outcome)
+        case queueGone
+    }
+
+    enum Got {
+        case message(number: UInt64, MessageHistory, Bytes, remaining: UInt64)
+        case empty
+        case queueGone
+    }
+
+    private struct Waiting {
+        var sequence: UInt64
+        var answer: (Result) -> Void
+    }
+
+    let handle: QueueHandle
+    let channel: GatewayChannel
+    let id: SessionID
+    /// Publishes in confirm mode without an answer.
+    private var publishes = PublishRuns()
+    /// How they were routed, from a sequence number on.
+    private var marks = Ring<(first: UInt64, mark: RoutingMark)>()
+    /// By their numbers, from 1; 0 is that of gets.
+    private var consumers: [UInt32: any QueueConsumer] = [:]
+    private var hasGets = false
+    /// A get that was given a message which has not arrived yet.
+    private var pendingGet: (remaining: UInt64, answer: (Got) -> Void)?
+    private var nextConsumer: UInt32 = 1
+    /// Until then nothing more is said of messages that the client cannot read.
+    private var silentUntil = Instant.zero
+    /// Commands with somebody waiting, in order of their sequence numbers.
+    private var waiting = Ring<Waiting>()
+
+    init(handle: QueueHandle, channel: GatewayChannel, id: SessionID) {
+        self.handle = handle
+        self.channel = channel
+        self.id = id
+    }
+
+    func close() {
+        // What a get has taken and nobody has seen yet is as good as new.
+        if hasGets { handle.client.return(id, consumer: 0, 1...CommandLimits.number, .unused) }
+        consumers.removeAll()
+        pendingGet = nil
+        waiting.removeAll()
+        handle.leave(id)
+    }
+
+    private var publisher: Publisher { channel.publisher }
+
+    /// Whether the queue has a leader, as far as is known.
+    package var hasLeader: Bool { handle.client.leader != nil }
+
+    // MARK: Commands
+
+    /// Stores the publisher's message, head and body. `tag` is its publish number, 0 where nobody waits for it.
+    @inline(__always)
+    func publish(_ publisher: Publisher, _ body: UnsafeRawBufferPointer, tag: UInt64) {
+        let sequence = handle.client.publish(id, publisher.publish.wishes, publisher.head, body)
+        handle.markDirty()
+        if tag != 0 {
+            let mark = RoutingMark(ways: publisher.publish.ways, isMandatory: publisher.publish.mandatory)
+            if sequence != 0 {
+                publishes.append(sequence: sequence, tag: tag)
+                if marks.last?.mark != mark { marks.append((sequence, mark)) }
+            } else {
+                publisher.lost([tag...tag], mark)
+            }
+        }
+        if body.count >= LargeBodies.least { handle.noteUnanswered() }
+        if handle.client.isBlocked { publisher.block(on: handle) }
+    }
+
+    func beginGroup(commands: Int, bytes: Int) { handle.client.beginGroup(id, commands: commands, bytes: bytes) }
+
+    func endGroup() { handle.client.endGroup(id) }
+
+    /// - Returns: the consumer's number.
+    package func attach(_ source: any QueueConsumer, _ options: ConsumerOptions, _ answer: @escaping (Result) -> Void)
+        -> UInt32
+    {
+        let consumer = nextConsumer
+        nextConsumer += 1
+        consumers[consumer] = source
+        wait(for: handle.client.attach(id, consumer: consumer, options: options), answer)
+        return consumer
+    }
+
+    /// Deliveries may come until the queue has heard of it. A second call does nothing.
+    package func detach(_ consumer: UInt32, _ done: @escaping () -> Void) {
+        let isInTurn = channel.access.topology.isEnabled(.queueRules2)
+        let sequence = handle.client.detach(id, consumer: consumer, isInTurn: isInTurn)
+        guard sequence != 0 else { return }
+        wait(for: sequence) { [self] _ in
+            consumers[consumer] = nil
+            done()
+        }
+    }
+
+    /// - Parameter heard: called when the queue has heard of it: all that was sent before has come by then.
+    package func setPrefetch(_ consumer: UInt32, _ prefetch: UInt32, _ heard: @escaping () -> Void) {
+        wait(for: handle.client.setPrefetch(id, consumer: consumer, prefetch)) { _ in heard() }
+    }
+
+    func get(autoAck: Bool, _ answer: @escaping (Got) -> Void) {
+        hasGets = true
+        wait(for: handle.client.get(id, autoAck: autoAck)) { [self] result in
+            switch result {
+            case .outcome(.got(_, let remaining)): pendingGet = (remaining, answer)
+            case .outcome(.getEmpty): answer(.empty)
+            case .done, .outcome, .queueGone: answer(.queueGone)
+            }
+        }
+    }
+
+    /// - Parameter answer: gets nil when the queue is gone.
+    func perform(_ action: BulkAction, while isAwaited: @escaping () -> Bool, _ answer: @escaping (Outcome?) -> Void) {
+        let sequence = handle.client.perform(id, action)
+        handle.limit(sequence, of: id, while: isAwaited)
+        wait(for: sequence) { if case .outcome(let outcome) = $0 { answer(outcome) } else { answer(nil) } }
+    }
+
+    package func settle(_ consumer: UInt32, _ numbers: ClosedRange<UInt64>) {
+        handle.client.settle(id, consumer: consumer, numbers)
+        handle.markDirty()
+    }
+
+    package func giveBack(_ consumer: UInt32, _ numbers: ClosedRange<UInt64>, _ reason: ReturnReason) {
+        handle.client.return(id, consumer: consumer, numbers, reason)
+        handle.markDirty()
+    }
+
+    package func discard(_ consumer: UInt32, _ numbers: ClosedRange<UInt64>) {
+        handle.client.discard(id, consumer: consumer, numbers)
+        handle.markDirty()
+    }
+
+    private func wait(for sequence: UInt64, _ answer: @escaping (Result) -> Void) {
+        guard sequence != 0 else { return answer(.queueGone) }
+        waiting.append(Waiting(sequence: sequence, answer: answer))
+        handle.markDirty()
+    }
+
+    // MARK: Events
+
+    func applied(through: UInt64) {
+        if publisher.mode != .transactional {
+            publishes.applied(through: through) { tags in publisher.confirm(tags) }
+        } else {
+            // The end of one commit may be the beginning of the next, with publishes of its own.
+            for tags in takePublishes(through: through) { publisher.confirm(tags) }
+        }
+        while marks.count > 1, marks[1].first <= through { marks.popFirst() }
+        while let first = waiting.first, first.sequence <= through {
+            waiting.popFirst()
+            first.answer(.done)
+        }
+    }
+
+    private func takePublishes(through: UInt64) -> [ClosedRange<UInt64>] {
+        var taken: [ClosedRange<UInt64>] = []
+        publishes.applied(through: through) { taken.append($0) }
+        return taken
+    }
+
+    func outcome(_ outcome: Outcome, of sequence: UInt64) {
+        if case .rejected = outcome {
+            if let tag = publishes.tag(of: sequence), channel.broker.bug != .forgetsRefusals {
+                publisher.ledger.refuse(tag)
+            }
+            return
+        }
+        var passed = Ring<Waiting>()
+        var found: Waiting?
+        while let first = waiting.popFirst() {
+            if first.sequence == sequence { found = first } else { passed.append(first) }
+        }
+        waiting = passed
+        found?.answer(.outcome(outcome))
+    }
+
+    func delivered(consumer: UInt32, firstNumber: UInt64, _ history: MessageHistory, _ bodies: MessageBodies) {
+        var unused = firstNumber..<firstNumber + UInt64(bodies.count)
+        if let source = consumers[consumer] {
+            guard let sabotage = channel.broker.sabotage else {
+                return source.deliver(firstNumber: firstNumber, history, bodies)
+            }
+            for (number, body) in zip(unused, bodies) {
+                sabotage.deliver(body, number, history, to: source, consumer, at: self)
+            }
+            return
+        }
+        for body in bodies where consumer == 0 {
+            guard let get = pendingGet else { break }
+            pendingGet = nil
+            get.answer(.message(number: unused.removeFirst(), history, body, remaining: get.remaining))
+        }
+        if !unused.isEmpty { giveBack(consumer, ClosedRange(unused), .unused) }
+    }
+
+    func consumerGone(_ consumer: UInt32) { consumers.removeValue(forKey: consumer)?.endedByQueue() }
+
+    func ended(_ end: SessionEnd) {
+        switch end {
+        case .lost(let loss): lost(loss)
+        case .queueGone: queueGone()
+        }
+    }
+
+    /// The queue no longer knows the session: nobody can say which of its publishes were stored. Who has nothing there
+    /// begins another one.
+    private func lost(_ loss: SessionLoss) {
+        channel.sessions[handle.group] = nil
+        let isIdle =
+            publishes.isEmpty && waiting.isEmpty && pendingGet == nil && publisher.mode != .transactional
+            && !channel.holdsMessages(of: self)
+        consumers.removeAll()
+        pendingGet = nil
+        waiting.removeAll()
+        guard !isIdle else { return publisher.routes.removeAll() }
+        let reason =
+            loss == .refused(.limit)
+            ? "a queue of this channel is used by as many channels as it takes"
+            : "a queue of this channel has not heard this node for too long, and gave to others what the channel held"
+        channel.door?.fail(.unavailable(reason))
+    }
+
+    /// The queue was deleted. What was not confirmed counts as unrouted, if it is; unless the queue may have ended with
+    /// its node before it had the messages: then its publishers hear so.
+    private func queueGone() {
+        let lost = takePublishes(through: .max)
+        if handle.isTransient {
+            for tags in lost {
+                for tag in tags { publisher.ledger.refuse(tag) }
+                publisher.confirm(tags)
+            }
+        } else {
+            publisher.lost(lost, marks.count == 1 ? marks.first?.mark : nil)
+        }
+        channel.sessions[handle.group] = nil
+        while let first = waiting.popFirst() { first.answer(.queueGone) }
+        let get = pendingGet
+        pendingGet = nil
+        get?.answer(.queueGone)
+        let ended = consumers.sorted { $0.key < $1.key }
+        consumers.removeAll()
+        for (_, source) in ended { source.endedByQueue() }
+    }
+
+    // MARK: Messages that the client cannot read
+
+    /// Why a client cannot read a message.
+    package enum Obstacle {
+        /// It has so many bytes of properties, which is more than `GatewayConnection.propertiesRoom`.
+        case tooLarge(Int)
+        /// It was stored by a newer release, or is damaged.
+        case unreadable(DecodingFailure)
+    }
+
+    /// Says in the log that a message stays in its queue, once a minute at most.
+    package func tell(_ obstacle: Obstacle, in queue: String) {
+        let (broker, connection) = (channel.broker, channel.connection)
+        guard broker.now >= silentUntil else { return }
+        silentUntil = broker.now + .seconds(60)
+        var metadata: Logger.Metadata = [
+            "queue": "\(queue)", "vhost": "\(connection.vhost)", "connection": "\(connection.endpoints.name)",
+        ]
+        switch obstacle {
+        case .tooLarge(let size):
+            metadata["properties"] = "\(size) bytes"
+            metadata["frame_max"] = "\(connection.snapshot.frameMax)"
+            broker.logger.warning(
+                "a message stays in its queue: its headers do not fit into a frame of this client", metadata: metadata)
+        case .unreadable(let failure):
+            broker.logger.error("a message stays in its queue: it cannot be read: \(failure)", metadata: metadata)
+        }
+    }
+}

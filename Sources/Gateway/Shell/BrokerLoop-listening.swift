@@ -1,0 +1,73 @@
+import Logging
+import NIOCore
+import NIOPosix
+
+extension BrokerLoop {
+    /// Listens for clients on `address`, on the broker's own event loop.
+    ///
+    /// - Parameters:
+    ///   - name: of their protocol.
+    ///   - asked: the address that this one is a part of; the same, where it is not.
+    ///   - eventLoop: the broker's own.
+    ///   - isEncrypted: whether `serve` adds a handler for TLS.
+    ///   - loops: where the clients are served.
+    ///   - serve: takes a client, on the client's event loop.
+    /// - Returns: the listening channel; the future fails when the address cannot be bound.
+    func listen(
+        for name: String, at address: ListenAddress, of asked: ListenAddress, on eventLoop: any EventLoop,
+        isEncrypted: Bool,
+        loops: any EventLoopGroup,
+        serve: @escaping @Sendable (any Channel) throws -> Void
+    ) -> EventLoopFuture<any Channel> {
+        let highWater = configuration.outputHighWater
+        let broker = NIOLoopBound(self, eventLoop: eventLoop)
+        var bootstrap = ServerBootstrap(group: eventLoop, childGroup: loops)
+            .serverChannelOption(.backlog, value: 1_024)
+            .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
+        if address.host == ListenAddress.everywhere {
+            // IPv4 has a socket of its own, so that its clients are seen with their own addresses.
+            bootstrap = bootstrap.serverChannelOption(
+                ChannelOptions.Types.SocketOption(level: .ipv6, name: .ipv6_v6only), value: 1)
+        }
+        return
+            bootstrap
+            .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
+            .childChannelOption(.writeBufferWaterMark, value: .init(low: highWater / 2, high: highWater))
+            .childChannelOption(
+                .recvAllocator, value: AdaptiveRecvByteBufferAllocator(minimum: 2_048, initial: 8_192, maximum: 262_144)
+            )
+            .childChannelInitializer { channel in
+                channel.eventLoop.makeCompletedFuture { try serve(channel) }
+            }
+            .bind(host: address.host, port: address.port)
+            .map { channel in
+                let local = ListenAddress(
+                    host: channel.localAddress?.ipAddress ?? address.host,
+                    port: channel.localAddress?.port ?? address.port)
+                broker.value.listeners.append(
+                    Listener(address: local, asked: asked, isEncrypted: isEncrypted) { channel.close(promise: nil) })
+                broker.value.logger.info(
+                    "listening for \(name)\(isEncrypted ? "S" : "") clients", metadata: ["address": "\(address)"])
+                return channel
+            }
+    }
+
+    /// Stops taking new connections.
+    package func stopListening() {
+        for listener in listeners { listener.close() }
+        listeners.removeAll()
+    }
+
+    /// Takes clients again after `shutDown`.
+    package func reopen() { isShuttingDown = false }
+
+    /// Tells all clients that the node stops (320) and stops taking new ones. The sockets close once the clients have
+    /// answered, or after `closeTimeout`.
+    package func shutDown(reason: String = "broker forced connection closure with reason 'shutdown'") {
+        isShuttingDown = true
+        stopListening()
+        for connection in connections.values.sorted(by: { $0.id < $1.id }) {
+            connection.door?.shutDown(reason)
+        }
+    }
+}

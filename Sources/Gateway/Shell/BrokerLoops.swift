@@ -1,0 +1,116 @@
+package import Logging
+package import NIOCore
+package import Primitives
+import QueueClient
+package import Replication
+
+/// The brokers of all event loops of a node, for what the node learns on the main one: the broker there hears of it at
+/// once, the others at the end of the tick, in the same order.
+package final class BrokerLoops {
+    /// The broker of the main loop, which has the node's replicas besides.
+    package let main: BrokerLoop
+    private let mainLoop: any EventLoop
+    /// To the other loops; that with the number N stands at N - 1.
+    let links: [LoopLink]
+    let connectionCount = ConnectionCount()
+    /// The alarm that the other loops know of.
+    private var toldAlarm: String?
+    /// How many `LoopNews.topology` the other loops were told.
+    private var toldSteps: UInt64 = 0
+    /// What waits until all loops have taken so many of them.
+    private var answers = Ring<(after: UInt64, answer: () -> Void)>()
+    /// Whose commands take the room on the peer links first: in turn, so that nobody takes all of it.
+    private var areOthersFirst = false
+
+    /// Called on the main loop, before the node learns anything.
+    ///
+    /// - Parameters:
+    ///   - node: must outlive the brokers.
+    ///   - main: the loop that all calls are made on.
+    ///   - others: the node's other event loops.
+    package init(
+        node: any BrokerNode, configuration: BrokerConfiguration, main: any EventLoop, others: [any EventLoop],
+        logger: Logger, seed: UInt64 = .random(in: .min ... .max), now: Instant
+    ) {
+        mainLoop = main
+        self.main = BrokerLoop(
+            node: node, configuration: configuration, logger: logger,
+            connectionCount: connectionCount, seed: seed, now: now)
+        links = others.enumerated().map { [connectionCount] index, other in
+            LoopLink(
+                node: node, shard: UInt16(index + 1), configuration: configuration, connectionCount: connectionCount,
+                eventLoop: other, mainLoop: main, logger: logger, now: now)
+        }
+    }
+
+    /// All event loops with their brokers, the main one first.
+    package var places: [LoopPlace] {
+        let bound = NIOLoopBound(main, eventLoop: mainLoop)
+        return [LoopPlace(eventLoop: mainLoop) { bound.value }] + links.map(\.place)
+    }
+
+    private func tell(_ news: LoopNews) {
+        for link in links { link.tell(news) }
+    }
+
+    private func link(to shard: UInt16) -> LoopLink? {
+        shard > 0 && Int(shard) <= links.count ? links[Int(shard) - 1] : nil
+    }
+
+    // MARK: Ticks
+
+    /// Everything that the brokers gathered leaves.
+    package func flush() {
+        while let first = answers.first, links.allSatisfy({ $0.followed >= first.after }) {
+            answers.popFirst()
+            first.answer()
+        }
+        if areOthersFirst { for link in links { link.forward() } }
+        main.flush()
+        if !areOthersFirst { for link in links { link.forward() } }
+    }
+
+    /// The tick is over: the other loops hear what it brought.
+    package func flushed() {
+        guard !links.isEmpty else { return }
+        areOthersFirst.toggle()
+        if main.alarms.reason != toldAlarm {
+            toldAlarm = main.alarms.reason
+            tell(.alarm(main.alarms.reason))
+        }
+        for link in links { link.flush() }
+    }
+
+    // MARK: What the node learns
+
+    /// Tells the loops that it is for.
+    package func take(_ news: NodeNews) {
+        switch news {
+        case .leaderMessage(_, _, _, let loop?), .gatewayMessage(_, _, let loop):
+            if loop == 0 { main.take(news) } else { link(to: loop)?.tell(.node(news)) }
+        case .tick, .leaderChanged, .leaderMessage, .nodeUp, .nodeDown, .linkReset:
+            main.take(news)
+            tell(.node(news))
+        case .topologyStepped(let steps):
+            guard !links.isEmpty else { return }
+            toldSteps += 1
+            tell(.topology(steps, members: main.node.members))
+        // The others have copies of the topology and windows of their own.
+        case .topologyApplied, .topologyExpired, .metadataAnswer, .deadLettersWait, .linkDrained, .logSpaceChanged:
+            main.take(news)
+        }
+    }
+
+    /// Answers whoever asked for a change of the topology once all loops know it: a client that hears of a new queue
+    /// may publish to it at once by another connection.
+    package func whenAllKnow(_ answer: @escaping () -> Void) {
+        if links.isEmpty { answer() } else { answers.append((toldSteps, answer)) }
+    }
+}
+
+/// One of a node's event loops.
+package struct LoopPlace: Sendable {
+    package let eventLoop: any EventLoop
+    /// The broker there; to be called there. Nil only while the node is being put together.
+    package let broker: @Sendable () -> BrokerLoop?
+}

@@ -1,0 +1,103 @@
+import AMQP
+import Primitives
+import Replication
+import Topology
+
+/// News of the cluster, for whoever binds a queue to `amq.rabbitmq.event`, as RabbitMQ's plugin of that name tells
+/// them: the routing key names the event, the headers say more, and there is no body. What is in the cluster's metadata
+/// comes from the node that leads them (`MetadataEvent`), the rest from the node where it happened.
+extension BrokerLoop {
+    static let eventExchange = "amq.rabbitmq.event"
+
+    /// How this node is listed.
+    var nodeName: String { node.topology.nodes.first { $0.id == node.nodeID }?.name ?? "" }
+
+    /// Tells of something that happened now.
+    func announce(_ event: String, _ details: () -> FieldTable) {
+        guard notices.haveNewsAudience else { return }
+        let nothing = UnsafeRawBufferPointer(start: nil, count: 0)
+        notices.publish(to: BrokerLoop.eventExchange, in: configuration.eventVirtualHost, key: event, nothing) {
+            let time = node.wallTime.milliseconds
+            var headers = details()
+            headers["timestamp_in_ms"] = .int64(Int64(clamping: time))
+            headers["node"] = .string(nodeName)
+            var properties = BasicProperties()
+            properties.headers = headers
+            properties.deliveryMode = 2
+            properties.timestamp = time / 1_000
+            return properties
+        }
+    }
+
+    /// Changes of the metadata; only the node that leads them tells.
+    func announce(_ changes: [TopologyChange]) {
+        guard isHome, notices.haveNewsAudience, node.leader(of: .topology).node == node.nodeID else { return }
+        for event in changes.flatMap({ MetadataEvent.events(of: $0) }) {
+            announce(event.name) { event.headers }
+        }
+    }
+}
+
+extension GatewayConnection {
+    func announce(_ event: String) {
+        broker.announce(event) {
+            var headers = endpoints.details
+            headers.fields += [
+                FieldTable.Field("name", .string(endpoints.name)),
+                FieldTable.Field("user_provided_name", clientProperties["connection_name"] ?? .string("")),
+                FieldTable.Field("user", .string(user)), FieldTable.Field("vhost", .string(vhost)),
+                FieldTable.Field("client_properties", TopologyArguments(clientProperties).terms),
+            ]
+            return headers
+        }
+    }
+
+    /// - Parameter problem: why the user is refused; nil for a login that succeeds.
+    func announceLogin(of user: String, problem: String? = nil) {
+        broker.announce(problem == nil ? "user.authentication.success" : "user.authentication.failure") {
+            var headers = endpoints.details
+            headers.fields += [
+                FieldTable.Field("name", .string(user)), FieldTable.Field("connection_name", .string(endpoints.name)),
+                FieldTable.Field("auth_mechanism", .string(mechanism)),
+            ]
+            if let problem { headers["error"] = .string(problem) }
+            return headers
+        }
+    }
+}
+
+extension GatewayChannel {
+    /// As RabbitMQ names channels.
+    private var name: String { "\(connection.endpoints.name) (\(number))" }
+
+    func announce(_ event: String) {
+        broker.announce(event) {
+            [
+                "name": .string(name), "connection": .string(connection.endpoints.name),
+                "number": .int32(Int32(number)), "user": .string(access.user), "vhost": .string(access.vhost),
+            ]
+        }
+    }
+
+    /// Tells of a consumer that came or went.
+    package func announce(_ event: String, _ consumer: @autoclosure () -> ConsumerSnapshot) {
+        broker.announce(event) {
+            let consumer = consumer()
+            return [
+                "consumer_tag": .string(consumer.tag), "queue": .string(consumer.queue),
+                "vhost": .string(consumer.vhost), "ack_required": .bool(consumer.ackRequired),
+                "exclusive": .bool(consumer.isExclusive), "prefetch_count": .int64(Int64(consumer.prefetch)),
+                "channel": .string(name),
+            ]
+        }
+    }
+}
+
+extension ConnectionEndpoints {
+    fileprivate var details: FieldTable {
+        [
+            "peer_host": .string(peerHost), "peer_port": .int32(Int32(clamping: peerPort)), "host": .string(host),
+            "port": .int32(Int32(clamping: port)), "ssl": .bool(isEncrypted), "protocol": .string("{0,9,1}"),
+        ]
+    }
+}

@@ -1,0 +1,121 @@
+import AMQP
+import Primitives
+package import Replication
+package import Topology
+
+/// What operators want to see of the messages that pass an event loop. Two parameters of the cluster say so:
+/// `trace_every` has one in so many publishes traced, besides those with a header `x-trace`, and `trace_vhosts` names
+/// the virtual hosts whose messages are copied to their exchange `amq.rabbitmq.trace`.
+package struct Tracing {
+    /// What was lately seen here of traced messages.
+    package internal(set) var journal = TraceJournal()
+    /// One in so many publishes; 0 for none.
+    private(set) var interval: UInt64 = 0
+    private var passed: UInt64 = 0
+    private var copiedHosts: Set<Bytes> = []
+    /// Whether messages of any virtual host are copied.
+    package private(set) var isCopying = false
+
+    /// Takes the parameters as they are now.
+    mutating func follow(_ topology: Topology) {
+        if case .int(let number)? = topology.parameter(Topology.traceIntervalParameter)?.value {
+            interval = UInt64(clamping: number)
+        } else {
+            interval = 0
+        }
+        copiedHosts = topology.copiedVirtualHosts
+        isCopying = !copiedHosts.isEmpty
+    }
+
+    func isCopying(_ vhost: String) -> Bool { isCopying && copiedHosts.contains(Bytes(vhost)) }
+
+    /// Whether the turn of the present publish has come.
+    mutating func isDue() -> Bool {
+        passed += 1
+        guard passed >= interval else { return false }
+        passed = 0
+        return true
+    }
+}
+
+extension Topology {
+    /// The parameter that says how many messages make one that is traced.
+    package static let traceIntervalParameter = "trace_every"
+    /// The parameter that names the virtual hosts whose messages are copied to `amq.rabbitmq.trace`.
+    package static let copiedVirtualHostsParameter = "trace_vhosts"
+    /// The parameter that names the virtual hosts that are not to be deleted.
+    package static let protectedVirtualHostsParameter = "protected_vhosts"
+
+    /// The virtual hosts whose messages are copied to `amq.rabbitmq.trace`.
+    fileprivate var copiedVirtualHosts: Set<Bytes> {
+        guard case .list(let names)? = parameter(Topology.copiedVirtualHostsParameter)?.value else { return [] }
+        return Set(names.compactMap { if case .string(let name) = $0 { Bytes(name) } else { nil } })
+    }
+}
+
+extension GlobalParameter {
+    /// Why the cluster cannot do what the parameter says; nil when it can, and for those that are not its own.
+    package var problem: String? {
+        switch name {
+        case Topology.clusterNameParameter:
+            if case .string(let text) = value, (1...255).contains(text.utf8.count) { return nil }
+            return "\(name) has to be a text of 1 to 255 bytes"
+        case Topology.traceIntervalParameter:
+            if case .int(let number) = value, number >= 0 { return nil }
+            return "\(name) has to be a whole number from 0"
+        case Topology.copiedVirtualHostsParameter, Topology.protectedVirtualHostsParameter:
+            if case .list(let names) = value, names.allSatisfy({ if case .string = $0 { true } else { false } }) {
+                return nil
+            }
+            return "\(name) has to be a list of names"
+        default: return nil
+        }
+    }
+}
+
+extension HeaderValue {
+    /// The name of a trace: a number, or the first bytes of a string.
+    var traceName: String? {
+        let name: String
+        switch decoded {
+        case .string(let text)?: name = text.clipped(toBytes: TraceRecord.nameLimit)
+        case .float(let number)?: name = "\(number)"
+        case .double(let number)?: name = "\(number)"
+        case let value?: name = value.integer.map { String($0) } ?? ""
+        case nil: return nil
+        }
+        return name.isEmpty ? nil : name
+    }
+}
+
+extension Envelope {
+    /// Whether the properties have a header table: a look at their flags.
+    @inline(__always)
+    package var hasHeaders: Bool {
+        properties.count > 6 && properties[0] & UInt8(PropertyFlags.headers.rawValue >> 8) != 0
+    }
+
+    /// What the header `x-trace` says; nil without one.
+    var trace: String? {
+        guard hasHeaders, properties.mayName("x-trace"), let scan = try? PropertyScan(properties) else { return nil }
+        var trace: String?
+        try? scan.forEachHeader(in: properties) { name, value in
+            if name.elementsEqual("x-trace".utf8) { trace = value.traceName }
+        }
+        return trace
+    }
+}
+
+extension UnsafeRawBufferPointer {
+    /// Whether a header of that name may be among these properties: a look at the bytes, which may say yes for no
+    /// reason.
+    fileprivate func mayName(_ header: StaticString) -> Bool {
+        let length = header.utf8CodeUnitCount
+        guard count > length else { return false }
+        let name = UnsafeRawBufferPointer(start: header.utf8Start, count: length)
+        for index in 0..<count - length where self[index] == UInt8(length) && self[index + 1] == name[0] {
+            if self[(index + 1)...].starts(with: name) { return true }
+        }
+        return false
+    }
+}
