@@ -1,7 +1,7 @@
-public import Primitives
+package import Primitives
 
 /// Why an entry cannot be read.
-public enum EntryReadFailure: Error, Hashable, Sendable {
+package enum EntryReadFailure: Error, Hashable, Sendable {
     /// The segment's file cannot be opened.
     case disk(DiskFailure)
     /// The segment's file is not there, the device does not give the bytes, or they are not the entry: its checksum, or
@@ -13,23 +13,23 @@ public enum EntryReadFailure: Error, Hashable, Sendable {
 ///
 /// Of a segment that was retired meanwhile nothing is read: its file is gone, or its descriptor, still open, gives
 /// bytes that are not the entry. The entry is at the place that its relocation named.
-public struct EntryReader<D: Disk>: Sendable {
+package struct EntryReader<D: Disk>: Sendable {
     private let disk: D
     /// Files held open, the least recently used first. Few: reads go forward through the log.
     private var open: [(segment: UInt32, file: D.File)] = []
 
     /// Files held open at most.
-    public static var openFileLimit: Int { 16 }
+    package static var openFileLimit: Int { 16 }
     /// Bytes read with one call at most, one larger entry excepted.
-    public static var readLimit: Int { 1 << 20 }
+    package static var readLimit: Int { 1 << 20 }
     /// Bytes between two entries up to which both are read with one call.
-    public static var gapLimit: Int { 16 << 10 }
+    package static var gapLimit: Int { 16 << 10 }
 
     /// A reader over the log's files.
-    public init(disk: D) { self.disk = disk }
+    package init(disk: D) { self.disk = disk }
 
     /// Reads one entry.
-    public mutating func read(_ location: EntryLocation) throws(EntryReadFailure) -> Entry {
+    package mutating func read(_ location: EntryLocation) throws(EntryReadFailure) -> Entry {
         let file = try openFile(for: location)
         guard isInside(file, location) else { throw .damaged(location) }
         // What the device refuses for good is as lost as what it gives back changed.
@@ -40,7 +40,7 @@ public struct EntryReader<D: Disk>: Sendable {
     }
 
     /// Reads many; neighbours that follow each other in the argument are read together and share memory.
-    public mutating func read(_ locations: [EntryLocation]) -> [Result<Entry, EntryReadFailure>] {
+    package mutating func read(_ locations: [EntryLocation]) -> [Result<Entry, EntryReadFailure>] {
         var results: [Result<Entry, EntryReadFailure>] = []
         results.reserveCapacity(locations.count)
         var start = 0
@@ -53,13 +53,13 @@ public struct EntryReader<D: Disk>: Sendable {
     }
 
     /// Closes all files.
-    public mutating func close() {
+    package mutating func close() {
         for entry in open { disk.close(entry.file) }
         open = []
     }
 
     /// Closes the file of a segment that was retired.
-    public mutating func forget(_ segment: UInt32) {
+    package mutating func forget(_ segment: UInt32) {
         guard let index = open.lastIndex(where: { $0.segment == segment }) else { return }
         disk.close(open.remove(at: index).file)
     }

@@ -1,18 +1,18 @@
-public import Primitives
+package import Primitives
 
 /// One write that the core asks for: write `parts` at `offset`, sync the file, then hand the value to
 /// `NodeLog.frameDurable`.
-public struct FrameWrite<File: Sendable>: Sendable {
+package struct FrameWrite<File: Sendable>: Sendable {
     /// The open file of the segment.
-    public let file: File
+    package let file: File
     /// The segment's number.
-    public let segment: UInt32
+    package let segment: UInt32
     /// Where `parts` go in the file.
-    public let offset: Int
+    package let offset: Int
     /// What to write, one after the other.
-    public let parts: [Bytes]
+    package let parts: [Bytes]
     /// Bytes of all parts.
-    public let byteCount: Int
+    package let byteCount: Int
     /// What is written.
     package let content: Content
 

@@ -1,7 +1,7 @@
-public import Primitives
+package import Primitives
 
 /// What the node log keeps for a group.
-public enum LogRecord: Sendable {
+package enum LogRecord: Sendable {
     /// An entry of the group's Raft log. Entries follow each other by index; the same index and term again is a
     /// repaired copy.
     case entry(Entry)

@@ -1,5 +1,5 @@
 /// Whether the disk has room for the log.
-public enum LogSpace: Hashable, Sendable {
+package enum LogSpace: Hashable, Sendable {
     /// All segments that are wanted could be made ready.
     case sufficient
     /// No room for another segment was found; the log goes on in those that are ready.

@@ -1,8 +1,8 @@
-public import Primitives
+package import Primitives
 
 /// Why a store cannot be opened or written. Apart from a lack of space none is retried: after a failed sync, or a write
 /// that failed otherwise, nothing is known of the disk.
-public enum LogStoreFailure: Error, Hashable, Sendable {
+package enum LogStoreFailure: Error, Hashable, Sendable {
     case disk(DiskFailure)
     /// There are segments, but the file that names the store is gone.
     case identityMissing
@@ -19,7 +19,7 @@ public enum LogStoreFailure: Error, Hashable, Sendable {
     case partlyAside(String)
 
     /// Whether the same call may succeed once there is space.
-    public var isOutOfSpace: Bool {
+    package var isOutOfSpace: Bool {
         guard case .disk(let failure) = self else { return false }
         return failure.isOutOfSpace
     }
@@ -27,7 +27,7 @@ public enum LogStoreFailure: Error, Hashable, Sendable {
 
 extension LogStoreFailure: CustomStringConvertible {
     /// For the operator.
-    public var description: String {
+    package var description: String {
         switch self {
         case .disk(let failure): "\(failure)"
         case .identityMissing: "there are segments, but the file 'store', which names the store, is missing"

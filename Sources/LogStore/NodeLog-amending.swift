@@ -7,7 +7,7 @@ extension NodeLog {
     ///   - randomness: of the salts of a segment, should one be needed.
     ///   - records: makes them of what the store holds; without any the store is opened and closed.
     /// - Throws: also when the disk is full. Then all of the records are in the store, or none.
-    public static func amend<R: RandomNumberGenerator>(
+    package static func amend<R: RandomNumberGenerator>(
         disk: D, randomness: inout R, _ records: (RecoveredStore) -> [LogRecord]
     ) throws(LogStoreFailure) {
         let names = try disking { () throws(DiskFailure) in try disk.list() }

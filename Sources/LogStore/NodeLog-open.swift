@@ -1,4 +1,4 @@
-public import Primitives
+package import Primitives
 
 extension NodeLog {
     /// Opens the store on `disk`, or makes one when the disk is empty. On return the incarnation is higher, and
@@ -8,7 +8,7 @@ extension NodeLog {
     ///     copy does not know how often it was started since.
     ///   - randomness: of the store's identity and of the segments' salts.
     ///   - progress: called before each segment.
-    public static func open<R: RandomNumberGenerator>(
+    package static func open<R: RandomNumberGenerator>(
         disk: D, configuration: LogConfiguration = LogConfiguration(), firstIncarnation: Incarnation = Incarnation(1),
         randomness: inout R,
         progress: (OpeningProgress) -> Void = { _ in }

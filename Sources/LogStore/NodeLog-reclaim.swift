@@ -1,7 +1,7 @@
 import Primitives
 
 /// What a step of reclamation did.
-public enum ReclaimProgress: Hashable, Sendable {
+package enum ReclaimProgress: Hashable, Sendable {
     /// There is nothing worth reclaiming.
     case idle
     /// It waits until what is staged is written.
@@ -15,10 +15,10 @@ public enum ReclaimProgress: Hashable, Sendable {
 // Reclamation. All that is live in a segment is copied to the head of the log, then its file goes.
 extension NodeLog {
     /// What every segment that holds frames is worth, ascending by number; the last one takes frames.
-    public var segmentAccounts: [SegmentAccount] { accounts.accounts }
+    package var segmentAccounts: [SegmentAccount] { accounts.accounts }
 
     /// Whether space is taken up much faster than it is given back: copies need no limit on their rate.
-    public var isReclamationUrgent: Bool {
+    package var isReclamationUrgent: Bool {
         accounts.sealedDeadBytes > max(reclamationTolerance, 2 * accounts.sealedPackedBytes)
     }
 
@@ -29,19 +29,19 @@ extension NodeLog {
 
     /// Takes note of entries that are not needed any more, at the places where they stand: truncated, dropped by a
     /// snapshot, of a group that was removed, or repaired elsewhere. Stage the record that says so first.
-    public mutating func release(_ releases: [SegmentRelease]) {
+    package mutating func release(_ releases: [SegmentRelease]) {
         for release in releases { accounts.release(release) }
     }
 
     /// The copies that became durable since the last call. Whoever knows an entry at `from` knows it at `to` from now
     /// on; an entry that is not needed any more is released at `to`.
-    public mutating func takeRelocations() -> [Relocation] {
+    package mutating func takeRelocations() -> [Relocation] {
         defer { durableCopies = [] }
         return durableCopies
     }
 
     /// The segments whose files went since the last call: descriptors of them are of no use.
-    public mutating func takeRetiredSegments() -> [UInt32] {
+    package mutating func takeRetiredSegments() -> [UInt32] {
         defer { retiredSegments = [] }
         return retiredSegments
     }
@@ -49,7 +49,7 @@ extension NodeLog {
     /// Does one step of reclamation, here and now: for the simulator and for tests. Take the relocations after each
     /// frame, before the next step.
     /// - Parameter isLive: see `ReclaimJob.ask`.
-    public mutating func reclaimStep(
+    package mutating func reclaimStep(
         isLive: ([EntryLocation]) -> [Bool]
     ) throws(LogStoreFailure) -> ReclaimProgress {
         guard let job = nextReclaimJob() else { return reclaimer.isIdle ? .idle : .waiting }
@@ -66,7 +66,7 @@ extension NodeLog {
     }
 
     /// The next job; nil when there is none now: one is under way, copies wait to be durable, or nothing is worth it.
-    public mutating func nextReclaimJob() -> ReclaimJob<D>? {
+    package mutating func nextReclaimJob() -> ReclaimJob<D>? {
         while true {
             switch reclaimer.phase {
             case .idle:
@@ -113,7 +113,7 @@ extension NodeLog {
     }
 
     /// Takes what became of a job.
-    public mutating func reclaimed(_ outcome: ReclaimOutcome) {
+    package mutating func reclaimed(_ outcome: ReclaimOutcome) {
         switch (reclaimer.phase, outcome.kind) {
         case (.surveying(let segment), .surveyed(let contents)):
             if !reclaimer.surveyed(contents) { giveUp(segment) }

@@ -42,7 +42,7 @@ struct ScrubCursor: Sendable {
 extension NodeLog {
     /// The next sealed segment to read; nil at the end of a pass over all of them. The call after that begins another.
     /// Run the job on any thread and hand its outcome to `scrubbed`; reclamation may retire the segment meanwhile.
-    public mutating func nextScrub() -> ScrubJob? {
+    package mutating func nextScrub() -> ScrubJob? {
         if scrub.isBetweenPasses { accounts.unblock() }
         return scrub.next(in: accounts.accounts).map {
             ScrubJob(segment: $0.segment, frames: $0.firstFrame...$0.lastFrame, storeID: storeID)
@@ -51,7 +51,7 @@ extension NodeLog {
 
     /// Takes what reading a segment found. What is live in a segment whose own structure is damaged will be moved by
     /// reclamation; the rest of the report is for the shards.
-    public mutating func scrubbed(_ outcome: ScrubOutcome) -> ScrubReport {
+    package mutating func scrubbed(_ outcome: ScrubOutcome) -> ScrubReport {
         var report = ScrubReport(segment: outcome.segment, bytes: outcome.bytes)
         // Of one that was retired meanwhile the file is gone, or has become another segment.
         guard accounts.account(of: outcome.segment) != nil, !scrub.isExcused(outcome) else { return report }

@@ -1,19 +1,19 @@
-public import Primitives
+package import Primitives
 
 /// The one log of a node, shared by all of its groups: takes records, makes frames of them and says where entries
 /// stand.
 ///
 /// The core decides and the caller writes: stage records, take a `FrameWrite`, write and sync it, report it durable.
 /// Only one write is under way at a time, so that every frame attests that the one before was synced.
-public struct NodeLog<D: Disk>: Sendable {
+package struct NodeLog<D: Disk>: Sendable {
     /// Where the log is.
-    public let disk: D
+    package let disk: D
     /// The sizes of this start.
-    public let configuration: LogConfiguration
+    package let configuration: LogConfiguration
     /// The identity of the data directory.
-    public let storeID: StoreID
+    package let storeID: StoreID
     /// The number of this start.
-    public let incarnation: Incarnation
+    package let incarnation: Incarnation
 
     /// The segment that takes frames. Its frames are numbered without gaps up to `chain.number`.
     private(set) var active: ActiveSegment<D.File>
@@ -29,7 +29,7 @@ public struct NodeLog<D: Disk>: Sendable {
     private var chain: FrameChain
     private var staged = Ring<Submission>()
     /// Bytes of the submissions that wait for a frame.
-    public private(set) var stagedBytes = 0
+    package private(set) var stagedBytes = 0
     /// A frame that waits until the segment before it is sealed.
     private var draft: FrameDraft?
     private var inFlight: InFlight?
@@ -42,7 +42,7 @@ public struct NodeLog<D: Disk>: Sendable {
     var reclaimer: SegmentReclaimer
     var scrub = ScrubCursor()
     /// Set while the disk has no room for another segment: nothing dead is tolerated that could become one.
-    public var isShortOfSpace = false
+    package var isShortOfSpace = false
     /// Copies that wait for a frame.
     var stagedCopies: RelocationBatch?
     /// Copies that became durable and were not yet taken.
@@ -89,15 +89,15 @@ public struct NodeLog<D: Disk>: Sendable {
     }
 
     /// Whether `prepareFrame` has something to write.
-    public var hasWork: Bool {
+    package var hasWork: Bool {
         !staged.isEmpty || draft != nil || stagedCopies != nil || attestation == .requested || attestation == .cleanStop
     }
 
     /// Whether the last durable frame wants its attestation after `LogConfiguration.attestationDelay` of idleness.
-    public var needsAttestation: Bool { attestation == .wanted && !hasWork && inFlight == nil }
+    package var needsAttestation: Bool { attestation == .wanted && !hasWork && inFlight == nil }
 
     /// Whether the log may not grow further until `prepared(_:)` is called.
-    public var isWaitingForSegment: Bool {
+    package var isWaitingForSegment: Bool {
         isPreparing && ready.isEmpty && active.position >= configuration.growthLimit
     }
 
@@ -105,18 +105,18 @@ public struct NodeLog<D: Disk>: Sendable {
     var lacksReadySegment: Bool { !isPreparing && ready.count < configuration.readySegments }
 
     /// The last frame that is durable. The number never falls, from start to start, unless the directory is put back.
-    public var lastFrame: UInt64 { chain.number }
+    package var lastFrame: UInt64 { chain.number }
     /// The number of the segment that takes frames.
-    public var activeSegment: UInt32 { active.header.segment }
+    package var activeSegment: UInt32 { active.header.segment }
     /// Segments that are ready to follow.
-    public var readySegmentCount: Int { ready.count }
+    package var readySegmentCount: Int { ready.count }
     /// Whether the file will soon grow because no segment is ready.
-    public var isShortOfSegments: Bool { ready.isEmpty && active.position * 2 > active.fileLength }
+    package var isShortOfSegments: Bool { ready.isEmpty && active.position * 2 > active.fileLength }
 
     /// Queues records. Those of one call stay together in one frame: after a crash all of them are there, or none.
     /// - Parameter ticket: comes back in the completion. No records make a ticket that completes after everything
     ///   before.
-    public mutating func stage(_ records: [LogRecord], ticket: UInt64) {
+    package mutating func stage(_ records: [LogRecord], ticket: UInt64) {
         stage(Submission(ticket: ticket, records: records))
     }
 
@@ -127,7 +127,7 @@ public struct NodeLog<D: Disk>: Sendable {
     }
 
     /// Asks for a bare frame that attests the last one; after `cleanStop` nothing may be staged any more.
-    public mutating func stageAttestation(cleanStop: Bool = false) {
+    package mutating func stageAttestation(cleanStop: Bool = false) {
         if cleanStop {
             attestation = .cleanStop
         } else if attestation == .wanted {
@@ -141,7 +141,7 @@ public struct NodeLog<D: Disk>: Sendable {
     /// A full disk loses nothing. When this throws a failure that `isOutOfSpace`, call it again later; when
     /// `disk.write` does, write the same `FrameWrite` again later. A failed sync is final, whatever its reason, and so
     /// is any other failure.
-    public mutating func prepareFrame() throws(LogStoreFailure) -> FrameWrite<D.File>? {
+    package mutating func prepareFrame() throws(LogStoreFailure) -> FrameWrite<D.File>? {
         precondition(inFlight == nil, "one write at a time")
         if draft == nil { draft = makeDraft() }
         guard let draft else { return nil }
@@ -163,7 +163,7 @@ public struct NodeLog<D: Disk>: Sendable {
     }
 
     /// Takes note that a write was synced. Returns what it completed, in the order of staging.
-    public mutating func frameDurable(_ write: FrameWrite<D.File>) -> [LogCompletion] {
+    package mutating func frameDurable(_ write: FrameWrite<D.File>) -> [LogCompletion] {
         guard let done = inFlight, done.write.offset == write.offset, done.write.segment == write.segment else {
             preconditionFailure("not the write under way")
         }
@@ -262,7 +262,7 @@ public struct NodeLog<D: Disk>: Sendable {
     }
 
     /// Closes the log's files. What is staged is dropped.
-    public func close() {
+    package func close() {
         disk.close(active.file)
         for segment in ready { disk.close(segment.file) }
     }
@@ -289,7 +289,7 @@ public struct NodeLog<D: Disk>: Sendable {
     }
 
     /// The next segment to make ready, if there are too few; hand the result to `prepared(_:)`. One is made at a time.
-    public mutating func beginPreparation() -> SegmentPreparation<D>? {
+    package mutating func beginPreparation() -> SegmentPreparation<D>? {
         lacksReadySegment ? startPreparation() : nil
     }
 
@@ -304,7 +304,7 @@ public struct NodeLog<D: Disk>: Sendable {
     }
 
     /// Takes over a segment made ready.
-    public mutating func prepared(_ segment: PreparedSegment<D.File>) {
+    package mutating func prepared(_ segment: PreparedSegment<D.File>) {
         precondition(isPreparing && segment.header.segment == nextSegment - 1, "not the segment being prepared")
         isPreparing = false
         ready.append(segment)
@@ -312,7 +312,7 @@ public struct NodeLog<D: Disk>: Sendable {
 
     /// The segment begun last could not be made ready; its number is used again.
     /// - Parameter spare: what `SegmentPreparation.abandon` gave back.
-    public mutating func preparationFailed(_ spare: SpareSegment?) {
+    package mutating func preparationFailed(_ spare: SpareSegment?) {
         precondition(isPreparing, "no segment is being prepared")
         isPreparing = false
         nextSegment -= 1
@@ -320,7 +320,7 @@ public struct NodeLog<D: Disk>: Sendable {
     }
 
     /// Makes all segments ready that are wanted, here and now: for the simulator and for tests.
-    public mutating func prepareSegments() throws(LogStoreFailure) {
+    package mutating func prepareSegments() throws(LogStoreFailure) {
         try prepareSegments(atLeast: configuration.readySegments)
     }
 

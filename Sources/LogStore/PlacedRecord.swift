@@ -1,14 +1,14 @@
 import Primitives
 
 /// The copy of an entry that reclamation made.
-public struct Relocation: Hashable, Sendable {
+package struct Relocation: Hashable, Sendable {
     /// The place that is given up.
-    public var from: EntryLocation
+    package var from: EntryLocation
     /// The durable copy.
-    public var to: EntryLocation
+    package var to: EntryLocation
 
     /// Names a copy.
-    public init(from: EntryLocation, to: EntryLocation) {
+    package init(from: EntryLocation, to: EntryLocation) {
         self.from = from
         self.to = to
     }

@@ -1,7 +1,7 @@
-public import Primitives
+package import Primitives
 
 /// What reclamation wants to be done next.
-public enum ReclaimJob<D: Disk>: Sendable {
+package enum ReclaimJob<D: Disk>: Sendable {
     /// To be told which of these entries are needed, in their order. Answer true for an entry that the group's log, or
     /// a transfer under way, has at exactly this place, or whose place it does not know yet; and answer only after the
     /// records that made the others dead were staged.
@@ -11,7 +11,7 @@ public enum ReclaimJob<D: Disk>: Sendable {
 }
 
 /// What became of a job; for `NodeLog.reclaimed`.
-public struct ReclaimOutcome: Sendable {
+package struct ReclaimOutcome: Sendable {
     enum Kind: Sendable {
         case answers([Bool])
         case surveyed(SegmentContents)
@@ -25,14 +25,14 @@ public struct ReclaimOutcome: Sendable {
     let kind: Kind
 
     /// The answers to a question, one for each entry.
-    public static func answers(_ answers: [Bool]) -> ReclaimOutcome { ReclaimOutcome(kind: .answers(answers)) }
+    package static func answers(_ answers: [Bool]) -> ReclaimOutcome { ReclaimOutcome(kind: .answers(answers)) }
 
     /// Why the work failed, if it did. It is tried again; meanwhile nothing is lost.
-    public var failure: LogStoreFailure? { if case .failed(let failure) = kind { failure } else { nil } }
+    package var failure: LogStoreFailure? { if case .failed(let failure) = kind { failure } else { nil } }
 }
 
 /// A bounded piece of reclamation that waits for the disk.
-public struct ReclaimWork<D: Disk>: Sendable {
+package struct ReclaimWork<D: Disk>: Sendable {
     enum Kind: Sendable {
         /// Read the segment's footer.
         case survey(UInt32)
@@ -47,13 +47,13 @@ public struct ReclaimWork<D: Disk>: Sendable {
     let kind: Kind
 
     /// Bytes that the work will add to the log, for a limit on their rate.
-    public var relocatedBytes: Int {
+    package var relocatedBytes: Int {
         guard case .load(let records) = kind else { return 0 }
         return records.reduce(0) { $0 + Int($1.length) + SegmentAccount.directoryShare }
     }
 
     /// Does the work.
-    public func run() -> ReclaimOutcome {
+    package func run() -> ReclaimOutcome {
         do throws(LogStoreFailure) {
             switch kind {
             case .survey(let segment):

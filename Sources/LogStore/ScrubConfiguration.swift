@@ -1,31 +1,31 @@
-public import Primitives
+package import Primitives
 
 /// How often and how fast cold segments are read.
-public struct ScrubConfiguration: Hashable, Sendable {
+package struct ScrubConfiguration: Hashable, Sendable {
     /// From the begin of one pass over all sealed segments to that of the next; zero for never.
-    public var interval = Interval.seconds(24 * 3_600)
+    package var interval = Interval.seconds(24 * 3_600)
     /// Bytes read a second, at most.
-    public var rate = 8 << 20
+    package var rate = 8 << 20
 
     /// A pass a day, 8 MiB a second.
-    public init() {}
+    package init() {}
 
     /// The first pass begins this long after the start, or after `interval` if that is shorter: a node that is started
     /// often is scrubbed, too.
-    public static let firstDelay = Interval.seconds(60)
+    package static let firstDelay = Interval.seconds(60)
 }
 
 /// What the scrub has done since the start.
-public struct ScrubTotals: Hashable, Sendable {
+package struct ScrubTotals: Hashable, Sendable {
     /// Passes over all sealed segments that are finished.
-    public var passes = 0
+    package var passes = 0
     /// Segments read.
-    public var segments = 0
+    package var segments = 0
     /// Bytes read.
-    public var bytes = 0
+    package var bytes = 0
     /// Segments found whose own structure is damaged.
-    public var damagedSegments = 0
+    package var damagedSegments = 0
 
     /// Nothing yet.
-    public init() {}
+    package init() {}
 }

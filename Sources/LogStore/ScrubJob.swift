@@ -1,15 +1,15 @@
-public import Primitives
+package import Primitives
 
 /// A sealed segment to be read in the background and compared with its checksums.
-public struct ScrubJob: Sendable {
+package struct ScrubJob: Sendable {
     /// The segment's number.
-    public let segment: UInt32
+    package let segment: UInt32
     /// The numbers of its frames.
     let frames: ClosedRange<UInt64>
     let storeID: StoreID
 
     /// Reads all of it, on any thread. Blocks for as long as the disk takes.
-    public func run<D: Disk>(on disk: D) -> ScrubOutcome {
+    package func run<D: Disk>(on disk: D) -> ScrubOutcome {
         var outcome = ScrubOutcome(segment: segment)
         do throws(LogStoreFailure) {
             try read(from: disk, into: &outcome)
@@ -69,7 +69,7 @@ public struct ScrubJob: Sendable {
 }
 
 /// What reading a segment found; for `NodeLog.scrubbed`.
-public struct ScrubOutcome: Sendable {
+package struct ScrubOutcome: Sendable {
     let segment: UInt32
     /// Bytes read.
     var bytes = 0
@@ -90,17 +90,17 @@ public struct ScrubOutcome: Sendable {
 }
 
 /// What is wrong with a segment that was scrubbed, and must be mended by the shards and by reclamation.
-public struct ScrubReport: Sendable {
+package struct ScrubReport: Sendable {
     /// The segment's number.
-    public let segment: UInt32
+    package let segment: UInt32
     /// Bytes read.
-    public let bytes: Int
+    package let bytes: Int
     /// Entries whose bytes are damaged, needed or not: other members have those that are needed.
-    public internal(set) var entries: [EntryLocation] = []
+    package internal(set) var entries: [EntryLocation] = []
     /// Damaged records beside the entries that are needed: to be staged anew.
-    public internal(set) var records: [DamagedRecord] = []
+    package internal(set) var records: [DamagedRecord] = []
     /// Damage to the segment itself: what is live in it is being moved.
-    public internal(set) var problems: [StoreProblem] = []
+    package internal(set) var problems: [StoreProblem] = []
 
     package init(segment: UInt32, bytes: Int, entries: [EntryLocation] = [], records: [DamagedRecord] = []) {
         self.segment = segment
@@ -110,13 +110,13 @@ public struct ScrubReport: Sendable {
     }
 
     /// Whether nothing is wrong.
-    public var isClean: Bool { entries.isEmpty && records.isEmpty && problems.isEmpty }
+    package var isClean: Bool { entries.isEmpty && records.isEmpty && problems.isEmpty }
 }
 
 /// A damaged record that is no entry. The running node knows what it said.
-public struct DamagedRecord: Hashable, Sendable {
+package struct DamagedRecord: Hashable, Sendable {
     /// What it said.
-    public enum Kind: Hashable, Sendable {
+    package enum Kind: Hashable, Sendable {
         case configuration
         case groupCreated
         /// A part of the group's snapshot, or its mark.
@@ -124,13 +124,13 @@ public struct DamagedRecord: Hashable, Sendable {
     }
 
     /// What it said.
-    public var kind: Kind
+    package var kind: Kind
     /// Whose record it is.
-    public var group: GroupID
+    package var group: GroupID
     /// The segment that it stands in.
-    public var segment: UInt32
+    package var segment: UInt32
     /// Bytes from the beginning of the segment's file; 0 when the place is not known.
-    public var offset: Int
+    package var offset: Int
 
     package init(_ kind: Kind, group: GroupID, segment: UInt32, offset: Int) {
         self.kind = kind

@@ -1,28 +1,28 @@
 import Primitives
 
 /// Records of a segment that are not needed any more.
-public struct SegmentRelease: Hashable, Sendable {
+package struct SegmentRelease: Hashable, Sendable {
     /// The segment's number. One that is gone is ignored.
-    public var segment: UInt32
+    package var segment: UInt32
     /// Bytes of the records themselves, as in `EntryLocation.length`.
-    public var bytes: Int
+    package var bytes: Int
     /// Count of the records.
-    public var count: Int
+    package var count: Int
 
     /// A release of `count` records of `bytes` in total.
-    public init(segment: UInt32, bytes: Int, count: Int) {
+    package init(segment: UInt32, bytes: Int, count: Int) {
         self.segment = segment
         self.bytes = bytes
         self.count = count
     }
 
     /// The release of one entry.
-    public init(_ location: EntryLocation) {
+    package init(_ location: EntryLocation) {
         self.init(segment: location.segment, bytes: Int(location.length), count: 1)
     }
 
     /// Adds another entry of the same segment.
-    public mutating func add(_ location: EntryLocation) {
+    package mutating func add(_ location: EntryLocation) {
         precondition(location.segment == segment, "an entry of another segment")
         bytes += Int(location.length)
         count += 1
@@ -30,17 +30,17 @@ public struct SegmentRelease: Hashable, Sendable {
 }
 
 /// What a segment holds of use.
-public struct SegmentAccount: Sendable {
+package struct SegmentAccount: Sendable {
     /// The segment's number.
-    public let segment: UInt32
+    package let segment: UInt32
     /// Bytes of its file.
-    public internal(set) var size: Int
+    package internal(set) var size: Int
     /// Whether it takes no more frames.
-    public internal(set) var isSealed: Bool
+    package internal(set) var isSealed: Bool
     /// Live records in it.
-    public internal(set) var liveRecords = 0
+    package internal(set) var liveRecords = 0
     /// Bytes of these records, without their directory items.
-    public internal(set) var liveRecordBytes = 0
+    package internal(set) var liveRecordBytes = 0
     /// Reclamation could not copy everything; it waits until fewer records are live.
     var blockedAt: Int?
     /// The file is damaged: what is live goes elsewhere, however much it is.
@@ -54,12 +54,12 @@ public struct SegmentAccount: Sendable {
     var hasFrames: Bool { firstFrame > 0 && firstFrame <= lastFrame }
 
     /// Bytes of a record's share in the directory.
-    public static let directoryShare = 48
+    package static let directoryShare = 48
     /// Bytes a record takes at most beside itself: the directory is in its frame, in the next one and in the footer.
     static let packedShare = 3 * directoryShare
 
     /// Bytes of the live records with their share of the directory.
-    public var liveBytes: Int { liveRecordBytes + SegmentAccount.directoryShare * liveRecords }
+    package var liveBytes: Int { liveRecordBytes + SegmentAccount.directoryShare * liveRecords }
     /// Bytes that the live records take when they are copied, at most; copying more often would gain nothing.
     var packedBytes: Int { min(size, liveRecordBytes + SegmentAccount.packedShare * liveRecords) }
     var deadBytes: Int { size - packedBytes }

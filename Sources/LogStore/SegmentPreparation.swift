@@ -1,14 +1,14 @@
-public import Primitives
+package import Primitives
 
 /// A segment that is ready to take frames.
-public struct PreparedSegment<File: Sendable>: Sendable {
+package struct PreparedSegment<File: Sendable>: Sendable {
     let header: SegmentHeader
     let file: File
     let length: Int
 }
 
 /// The file of a segment that reclamation has emptied and that is kept to become another segment.
-public struct SpareSegment: Hashable, Sendable {
+package struct SpareSegment: Hashable, Sendable {
     var segment: UInt32
     var generation: UInt32
 }
@@ -17,7 +17,7 @@ public struct SpareSegment: Hashable, Sendable {
 /// fdatasync wait for the filesystem's journal), syncs, and gives the file its name only when it is durable. A spare
 /// file is not filled again: the new header's salt tells its old frames from new ones. Nor is the rest of a file that
 /// the log needs now: it is allocated, and to write it twice would cost more than the journal does.
-public struct SegmentPreparation<D: Disk>: Sendable {
+package struct SegmentPreparation<D: Disk>: Sendable {
     private let disk: D
     private let header: SegmentHeader
     private let size: Int
@@ -40,7 +40,7 @@ public struct SegmentPreparation<D: Disk>: Sendable {
     }
 
     /// Bytes that a step fills unless told otherwise.
-    public static var largestStep: Int { 1 << 20 }
+    package static var largestStep: Int { 1 << 20 }
     /// Bytes of the zeros that are written again and again.
     private static var zerosSize: Int { 128 << 10 }
     /// Bytes at the beginning of a recycled file that are zero behind the header: an unused segment is known by them.
@@ -68,7 +68,7 @@ public struct SegmentPreparation<D: Disk>: Sendable {
     /// - Parameters:
     ///   - bytes: most bytes that it fills.
     ///   - isUrgent: the log has no other segment: this is the last step, if the file system can allocate.
-    public mutating func step(
+    package mutating func step(
         _ bytes: Int = largestStep, isUrgent: Bool = false
     ) throws(DiskFailure) -> PreparedSegment<D.File>? {
         if let spare { return try recycle(spare) }
@@ -131,7 +131,7 @@ public struct SegmentPreparation<D: Disk>: Sendable {
     /// Gives up after a failed step, as far as the disk lets it: closes the file and removes it, unless it is a spare
     /// that only lacked space.
     /// - Returns: that spare, for `NodeLog.preparationFailed`.
-    public mutating func abandon(after failure: DiskFailure) -> SpareSegment? {
+    package mutating func abandon(after failure: DiskFailure) -> SpareSegment? {
         if let file { disk.close(file) }
         file = nil
         do throws(DiskFailure) {
@@ -161,7 +161,7 @@ public struct SegmentPreparation<D: Disk>: Sendable {
     }
 
     /// Does all steps that are left.
-    public mutating func run() throws(DiskFailure) -> PreparedSegment<D.File> {
+    package mutating func run() throws(DiskFailure) -> PreparedSegment<D.File> {
         while true {
             if let segment = try step() { return segment }
         }

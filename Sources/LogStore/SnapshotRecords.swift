@@ -1,20 +1,20 @@
-public import Primitives
+package import Primitives
 
 /// A part of a machine's snapshot.
-public struct SnapshotChunk: Sendable {
+package struct SnapshotChunk: Sendable {
     /// Whose machine it is.
-    public var group: GroupID
+    package var group: GroupID
     /// The last entry that the snapshot includes.
-    public var index: LogIndex
+    package var index: LogIndex
     /// The term of that entry.
-    public var term: Term
+    package var term: Term
     /// Where the bytes begin in the snapshot.
-    public var offset: Int
+    package var offset: Int
     /// The part itself, at most 1 GiB less the record's head.
-    public var bytes: Bytes
+    package var bytes: Bytes
 
     /// A part of the snapshot at `index` of `term`.
-    public init(group: GroupID, index: LogIndex, term: Term, offset: Int, bytes: Bytes) {
+    package init(group: GroupID, index: LogIndex, term: Term, offset: Int, bytes: Bytes) {
         self.group = group
         self.index = index
         self.term = term
@@ -45,23 +45,23 @@ public struct SnapshotChunk: Sendable {
 
 /// Makes a snapshot current whose chunks were staged before: entries up to its index are dropped, except for those that
 /// the machine's state still refers to.
-public struct SnapshotMark: Sendable {
+package struct SnapshotMark: Sendable {
     /// Whose snapshot it is.
-    public var group: GroupID
+    package var group: GroupID
     /// The last entry that the snapshot includes.
-    public var index: LogIndex
+    package var index: LogIndex
     /// The term of that entry.
-    public var term: Term
+    package var term: Term
     /// Bytes of the whole snapshot.
-    public var byteCount: Int
+    package var byteCount: Int
     /// The entries up to `index` that are still needed: ascending, disjoint, within 1 ... `index`.
-    public var live: [ClosedRange<LogIndex>]
+    package var live: [ClosedRange<LogIndex>]
     /// The log that was there up to `index` contradicts it, or may: should the snapshot be lost, what is left of that
     /// log says nothing. Not in the record's bytes but in the frame's directory, which the next frame repeats.
-    public var replacesLog: Bool
+    package var replacesLog: Bool
 
     /// The mark of a snapshot of `byteCount` bytes.
-    public init(
+    package init(
         group: GroupID, index: LogIndex, term: Term, byteCount: Int, live: [ClosedRange<LogIndex>],
         replacesLog: Bool = false
     ) {

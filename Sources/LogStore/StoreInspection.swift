@@ -1,14 +1,14 @@
-public import Primitives
+package import Primitives
 
 /// Looks into a store that no node works on, and changes nothing: `NodeLog.open` makes a new incarnation and clears the
 /// torn tail, this only reads. Give it a disk that cannot write, as ``ReadOnlyDisk`` is.
-public struct StoreInspection<D: Disk>: Sendable {
+package struct StoreInspection<D: Disk>: Sendable {
     private let disk: D
     private let numbers: [UInt32]
 
     /// Looks at what files there are.
     /// - Throws: `identityMissing` when there is neither a file `store` nor a segment: that is no store.
-    public init(disk: D) throws(LogStoreFailure) {
+    package init(disk: D) throws(LogStoreFailure) {
         self.disk = disk
         let names = try disking { () throws(DiskFailure) in try disk.list() }
         numbers = names.compactMap(SegmentName.number).sorted()
@@ -20,7 +20,7 @@ public struct StoreInspection<D: Disk>: Sendable {
     /// Reads everything and compares it with its checksums: the file `store`, segment headers, frames, directories,
     /// every record, and footers with the frames they stand for.
     /// - Throws: what newer versions wrote, and a disk that does not answer. Damage is not thrown but listed.
-    public func verify() throws(LogStoreFailure) -> StoreVerification {
+    package func verify() throws(LogStoreFailure) -> StoreVerification {
         var result = StoreVerification()
         let identity = try verifyIdentity(&result)
         var scan = LogScan(disk: disk, readsEverything: true)
@@ -120,7 +120,7 @@ public struct StoreInspection<D: Disk>: Sendable {
     // MARK: Contents
 
     /// What a start would find, as `NodeLog.open` would decide it. Sealed segments are known from their footers.
-    public func contents() throws(LogStoreFailure) -> StoreContents {
+    package func contents() throws(LogStoreFailure) -> StoreContents {
         let identity = try StoreIdentity.read(from: disk)
         var scan = LogScan(disk: disk)
         var ignored = StoreVerification()

@@ -1,17 +1,17 @@
-public import Primitives
+package import Primitives
 
 /// Decides how long the log writer waits for more to write before it syncs.
 ///
 /// An idle log syncs at once. When syncs come so fast that they and the wake-ups behind them, not the bytes, are the
 /// cost, a short wait makes fewer and larger ones: for 128 KiB, or a quarter of what a commit took recently, at most
 /// 300 µs. Where submissions come one by one, each behind the completion of the one before, nothing would come of it.
-public struct SyncPacer: Sendable {
+package struct SyncPacer: Sendable {
     /// Mean interval between syncs under which the log counts as busy: about 1,500 a second.
-    public static let busyInterval = Interval.microseconds(667)
+    package static let busyInterval = Interval.microseconds(667)
     /// Bytes for which no longer is waited.
-    public static let enoughBytes = 128 << 10
+    package static let enoughBytes = 128 << 10
     /// No wait is longer.
-    public static let longestWait = Interval.microseconds(300)
+    package static let longestWait = Interval.microseconds(300)
     /// Mean submissions of a round, in 256ths, from which on more are to be expected while the log waits.
     static let enoughSubmissions = 320
 
@@ -24,10 +24,10 @@ public struct SyncPacer: Sendable {
     private var lastSync: Instant?
 
     /// An idle log.
-    public init() {}
+    package init() {}
 
     /// Takes note of a sync that ended at `now`; `latency` runs from the oldest submission in it.
-    public mutating func synced(at now: Instant, latency: Interval) {
+    package mutating func synced(at now: Instant, latency: Interval) {
         if let lastSync {
             let gap = min(now - lastSync, SyncPacer.longestGap).nanoseconds
             meanInterval = (meanInterval * (SyncPacer.weight - 1) + gap) / SyncPacer.weight
@@ -37,12 +37,12 @@ public struct SyncPacer: Sendable {
     }
 
     /// Takes note of how many submissions were written together.
-    public mutating func took(submissions count: Int) {
+    package mutating func took(submissions count: Int) {
         meanSubmissions += (min(count, 64) * 256 - meanSubmissions) / Int(SyncPacer.weight)
     }
 
     /// How long to wait, from `now` on, when `bytes` wait to be written.
-    public func wait(at now: Instant, bytes: Int) -> Interval {
+    package func wait(at now: Instant, bytes: Int) -> Interval {
         guard bytes < SyncPacer.enoughBytes, let lastSync, now - lastSync < SyncPacer.longestGap,
             meanInterval < SyncPacer.busyInterval.nanoseconds, meanSubmissions >= SyncPacer.enoughSubmissions
         else { return .zero }

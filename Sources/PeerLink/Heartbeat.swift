@@ -1,30 +1,30 @@
-public import Primitives
+package import Primitives
 
 /// What a node tells each peer every interval, on a connection of its own.
 ///
 /// Later versions append fields; a decoder ignores what follows the ones it knows.
-public struct Heartbeat: Hashable, Sendable {
+package struct Heartbeat: Hashable, Sendable {
     /// The sender.
-    public var node: NodeID
+    package var node: NodeID
     /// The sender's process.
-    public var incarnation: Incarnation
+    package var incarnation: Incarnation
     /// Counts the heartbeats of the sender's process to this peer, from 1.
-    public var sequence: UInt64
+    package var sequence: UInt64
     /// The sender's monotonic clock; comparable only with other heartbeats of the same incarnation.
-    public var sentAt: Instant
+    package var sentAt: Instant
     /// Age of the sender's oldest unfinished fdatasync; zero when none is under way.
-    public var diskAge: Interval
+    package var diskAge: Interval
     /// How long the sender's slowest event loop has been due for a turn; zero when it turns.
-    public var loopAge: Interval
+    package var loopAge: Interval
     /// Digest of the groups that the sender leads and this peer follows, with their terms.
-    public var digest: UInt64
+    package var digest: UInt64
     /// The last frame of the sender's log that is on its disk, 0 for none; nil when the sender is of an older version.
-    public var frame: UInt64?
+    package var frame: UInt64?
     /// The sender's clock; nil when it is of an older version, or says no frame.
-    public var wall: WallTime?
+    package var wall: WallTime?
 
     /// Collects what a heartbeat says.
-    public init(
+    package init(
         node: NodeID, incarnation: Incarnation, sequence: UInt64, sentAt: Instant, diskAge: Interval = .zero,
         loopAge: Interval = .zero, digest: UInt64 = 0, frame: UInt64? = nil,
         wall: WallTime? = nil
@@ -41,7 +41,7 @@ public struct Heartbeat: Hashable, Sendable {
     }
 
     /// Appends the fields, little-endian.
-    public func encode(into writer: inout ByteWriter) {
+    package func encode(into writer: inout ByteWriter) {
         writer.write(node.rawValue)
         writer.write(incarnation.rawValue)
         writer.write(sequence)
@@ -55,7 +55,7 @@ public struct Heartbeat: Hashable, Sendable {
     }
 
     /// Reads the fields; throws `DecodingFailure` when they are not all there.
-    public init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+    package init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         node = NodeID(try reader.read())
         incarnation = Incarnation(try reader.read())
         sequence = try reader.read()

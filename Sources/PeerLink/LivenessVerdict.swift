@@ -1,7 +1,7 @@
-public import Primitives
+package import Primitives
 
 /// Why a node is suspected.
-public enum SuspicionReason: Hashable, Sendable {
+package enum SuspicionReason: Hashable, Sendable {
     /// Nothing has been heard of the node since the detector started.
     case neverHeard
     /// Its process closed or lost a connection without a farewell: it was killed, or something cut the connection.
@@ -20,12 +20,12 @@ public enum SuspicionReason: Hashable, Sendable {
 
 extension SuspicionReason {
     /// Whether the process is said to have ended, by itself or by its connections.
-    public var isEnd: Bool { self == .linkReset || self == .stopping }
+    package var isEnd: Bool { self == .linkReset || self == .stopping }
 }
 
 /// A change of what the detector believes. An up node is suspected and then up, in turn; one that is suspected for
 /// another reason is so once more when its process is said to have ended.
-public enum LivenessVerdict: Hashable, Sendable {
+package enum LivenessVerdict: Hashable, Sendable {
     /// The node's process of this incarnation is alive.
     case up(NodeID, Incarnation)
     /// The node should lose its leaderships.
@@ -36,7 +36,7 @@ public enum LivenessVerdict: Hashable, Sendable {
 }
 
 /// What the detector believes about one node.
-public enum LivenessStatus: Hashable, Sendable {
+package enum LivenessStatus: Hashable, Sendable {
     /// Neither heard nor given up yet: only between the detector's start and the first silence.
     case unknown
     case up(Incarnation)
@@ -45,7 +45,7 @@ public enum LivenessStatus: Hashable, Sendable {
 
 extension LivenessVerdict: CustomStringConvertible {
     /// For the log.
-    public var description: String {
+    package var description: String {
         switch self {
         case .up(let node, _): "\(node) is up"
         case .suspected(let node, let reason): "\(node) is given up: \(reason)"
@@ -64,7 +64,7 @@ extension LivenessVerdict: CustomStringConvertible {
 
 extension SuspicionReason: CustomStringConvertible {
     /// For the log.
-    public var description: String {
+    package var description: String {
         func milliseconds(_ time: Interval) -> String { "\(time.nanoseconds / 1_000_000) ms" }
         return switch self {
         case .neverHeard: "it was not heard yet"

@@ -1,11 +1,11 @@
-public import Primitives
+package import Primitives
 
 /// Which peers are alive: the one detector of a node, shared by all groups.
 ///
 /// Pure: evidence and the time come in as arguments, changes of belief go out as verdicts. It is to be turned (`tick`)
 /// at least once an interval; when it notices that it was not, it stood still itself and forgets the silence it
 /// believed to observe. Evidence of an older incarnation than the newest known is ignored.
-public struct NodeLiveness: Sendable {
+package struct NodeLiveness: Sendable {
     /// What is known of one peer.
     struct Peer: Sendable {
         let node: NodeID
@@ -26,51 +26,51 @@ public struct NodeLiveness: Sendable {
     }
 
     /// The times in force.
-    public let configuration: LivenessConfiguration
+    package let configuration: LivenessConfiguration
     /// Sorted by node.
     private var peers: [Peer] = []
     private var lastTurn: Instant
 
     /// Starts to watch `nodes`.
-    public init(configuration: LivenessConfiguration, nodes: [NodeID], now: Instant) {
+    package init(configuration: LivenessConfiguration, nodes: [NodeID], now: Instant) {
         self.configuration = configuration
         self.lastTurn = now
         for node in nodes { add(node, now: now) }
     }
 
     /// Watches one more node; does nothing when it is watched already.
-    public mutating func add(_ node: NodeID, now: Instant) {
+    package mutating func add(_ node: NodeID, now: Instant) {
         guard index(of: node) == nil else { return }
         let place = peers.firstIndex { $0.node > node } ?? peers.count
         peers.insert(Peer(node: node, lastHeard: now), at: place)
     }
 
     /// Stops watching a node.
-    public mutating func remove(_ node: NodeID) { peers.removeAll { $0.node == node } }
+    package mutating func remove(_ node: NodeID) { peers.removeAll { $0.node == node } }
 
     /// The nodes watched, ascending.
-    public var nodes: [NodeID] { peers.map(\.node) }
+    package var nodes: [NodeID] { peers.map(\.node) }
 
     /// What is believed of `node`; `.unknown` for one that is not watched.
-    public func status(of node: NodeID) -> LivenessStatus { peer(node)?.status ?? .unknown }
+    package func status(of node: NodeID) -> LivenessStatus { peer(node)?.status ?? .unknown }
 
     /// The newest incarnation that ever proved itself.
-    public func incarnation(of node: NodeID) -> Incarnation? { peer(node)?.incarnation }
+    package func incarnation(of node: NodeID) -> Incarnation? { peer(node)?.incarnation }
 
     /// The last heartbeat of the newest incarnation: its digest and ages.
-    public func report(of node: NodeID) -> Heartbeat? { peer(node)?.report }
+    package func report(of node: NodeID) -> Heartbeat? { peer(node)?.report }
 
     /// Time since the last sign of life.
-    public func silence(of node: NodeID, now: Instant) -> Interval { peer(node).map { now - $0.lastHeard } ?? .zero }
+    package func silence(of node: NodeID, now: Instant) -> Interval { peer(node).map { now - $0.lastHeard } ?? .zero }
 
     /// The silence from which `node` would be suspected now.
-    public func threshold(of node: NodeID, now: Instant) -> Interval {
+    package func threshold(of node: NodeID, now: Instant) -> Interval {
         guard var peer = peer(node) else { return configuration.maximumSilence }
         return peer.window.threshold(now: now, configuration: configuration)
     }
 
     /// When `tick` is due: after an interval, or sooner when a silence becomes suspicious before that.
-    public mutating func nextDeadline(now: Instant) -> Instant {
+    package mutating func nextDeadline(now: Instant) -> Instant {
         var deadline = lastTurn + configuration.interval
         for index in peers.indices where peers[index].isPresumedAlive {
             let threshold = peers[index].window.threshold(now: now, configuration: configuration)
@@ -82,7 +82,7 @@ public struct NodeLiveness: Sendable {
     // MARK: - Evidence
 
     /// A heartbeat arrived from an authenticated peer. Repeated and reordered ones are ignored.
-    public mutating func heartbeat(_ heartbeat: Heartbeat, now: Instant, into verdicts: inout [LivenessVerdict]) {
+    package mutating func heartbeat(_ heartbeat: Heartbeat, now: Instant, into verdicts: inout [LivenessVerdict]) {
         turn(now: now, into: &verdicts)
         guard let index = index(of: heartbeat.node) else { return }
         guard isCurrent(heartbeat.incarnation, at: index, now: now, into: &verdicts) else { return }
@@ -95,7 +95,7 @@ public struct NodeLiveness: Sendable {
     }
 
     /// A connection with `node` was authenticated, which proves the incarnation.
-    public mutating func connected(
+    package mutating func connected(
         _ node: NodeID, _ incarnation: Incarnation, now: Instant, into verdicts: inout [LivenessVerdict]
     ) {
         turn(now: now, into: &verdicts)
@@ -105,7 +105,7 @@ public struct NodeLiveness: Sendable {
     }
 
     /// An authenticated connection ended by FIN or RST from the far side, without a farewell.
-    public mutating func linkReset(
+    package mutating func linkReset(
         _ node: NodeID, _ incarnation: Incarnation, now: Instant, into verdicts: inout [LivenessVerdict]
     ) {
         turn(now: now, into: &verdicts)
@@ -117,7 +117,7 @@ public struct NodeLiveness: Sendable {
     }
 
     /// The node said farewell: this incarnation will not come back.
-    public mutating func stopping(
+    package mutating func stopping(
         _ node: NodeID, _ incarnation: Incarnation, now: Instant, into verdicts: inout [LivenessVerdict]
     ) {
         turn(now: now, into: &verdicts)
@@ -126,7 +126,7 @@ public struct NodeLiveness: Sendable {
     }
 
     /// Time has passed.
-    public mutating func tick(now: Instant, into verdicts: inout [LivenessVerdict]) {
+    package mutating func tick(now: Instant, into verdicts: inout [LivenessVerdict]) {
         turn(now: now, into: &verdicts)
         for index in peers.indices where peers[index].isPresumedAlive {
             let silence = now - peers[index].lastHeard

@@ -1,20 +1,20 @@
-public import Primitives
+package import Primitives
 
 /// Where a node is for its peers: a numeric IPv4 or IPv6 address, or a host name, and a TCP port.
-public struct PeerAddress: Hashable, Sendable {
+package struct PeerAddress: Hashable, Sendable {
     /// Numeric, or a name to resolve.
-    public var host: String
+    package var host: String
     /// 0 lets the system choose; only for a listener.
-    public var port: UInt16
+    package var port: UInt16
 
     /// Names a place.
-    public init(host: String, port: UInt16) {
+    package init(host: String, port: UInt16) {
         self.host = host
         self.port = port
     }
 
     /// Reads what `description` writes; nil for anything else.
-    public init?(_ text: String) {
+    package init?(_ text: String) {
         guard let colon = text.lastIndex(of: ":"), let port = UInt16(text[text.index(after: colon)...]) else {
             return nil
         }
@@ -25,7 +25,7 @@ public struct PeerAddress: Hashable, Sendable {
     }
 
     /// Whether the host is an address, not a name that stands for one or several.
-    public var isNumeric: Bool {
+    package var isNumeric: Bool {
         host.utf8.contains(UInt8(ascii: ":"))
             || host.utf8.allSatisfy { $0 == UInt8(ascii: ".") || UInt8(ascii: "0")...UInt8(ascii: "9") ~= $0 }
     }
@@ -40,18 +40,18 @@ public struct PeerAddress: Hashable, Sendable {
 
 extension PeerAddress: CustomStringConvertible {
     /// `host:port`, an IPv6 host in brackets.
-    public var description: String { host.utf8.contains(UInt8(ascii: ":")) ? "[\(host)]:\(port)" : "\(host):\(port)" }
+    package var description: String { host.utf8.contains(UInt8(ascii: ":")) ? "[\(host)]:\(port)" : "\(host):\(port)" }
 }
 
 /// A configured peer.
-public struct PeerEndpoint: Hashable, Sendable {
+package struct PeerEndpoint: Hashable, Sendable {
     /// The configured number.
-    public var node: NodeID
+    package var node: NodeID
     /// Where it listens.
-    public var address: PeerAddress
+    package var address: PeerAddress
 
     /// Names a peer.
-    public init(node: NodeID, address: PeerAddress) {
+    package init(node: NodeID, address: PeerAddress) {
         self.node = node
         self.address = address
     }

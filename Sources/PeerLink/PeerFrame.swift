@@ -1,7 +1,7 @@
-public import Primitives
+package import Primitives
 
 /// What a frame carries.
-public enum PeerFrameKind: UInt8, Sendable {
+package enum PeerFrameKind: UInt8, Sendable {
     /// Who a side is and its nonce: the first frame in each direction.
     case hello = 1
     /// The proof of knowing the secret.
@@ -18,7 +18,7 @@ public enum PeerFrameKind: UInt8, Sendable {
 }
 
 /// Why bytes from a peer are not frames. Such a link is closed; nothing can be trusted behind the first bad byte.
-public enum PeerFrameFailure: Error, Hashable, Sendable {
+package enum PeerFrameFailure: Error, Hashable, Sendable {
     /// A payload longer than allowed at this point of the connection.
     case tooLong(length: Int, limit: Int)
     case checksum
@@ -40,31 +40,31 @@ public enum PeerFrameFailure: Error, Hashable, Sendable {
 /// The header is, little-endian, the payload's length (u32), a CRC-32C (u32) over everything but itself, the kind (u8),
 /// flags (u8) and 16 zero bits. Flags: bit 0, more chunks of this message follow; bit 1, from protocol 2 on, this is
 /// the first of them, and its payload begins with the whole message's length (u32).
-public struct PeerFrame: Sendable {
+package struct PeerFrame: Sendable {
     /// Bytes of the header.
-    public static let headerSize = 12
+    package static let headerSize = 12
     /// The longest payload on an established connection: 4 MiB.
-    public static let maximumPayload = 4 << 20
+    package static let maximumPayload = 4 << 20
     /// The longest payload before the peer has proved who it is.
-    public static let maximumUnauthenticatedPayload = 4 << 10
+    package static let maximumUnauthenticatedPayload = 4 << 10
     /// The longest payload of the welcome.
-    public static let maximumWelcomePayload = 64 << 10
+    package static let maximumWelcomePayload = 64 << 10
     /// The longest message that travels in one frame: more than what a tick gathers of small ones.
-    public static let wholeMessage = 2 << 20
+    package static let wholeMessage = 2 << 20
     /// The payload of each chunk of a longer message.
-    public static let chunkSize = 256 << 10
+    package static let chunkSize = 256 << 10
 
     /// What the payload is.
-    public var kind: PeerFrameKind
+    package var kind: PeerFrameKind
     /// Whether the message goes on in the next frame.
-    public var isContinued: Bool
+    package var isContinued: Bool
     /// Whether the payload begins with the length of the whole message.
-    public var hasTotal: Bool
+    package var hasTotal: Bool
     /// At most `maximumPayload` bytes.
-    public var payload: Bytes
+    package var payload: Bytes
 
     /// A frame; the checksum is made when it is encoded.
-    public init(kind: PeerFrameKind, isContinued: Bool = false, hasTotal: Bool = false, payload: Bytes) {
+    package init(kind: PeerFrameKind, isContinued: Bool = false, hasTotal: Bool = false, payload: Bytes) {
         self.kind = kind
         self.isContinued = isContinued
         self.hasTotal = hasTotal
@@ -72,7 +72,7 @@ public struct PeerFrame: Sendable {
     }
 
     /// Fills in the header of `frame`, whose payload is already in place behind room for the header.
-    public static func seal(
+    package static func seal(
         _ frame: UnsafeMutableRawBufferPointer, kind: PeerFrameKind, isContinued: Bool = false, hasTotal: Bool = false
     ) {
         precondition(frame.count >= headerSize && frame.count - headerSize <= maximumPayload)
@@ -87,7 +87,7 @@ public struct PeerFrame: Sendable {
     }
 
     /// Appends head, checksum and payload.
-    public func encode(into writer: inout ByteWriter) {
+    package func encode(into writer: inout ByteWriter) {
         let size = PeerFrame.headerSize + payload.count
         writer.append(maximum: size) { destination in
             let frame = UnsafeMutableRawBufferPointer(start: destination, count: size)

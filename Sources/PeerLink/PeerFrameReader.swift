@@ -1,7 +1,7 @@
-public import Primitives
+package import Primitives
 
 /// Cuts a stream of bytes into frames, however the bytes are split over reads. Each payload is copied once.
-public struct PeerFrameReader: ~Copyable, Sendable {
+package struct PeerFrameReader: ~Copyable, Sendable {
     /// The header of the frame that is under way.
     private struct Header {
         var length: Int
@@ -18,7 +18,7 @@ public struct PeerFrameReader: ~Copyable, Sendable {
     }
 
     /// The longest payload accepted; checked before anything is allocated for it.
-    public var limit: Int
+    package var limit: Int
     /// Bytes of a header that was cut by the end of a read.
     private var head = ByteWriter()
     private var header: Header?
@@ -26,13 +26,13 @@ public struct PeerFrameReader: ~Copyable, Sendable {
     private var payload = ByteWriter()
 
     /// A reader that refuses what is longer than `limit` bytes.
-    public init(limit: Int) { self.limit = limit }
+    package init(limit: Int) { self.limit = limit }
 
     /// Whether the stream ended between two frames.
-    public var isAtBoundary: Bool { header == nil && head.isEmpty }
+    package var isAtBoundary: Bool { header == nil && head.isEmpty }
 
     /// The next whole frame of `input` from `offset` on, which moves behind what was used; nil when all of it was used.
-    public mutating func next(
+    package mutating func next(
         _ input: UnsafeRawBufferPointer, at offset: inout Int
     ) throws(PeerFrameFailure) -> PeerFrame? {
         if header == nil {
@@ -97,18 +97,18 @@ public struct PeerFrameReader: ~Copyable, Sendable {
 ///
 /// A message whose length is known gets its memory at once, which the system commits as the chunks come in; nothing is
 /// allocated for a length beyond the limit.
-public struct PeerMessageAssembler: ~Copyable, Sendable {
+package struct PeerMessageAssembler: ~Copyable, Sendable {
     /// The longest message accepted, in bytes.
-    public let limit: Int
+    package let limit: Int
     private var parts = ByteWriter()
     /// What the first chunk said; nil between messages, and for chunks of protocol 1.
     private var total: Int?
 
     /// A reader that refuses what is longer than `limit` bytes.
-    public init(limit: Int) { self.limit = limit }
+    package init(limit: Int) { self.limit = limit }
 
     /// The message that `frame`, a message frame, completes; nil when more chunks follow.
-    public mutating func add(_ frame: consuming PeerFrame) throws(PeerFrameFailure) -> Bytes? {
+    package mutating func add(_ frame: consuming PeerFrame) throws(PeerFrameFailure) -> Bytes? {
         if frame.hasTotal { frame.payload = try begin(frame) }
         if let total {
             guard frame.payload.count <= total - parts.count else { throw .chunks }
@@ -137,5 +137,5 @@ public struct PeerMessageAssembler: ~Copyable, Sendable {
     }
 
     /// Bytes of the length in the first chunk.
-    public static let totalSize = 4
+    package static let totalSize = 4
 }

@@ -1,29 +1,29 @@
-public import Primitives
+package import Primitives
 
 /// The far side of a connection that has proved who it is.
-public struct AuthenticatedPeer: Hashable, Sendable {
+package struct AuthenticatedPeer: Hashable, Sendable {
     /// Who the node is.
-    public var identity: PeerIdentity
+    package var identity: PeerIdentity
     /// The cluster it belongs to; nil before it was founded.
-    public var cluster: ClusterID?
+    package var cluster: ClusterID?
     /// The highest protocol version that both sides speak.
-    public var version: UInt16
+    package var version: UInt16
     /// What both sides announced.
-    public var features: UInt64
+    package var features: UInt64
     /// Counts the attempts of the dialling process, so that the newer of two connections wins.
-    public var attempt: UInt64
+    package var attempt: UInt64
     /// The event loop that the connection belongs to.
-    public var lane: UInt16
+    package var lane: UInt16
     /// Where the node says that it listens for its peers; nil when it is of an older version.
-    public var listen: PeerAddress?
+    package var listen: PeerAddress?
     /// What the node found in its data directory when it started; nil when it is of an older version.
-    public var found: StoreMark?
+    package var found: StoreMark?
 }
 
 /// What the handshake wants done, and how far it is.
-public struct HandshakeStep: Sendable {
+package struct HandshakeStep: Sendable {
     /// Where the handshake stands after a step.
-    public enum Outcome: Sendable {
+    package enum Outcome: Sendable {
         /// More frames are needed.
         case pending
         /// The peer proved who it is; the caller answers with `accept` or `refuse`.
@@ -37,9 +37,9 @@ public struct HandshakeStep: Sendable {
     }
 
     /// Bytes to send, in order, before anything else.
-    public var output: Bytes
+    package var output: Bytes
     /// Where the handshake stands.
-    public var outcome: Outcome
+    package var outcome: Outcome
 }
 
 /// The opening of a connection between two nodes: who they are, that both know the secret, and what they tell first.
@@ -56,40 +56,40 @@ public struct HandshakeStep: Sendable {
 /// A proof covers both nonces and both identities, and the role, so that it can neither be replayed nor reflected. The
 /// dialler proves itself first: an acceptor reveals nothing that depends on the secret to a stranger. A refusal says
 /// why. What follows the handshake is protected against accidents (CRC-32C), not against an attacker on the path.
-public struct PeerHandshake: Sendable {
+package struct PeerHandshake: Sendable {
     /// The protocol versions of this build. In 2 the first chunk of a message tells the length of all.
-    public static let protocols: ClosedRange<UInt16> = 1...2
+    package static let protocols: ClosedRange<UInt16> = 1...2
 
     /// Which side of the connection speaks.
-    public enum Role: Sendable { case dialler, acceptor }
+    package enum Role: Sendable { case dialler, acceptor }
 
     /// What a side brings.
-    public struct Parameters: Sendable {
+    package struct Parameters: Sendable {
         /// Who the node is.
-        public var identity: PeerIdentity
+        package var identity: PeerIdentity
         /// The cluster it belongs to; nil before it was founded.
-        public var cluster: ClusterID?
+        package var cluster: ClusterID?
         /// What the connection is for.
-        public var kind: PeerConnectionKind
+        package var kind: PeerConnectionKind
         /// The event loop that the connection belongs to.
-        public var lane: UInt16 = 0
+        package var lane: UInt16 = 0
         /// Optional abilities, as bits.
-        public var features: UInt64 = 0
+        package var features: UInt64 = 0
         /// The protocol versions spoken.
-        public var protocols = PeerHandshake.protocols
+        package var protocols = PeerHandshake.protocols
         /// The first proves who we are; any proves a peer.
-        public var secrets: [PeerSecret]
+        package var secrets: [PeerSecret]
         /// Where this node listens for its peers.
-        public var listen: PeerAddress
+        package var listen: PeerAddress
         /// What this node found in its data directory when it started.
-        public var found: StoreMark?
+        package var found: StoreMark?
         /// Counts the attempts of the dialling process, so that the newer of two connections wins.
-        public var attempt: UInt64 = 0
+        package var attempt: UInt64 = 0
         /// 32 fresh random bytes.
-        public var nonce: Bytes
+        package var nonce: Bytes
 
         /// Collects what this side says of itself.
-        public init(
+        package init(
             identity: PeerIdentity, cluster: ClusterID?, kind: PeerConnectionKind, secrets: [PeerSecret],
             listen: PeerAddress, nonce: Bytes
         ) {
@@ -119,27 +119,27 @@ public struct PeerHandshake: Sendable {
     private var peer: AuthenticatedPeer?
 
     /// The dialling side; `target` is whom it wants to reach.
-    public init(dialling target: NodeID, _ parameters: Parameters) {
+    package init(dialling target: NodeID, _ parameters: Parameters) {
         role = .dialler
         self.parameters = parameters
         self.target = target
     }
 
     /// The accepting side.
-    public init(accepting parameters: Parameters) {
+    package init(accepting parameters: Parameters) {
         role = .acceptor
         self.parameters = parameters
         target = nil
     }
 
     /// The longest payload acceptable now; to be asked after each frame.
-    public var frameLimit: Int {
+    package var frameLimit: Int {
         if case .welcome = state { return PeerFrame.maximumWelcomePayload }
         return PeerFrame.maximumUnauthenticatedPayload
     }
 
     /// Begins: the dialler speaks first.
-    public mutating func start() -> HandshakeStep {
+    package mutating func start() -> HandshakeStep {
         precondition(parameters.nonce.count == PeerHello.nonceSize && !parameters.secrets.isEmpty)
         guard case .start = state else { preconditionFailure("started twice") }
         state = .hello
@@ -148,7 +148,7 @@ public struct PeerHandshake: Sendable {
     }
 
     /// Takes a frame of the peer.
-    public mutating func receive(_ frame: PeerFrame) -> HandshakeStep {
+    package mutating func receive(_ frame: PeerFrame) -> HandshakeStep {
         if frame.isContinued { return refuse(PeerRefusal(.malformed, "a handshake frame in chunks")) }
         if frame.kind == .refusal {
             var reason = (try? PeerRefusal(decoding: frame.payload)) ?? PeerRefusal(.malformed, "an unreadable refusal")
@@ -172,7 +172,7 @@ public struct PeerHandshake: Sendable {
     }
 
     /// Lets the authenticated peer in, telling it `bootstrap` (at most 64 KiB).
-    public mutating func accept(bootstrap: Bytes) -> HandshakeStep {
+    package mutating func accept(bootstrap: Bytes) -> HandshakeStep {
         guard case .decision(let peer) = state else { preconditionFailure("nothing to accept") }
         precondition(bootstrap.count <= PeerFrame.maximumWelcomePayload)
         var writer = ByteWriter()
@@ -183,7 +183,7 @@ public struct PeerHandshake: Sendable {
     }
 
     /// Ends the handshake for a reason of the caller's or our own.
-    public mutating func refuse(_ reason: PeerRefusal) -> HandshakeStep {
+    package mutating func refuse(_ reason: PeerRefusal) -> HandshakeStep {
         var writer = ByteWriter()
         // To a peer that has proved itself the reason comes with a proof.
         if case .decision = state, role == .acceptor { writeProof(into: &writer) }

@@ -1,23 +1,23 @@
 internal import Primitives
 
 /// What a connection is for; also the last byte of the preamble.
-public enum PeerConnectionKind: UInt8, Sendable {
+package enum PeerConnectionKind: UInt8, Sendable {
     case data = 1
     case heartbeat = 2
 }
 
 /// The eight bytes that open a connection, from the dialling side: they tell peers from strangers, and say which thread
 /// is to serve the connection before anything else is read.
-public enum PeerPreamble {
+package enum PeerPreamble {
     /// Bytes of the preamble.
-    public static let size = 8
+    package static let size = 8
     private static let prefix: [UInt8] = Array("WARRENP".utf8)
 
     /// What a connection of this kind begins with.
-    public static func bytes(_ kind: PeerConnectionKind) -> [UInt8] { prefix + [kind.rawValue] }
+    package static func bytes(_ kind: PeerConnectionKind) -> [UInt8] { prefix + [kind.rawValue] }
 
     /// The kind that `bytes`, exactly `size` of them, open; nil when they are no preamble.
-    public static func parse(_ bytes: UnsafeRawBufferPointer) -> PeerConnectionKind? {
+    package static func parse(_ bytes: UnsafeRawBufferPointer) -> PeerConnectionKind? {
         guard bytes.count == size, bytes[0..<7].elementsEqual(prefix) else { return nil }
         return PeerConnectionKind(rawValue: bytes[7])
     }

@@ -1,59 +1,59 @@
-public import Primitives
+package import Primitives
 
 /// Bounds of the peer links. Every buffer of this module is limited by one of these.
-public struct PeerLinkLimits: Sendable {
+package struct PeerLinkLimits: Sendable {
     /// Largest message accepted from or sent to a peer, in bytes; it travels in chunks above
     /// `PeerFrame.wholeMessage`.
-    public var messageBytes = 128 << 20
+    package var messageBytes = 128 << 20
     /// Bytes waiting for a peer's socket from which `PeerLinks.isBackedUp` is true.
-    public var backedUpBytes = 8 << 20
+    package var backedUpBytes = 8 << 20
     /// Bytes waiting for a peer's socket at which the link is reset, because messages are never dropped one by one.
-    public var outboundBytes = 256 << 20
+    package var outboundBytes = 256 << 20
     /// Connections that have not proved who they are. More are closed at once.
-    public var unauthenticatedConnections = 64
+    package var unauthenticatedConnections = 64
     /// Time for a whole handshake.
-    public var handshakeTimeout = Interval.seconds(2)
+    package var handshakeTimeout = Interval.seconds(2)
     /// Time for a TCP connect. Short, because a lost SYN is repeated only after a second.
-    public var connectTimeout = Interval.milliseconds(500)
+    package var connectTimeout = Interval.milliseconds(500)
     /// The first pause before a failed dial is repeated; it doubles up to `maximumBackoff`.
-    public var minimumBackoff = Interval.milliseconds(10)
+    package var minimumBackoff = Interval.milliseconds(10)
     /// The longest pause between two dials.
-    public var maximumBackoff = Interval.milliseconds(500)
+    package var maximumBackoff = Interval.milliseconds(500)
     /// How long a silent node's connections are kept before they are dialled anew. TCP alone would take seconds to
     /// notice that a partition has healed, since its retransmissions back off.
-    public var silentLinkTimeout = Interval.seconds(1)
+    package var silentLinkTimeout = Interval.seconds(1)
 
     /// The defaults.
-    public init() {}
+    package init() {}
 }
 
 /// What a node must know to talk to its peers.
-public struct PeerLinkConfiguration: Sendable {
+package struct PeerLinkConfiguration: Sendable {
     /// Who this node is.
-    public var identity: PeerIdentity
+    package var identity: PeerIdentity
     /// The cluster this node belongs to; nil until it was bootstrapped, then checked against every peer's.
-    public var cluster: ClusterID?
+    package var cluster: ClusterID?
     /// Where this node is for its peers. A numeric host, and `localhost`, is listened on alone, and dials to addresses
     /// of its family leave from it, so that one firewall rule cuts a pair of nodes. With a host name, which may stand
     /// for something else on the node's own machine, it listens on all interfaces. Port 0 lets the system choose.
-    public var listen: PeerAddress
+    package var listen: PeerAddress
     /// What the node found in its data directory when it started; nil where nobody looked.
-    public var found: StoreMark?
+    package var found: StoreMark?
     /// The other nodes; this node itself is ignored when listed.
-    public var peers: [PeerEndpoint]
+    package var peers: [PeerEndpoint]
     /// The first is used to prove who we are; a peer may use any of them, so that a secret can be changed step by step.
-    public var secrets: [PeerSecret]
+    package var secrets: [PeerSecret]
     /// Optional abilities of this version, announced to peers as bits.
-    public var features: UInt64 = 0
+    package var features: UInt64 = 0
     /// For the data connections; nil for plain text.
-    public var encryption: PeerEncryption?
+    package var encryption: PeerEncryption?
     /// The detector's times.
-    public var liveness = LivenessConfiguration()
+    package var liveness = LivenessConfiguration()
     /// The bounds of buffers and times.
-    public var limits = PeerLinkLimits()
+    package var limits = PeerLinkLimits()
 
     /// Collects what must be said; the rest has defaults.
-    public init(
+    package init(
         identity: PeerIdentity, cluster: ClusterID?, listen: PeerAddress, peers: [PeerEndpoint], secrets: [PeerSecret]
     ) {
         self.identity = identity

@@ -1,7 +1,7 @@
-public import Primitives
+package import Primitives
 
 /// Why an established link is gone.
-public enum LinkDownReason: Hashable, Sendable {
+package enum LinkDownReason: Hashable, Sendable {
     /// The far side's kernel closed or reset the connection without a farewell, as it does for a killed process.
     case reset(String)
     /// The peer's process stops.
@@ -28,7 +28,7 @@ public enum LinkDownReason: Hashable, Sendable {
 
 /// What happens on the peer links. All calls come on the event loop of the `PeerLinks` and must not block. They never
 /// come from inside `send` or `flush`.
-public protocol PeerLinksDelegate: AnyObject {
+package protocol PeerLinksDelegate: AnyObject {
     /// Whether a peer that has proved its identity may connect; nil lets it in. The place to compare the store id with
     /// the membership, and the features with those that the cluster needs.
     /// - Returns: `.notAdmitted`, `.retired`, or `.wentBack` and `.older` for a peer that said what it found.
@@ -68,15 +68,11 @@ public protocol PeerLinksDelegate: AnyObject {
 
 extension PeerLinksDelegate {
     /// Lets every peer in.
-    public func refusal(of peer: AuthenticatedPeer) -> PeerRefusal? { nil }
+    package func refusal(of peer: AuthenticatedPeer) -> PeerRefusal? { nil }
     /// Takes no strangers in.
-    public func admits(_ stranger: AuthenticatedPeer, at address: PeerAddress) -> Bool { false }
-    /// Does nothing.
-    public func notAdmitted(_ refusal: PeerRefusal) {}
-    /// Does nothing.
-    public func outrun(by known: Incarnation) {}
-    /// Does nothing.
-    public func receivedAll(from node: NodeID) {}
-    /// Does nothing.
-    public func linkDrained(_ node: NodeID) {}
+    package func admits(_ stranger: AuthenticatedPeer, at address: PeerAddress) -> Bool { false }
+    package func notAdmitted(_ refusal: PeerRefusal) {}
+    package func outrun(by known: Incarnation) {}
+    package func receivedAll(from node: NodeID) {}
+    package func linkDrained(_ node: NodeID) {}
 }

@@ -1,7 +1,7 @@
-public import Primitives
+package import Primitives
 
 /// Why a connection was not established. The codes are part of the protocol.
-public enum PeerRefusalCode: UInt8, Hashable, Sendable {
+package enum PeerRefusalCode: UInt8, Hashable, Sendable {
     case malformed = 1
     /// The two sides have no protocol version in common.
     case version = 2
@@ -33,19 +33,19 @@ public enum PeerRefusalCode: UInt8, Hashable, Sendable {
 /// A refusal with a sentence for the log.
 ///
 /// Later versions append fields; a decoder ignores what follows the ones it knows.
-public struct PeerRefusal: Error, Hashable, Sendable {
+package struct PeerRefusal: Error, Hashable, Sendable {
     /// Bytes of text that travel at most.
     static let maximumText = 512
 
     /// Why, for programs.
-    public var code: PeerRefusalCode
+    package var code: PeerRefusalCode
     /// Why, for people; at most 512 bytes travel.
-    public var text: String
+    package var text: String
     /// The later start of the refused node that the peer knows, where that is the reason.
-    public var known: Incarnation?
+    package var known: Incarnation?
 
     /// A refusal with its sentence.
-    public init(_ code: PeerRefusalCode, _ text: String, known: Incarnation? = nil) {
+    package init(_ code: PeerRefusalCode, _ text: String, known: Incarnation? = nil) {
         self.code = code
         self.text = text
         self.known = known
@@ -62,7 +62,7 @@ public struct PeerRefusal: Error, Hashable, Sendable {
     }
 
     /// A node that is refused so does not come back as it is.
-    public var isFinal: Bool { [.notAdmitted, .retired, .wentBack].contains(code) }
+    package var isFinal: Bool { [.notAdmitted, .retired, .wentBack].contains(code) }
     /// The refused node has to do something about it.
     var isForOwner: Bool { isFinal || code == .older }
 
@@ -92,11 +92,11 @@ public struct PeerRefusal: Error, Hashable, Sendable {
 
 extension PeerRefusal: CustomStringConvertible {
     /// Code and sentence.
-    public var description: String { "\(code): \(text)" }
+    package var description: String { "\(code): \(text)" }
 }
 
 /// The announced end of an established connection. The codes are part of the protocol.
-public enum PeerFarewell: UInt8, Hashable, Sendable {
+package enum PeerFarewell: UInt8, Hashable, Sendable {
     /// The sender's process stops.
     case stopping = 1
     /// The sender lives on, but not this connection: replaced, silent too long, too much waiting, or not understood.

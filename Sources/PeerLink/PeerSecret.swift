@@ -2,11 +2,11 @@ internal import CCrypto
 internal import Primitives
 
 /// The secret that the nodes of a cluster share. It never appears in a description or a log.
-public struct PeerSecret: Sendable {
+package struct PeerSecret: Sendable {
     private let key: [UInt8]
 
     /// - Returns: nil for an empty secret, which would authenticate anybody.
-    public init?(_ text: String) {
+    package init?(_ text: String) {
         guard !text.isEmpty else { return nil }
         key = Array(text.utf8)
     }
@@ -39,7 +39,7 @@ public struct PeerSecret: Sendable {
 
 extension PeerSecret: CustomStringConvertible, CustomReflectable {
     /// Never the secret.
-    public var description: String { "(secret)" }
+    package var description: String { "(secret)" }
     /// Never the secret.
-    public var customMirror: Mirror { Mirror(self, children: []) }
+    package var customMirror: Mirror { Mirror(self, children: []) }
 }

@@ -1,16 +1,16 @@
-public import Primitives
+package import Primitives
 
 /// What a node found in its data directory when it started: how far it had come with it.
 ///
 /// Both only grow. A directory that is behind what its peers have heard of it is an older copy of itself.
-public struct StoreMark: Hashable, Sendable {
+package struct StoreMark: Hashable, Sendable {
     /// The number of the start before this one.
-    public var incarnation: Incarnation
+    package var incarnation: Incarnation
     /// The last frame of its log.
-    public var frame: UInt64
+    package var frame: UInt64
 
     /// Names how far a directory had come.
-    public init(incarnation: Incarnation, frame: UInt64) {
+    package init(incarnation: Incarnation, frame: UInt64) {
         self.incarnation = incarnation
         self.frame = frame
     }

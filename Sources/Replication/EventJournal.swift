@@ -1,8 +1,8 @@
-public import PeerLink
-public import Primitives
+package import PeerLink
+package import Primitives
 
 /// Something that decides who leads, as this node learned of it.
-public enum JournalEvent: Hashable, Sendable {
+package enum JournalEvent: Hashable, Sendable {
     /// The node is heard: for the first time, again, or as a new process.
     case nodeUp(NodeID, Incarnation)
     /// The node is given up: the groups that it led are to elect.
@@ -33,7 +33,7 @@ public enum JournalEvent: Hashable, Sendable {
 }
 
 /// What a node lacks.
-public enum NodeAlarm: String, Hashable, Sendable {
+package enum NodeAlarm: String, Hashable, Sendable {
     /// Memory.
     case memory
     /// Disk space.
@@ -42,39 +42,39 @@ public enum NodeAlarm: String, Hashable, Sendable {
 
 /// What lately became of a node's peers and leaderships. It is bounded: the newest events push the oldest out. An
 /// election makes two or three of them, a message none.
-public struct EventJournal: Sendable {
+package struct EventJournal: Sendable {
     /// An event with its time.
-    public struct Record: Hashable, Sendable {
+    package struct Record: Hashable, Sendable {
         /// Counts from 1 since the node's start.
-        public let sequence: UInt64
+        package let sequence: UInt64
         /// The tick in which the node learned of it.
-        public let at: Instant
+        package let at: Instant
         /// What happened.
-        public let event: JournalEvent
+        package let event: JournalEvent
     }
 
     /// Events kept, each of 48 bytes; the memory is taken as they come. Room for the elections of five thousand groups.
-    public static let capacity = 16_384
+    package static let capacity = 16_384
 
     private var records = Ring<Record>()
     /// The number of the event that comes next.
-    public private(set) var next: UInt64 = 1
+    package private(set) var next: UInt64 = 1
 
     /// Without events.
-    public init() {}
+    package init() {}
 
     /// The number of the oldest event that is still here; `next` when there is none.
-    public var first: UInt64 { next - UInt64(records.count) }
+    package var first: UInt64 { next - UInt64(records.count) }
 
     /// Adds an event.
-    public mutating func note(_ event: JournalEvent, at now: Instant) {
+    package mutating func note(_ event: JournalEvent, at now: Instant) {
         if records.count == EventJournal.capacity { records.popFirst() }
         records.append(Record(sequence: next, at: now, event: event))
         next += 1
     }
 
     /// The events behind the one of this number that are still here, oldest first.
-    public func records(after sequence: UInt64) -> [Record] {
+    package func records(after sequence: UInt64) -> [Record] {
         guard sequence < next - 1 else { return [] }
         let start = max(first, sequence + 1)
         return (Int(start - first)..<records.count).map { records[$0] }

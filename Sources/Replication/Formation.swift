@@ -1,24 +1,24 @@
-public import Primitives
+package import Primitives
 
 /// What a node tells its peers about its data directory, inside the link's handshake.
-public struct StoreReport: Hashable, Sendable {
+package struct StoreReport: Hashable, Sendable {
     /// The members that founded the cluster, as this store knows them; empty when it never was part of one.
-    public var members: [GroupDescriptor.Member]
+    package var members: [GroupDescriptor.Member]
 
     /// A report of these members.
-    public init(members: [GroupDescriptor.Member]) { self.members = members }
+    package init(members: [GroupDescriptor.Member]) { self.members = members }
 
     /// The store never was part of a cluster.
-    public var isEmpty: Bool { members.isEmpty }
+    package var isEmpty: Bool { members.isEmpty }
 
     /// As a `GroupDescriptor`; no bytes for an empty report.
-    public func encoded() -> Bytes {
+    package func encoded() -> Bytes {
         guard let first = members.first else { return Bytes() }
         return GroupDescriptor(members: members, preferredLeader: first.node).encoded()
     }
 
     /// - Throws: `DecodingFailure` when there are bytes and they are no `GroupDescriptor`.
-    public init(decoding bytes: Bytes) throws(DecodingFailure) {
+    package init(decoding bytes: Bytes) throws(DecodingFailure) {
         members = bytes.isEmpty ? [] : try GroupDescriptor(decoding: bytes).members
     }
 }
@@ -33,9 +33,9 @@ public struct StoreReport: Hashable, Sendable {
 /// Where a peer knows a cluster already, the node is one of its founders and late, or is new to it, or lost its disk:
 /// then it takes no part of its own accord and waits to be taken in. So it can never found a second cluster or vote
 /// with an empty log.
-public struct Formation: Sendable {
+package struct Formation: Sendable {
     /// What to do next.
-    public enum Decision: Hashable, Sendable {
+    package enum Decision: Hashable, Sendable {
         /// Not every configured node has been heard, or the lowest of them is to found the cluster.
         case wait
         /// Create the topology group with these members, of which this store is one.
@@ -51,20 +51,20 @@ public struct Formation: Sendable {
     private var reports: [NodeID: (store: StoreID, report: StoreReport)] = [:]
 
     /// - Parameter configured: all nodes of the configuration, this one included.
-    public init(node: NodeID, store: StoreID, configured: [NodeID]) {
+    package init(node: NodeID, store: StoreID, configured: [NodeID]) {
         self.node = node
         self.store = store
         self.configured = configured.sorted()
     }
 
     /// The nodes that have not reported yet, in order.
-    public var missing: [NodeID] { configured.filter { $0 != node && reports[$0] == nil } }
+    package var missing: [NodeID] { configured.filter { $0 != node && reports[$0] == nil } }
 
     /// The nodes whose stores were empty when they reported, in order: they wait to be told of a cluster, as this one.
-    public var waiting: [NodeID] { configured.filter { reports[$0]?.report.isEmpty ?? false } }
+    package var waiting: [NodeID] { configured.filter { reports[$0]?.report.isEmpty ?? false } }
 
     /// Whom the node waits for and why, for the operator.
-    public var waitingFor: String {
+    package var waitingFor: String {
         let absent = missing.map { "\($0.rawValue)" }.joined(separator: ", ")
         guard let first = configured.first, first != node else {
             return "this node founds the cluster once all configured nodes are there; not linked: \(absent)"
@@ -74,16 +74,16 @@ public struct Formation: Sendable {
     }
 
     /// The link to a peer is gone: what it reported may not be so any more.
-    public mutating func forget(_ peer: NodeID) { reports[peer] = nil }
+    package mutating func forget(_ peer: NodeID) { reports[peer] = nil }
 
     /// A peer said what its store knows; its newest report counts.
-    public mutating func reported(by peer: NodeID, store: StoreID, report: StoreReport) -> Decision {
+    package mutating func reported(by peer: NodeID, store: StoreID, report: StoreReport) -> Decision {
         reports[peer] = (store, report)
         return decision
     }
 
     /// What follows from the reports so far.
-    public var decision: Decision {
+    package var decision: Decision {
         // Members that have joined since the configuration was written know the cluster as well as any.
         for peer in reports.keys.sorted() {
             guard let (_, report) = reports[peer], !report.isEmpty else { continue }

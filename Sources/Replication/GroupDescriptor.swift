@@ -1,12 +1,12 @@
 import LogStore
-public import Primitives
+package import Primitives
 import Raft
 
 /// The members of a group. A `group created` record says who they were first, written before the replica speaks; each
 /// configuration entry who they are from then on.
-public struct GroupDescriptor: Hashable, Sendable {
+package struct GroupDescriptor: Hashable, Sendable {
     /// What a member is there for.
-    public enum Role: UInt8, Hashable, Sendable {
+    package enum Role: UInt8, Hashable, Sendable {
         /// Counts in every quorum.
         case voter = 1
         /// Gets the log and counts for nothing.
@@ -14,18 +14,18 @@ public struct GroupDescriptor: Hashable, Sendable {
     }
 
     /// A member is a node on one data directory: a node with another store is not that member.
-    public struct Member: Hashable, Sendable {
+    package struct Member: Hashable, Sendable {
         /// The node.
-        public var node: NodeID
+        package var node: NodeID
         /// Its data directory.
-        public var store: StoreID
+        package var store: StoreID
         /// Which of the copies that the node has had; see `QueueCopy.since`.
-        public var since: UInt64
+        package var since: UInt64
         /// What it is there for.
-        public var role: Role
+        package var role: Role
 
         /// A node on a data directory.
-        public init(node: NodeID, store: StoreID, since: UInt64 = 0, role: Role = .voter) {
+        package init(node: NodeID, store: StoreID, since: UInt64 = 0, role: Role = .voter) {
             self.node = node
             self.store = store
             self.since = since
@@ -37,21 +37,21 @@ public struct GroupDescriptor: Hashable, Sendable {
     }
 
     /// Voters of one group at most, and so nodes of a cluster: each of them votes on its metadata.
-    public static let voterLimit = RaftLimits.voters
+    package static let voterLimit = RaftLimits.voters
 
     /// Sorted by node.
-    public var members: [Member]
+    package var members: [Member]
     /// The node that should lead first.
-    public var preferredLeader: NodeID
+    package var preferredLeader: NodeID
     /// Of the queue's members (`QueueRecord.membershipRevision`): metadata that know of an older one say nothing about
     /// the group. In the record of a replica's creation it is the copy's `Member.since`.
-    public var revision: UInt64
+    package var revision: UInt64
     /// The group ends with its only member's process: nothing of it has to be on the disk, and what is there means
     /// nothing to the next start.
-    public var isVolatile: Bool
+    package var isVolatile: Bool
 
     /// Members in any order, each node once, 1 to `voterLimit` of them voters.
-    public init(members: [Member], preferredLeader: NodeID, revision: UInt64 = 0, isVolatile: Bool = false) {
+    package init(members: [Member], preferredLeader: NodeID, revision: UInt64 = 0, isVolatile: Bool = false) {
         precondition(!isVolatile || members.count == 1)
         self.revision = revision
         self.members = members.sorted { $0.node < $1.node }
@@ -60,7 +60,7 @@ public struct GroupDescriptor: Hashable, Sendable {
     }
 
     /// The member on a node; nil when it has none.
-    public func member(_ node: NodeID) -> Member? {
+    package func member(_ node: NodeID) -> Member? {
         for member in members where member.node == node { return member }
         return nil
     }
@@ -79,7 +79,7 @@ extension GroupDescriptor {
     /// Version 1, when all members are voters: u8 version, u16 preferred leader, u8 count, then u16 node and u64 high,
     /// u64 low of the store for each member. Version 2: behind each store a u8 role. Version 3: as 1, of a volatile
     /// group. Version 4: as 2, with the u64 revision behind the preferred leader and u64 `since` behind each role.
-    public func encoded() -> Bytes {
+    package func encoded() -> Bytes {
         let isRevised = revision > 0
         let hasRoles = isRevised || members.contains { $0.role != .voter }
         var writer = ByteWriter(capacity: 16 + members.count * 27)
@@ -97,7 +97,7 @@ extension GroupDescriptor {
     }
 
     /// - Throws: `DecodingFailure` for another version, a count outside of the bounds or a node named twice.
-    public init(decoding bytes: Bytes) throws(DecodingFailure) {
+    package init(decoding bytes: Bytes) throws(DecodingFailure) {
         self = try bytes.withUnsafeBytes { buffer throws(DecodingFailure) in
             var reader = ByteReader(buffer)
             return try GroupDescriptor(decoding: &reader)

@@ -1,5 +1,5 @@
-public import LogStore
-public import Primitives
+package import LogStore
+package import Primitives
 import Raft
 
 /// What a store has of a group some of whose members are lost for good, and how the group goes on.
@@ -7,9 +7,9 @@ import Raft
 /// Where the lost ones were a majority, the others can elect nobody. Their notes then say that lost members do not
 /// count any more (`ReplicaNote.losses`): as many of them as leave the survivors a bare majority. So the first election
 /// needs every survivor, and by the usual rule of votes the one that knows most leads. The log itself is not touched.
-public struct GroupLosses: Sendable {
+package struct GroupLosses: Sendable {
     /// How the group goes on.
-    public enum Prospect: Hashable, Sendable {
+    package enum Prospect: Hashable, Sendable {
         /// The survivors are a majority, and elect as always.
         case goesOn
         /// They are not; with ``GroupLosses/record`` written on each of them they are.
@@ -20,28 +20,28 @@ public struct GroupLosses: Sendable {
     }
 
     /// The group.
-    public let group: GroupID
+    package let group: GroupID
     /// Its voters, as far as this store knows; sorted.
-    public let members: [NodeID]
+    package let members: [NodeID]
     /// Those of them that are left; sorted, this node among them.
-    public let survivors: [NodeID]
+    package let survivors: [NodeID]
     /// Of the last entry here.
-    public let lastTerm: Term
+    package let lastTerm: Term
     /// The last entry here; zero without any.
-    public let lastIndex: LogIndex
+    package let lastIndex: LogIndex
     /// Known to be committed here: what a snapshot covers. What is behind it is so where a majority had it.
-    public let committed: LogIndex
+    package let committed: LogIndex
     /// How the group goes on.
-    public let prospect: Prospect
+    package let prospect: Prospect
     /// What lets the survivors go on, to be written while the node does not run; nil when nothing has to be.
-    public let record: LogRecord?
+    package let record: LogRecord?
 
     /// - Parameters:
     ///   - recovered: what the store holds of the group.
     ///   - store: the data directory's identity.
     ///   - lost: the nodes whose data directories are lost for good.
     /// - Returns: nil for a group that none of these nodes votes in, or this store does not.
-    public init?(_ recovered: RecoveredGroup, store: StoreID, lost: Set<NodeID>) {
+    package init?(_ recovered: RecoveredGroup, store: StoreID, lost: Set<NodeID>) {
         guard let created = recovered.created, let founding = try? GroupDescriptor(decoding: created),
             !founding.isVolatile
         else { return nil }

@@ -1,8 +1,8 @@
-public import Primitives
+package import Primitives
 
 /// Where a traced message has got to, in the order in which it usually gets there. The names are those of the
 /// management API.
-public enum TraceStep: String, CaseIterable, Sendable {
+package enum TraceStep: String, CaseIterable, Sendable {
     /// Its publisher's node has read it, and hands it to a queue.
     case received
     /// No queue takes it.
@@ -30,29 +30,29 @@ public enum TraceStep: String, CaseIterable, Sendable {
 }
 
 /// A step of a traced message.
-public struct TraceRecord: Hashable, Sendable {
+package struct TraceRecord: Hashable, Sendable {
     /// Bytes of a trace's name; what is longer is cut.
-    public static let nameLimit = 64
+    package static let nameLimit = 64
 
     /// What the header `x-trace` says.
-    public let trace: String
+    package let trace: String
     /// By the clock of the node that noted it.
-    public let at: Instant
+    package let at: Instant
     /// What happened.
-    public let step: TraceStep
+    package let step: TraceStep
     /// Where it happened.
-    public let vhost: String
+    package let vhost: String
     /// The queue that it happened at; empty where it was none.
-    public let queue: String
+    package let queue: String
     /// The entry of the queue's log that has the message.
-    public var index: LogIndex?
+    package var index: LogIndex?
     /// Whose disk has that entry.
-    public var member: NodeID?
+    package var member: NodeID?
     /// The name of the client's connection; empty for what queues do among themselves.
-    public var connection = ""
+    package var connection = ""
 
     /// A step of which nothing more is to be said.
-    public init(trace: String, at: Instant, step: TraceStep, vhost: String, queue: String = "") {
+    package init(trace: String, at: Instant, step: TraceStep, vhost: String, queue: String = "") {
         self.trace = trace
         self.at = at
         self.step = step
@@ -62,21 +62,21 @@ public struct TraceRecord: Hashable, Sendable {
 }
 
 /// What an event loop lately saw of traced messages. It is bounded: the newest records push the oldest out.
-public struct TraceJournal: Sendable {
+package struct TraceJournal: Sendable {
     /// Records kept; the memory is taken as they come.
-    public static let capacity = 4_096
+    package static let capacity = 4_096
 
     private var ring = Ring<TraceRecord>()
 
     /// Without records.
-    public init() {}
+    package init() {}
 
     /// Adds a record.
-    public mutating func note(_ record: TraceRecord) {
+    package mutating func note(_ record: TraceRecord) {
         if ring.count == TraceJournal.capacity { ring.popFirst() }
         ring.append(record)
     }
 
     /// Oldest first.
-    public var records: [TraceRecord] { (0..<ring.count).map { ring[$0] } }
+    package var records: [TraceRecord] { (0..<ring.count).map { ring[$0] } }
 }

@@ -1,10 +1,10 @@
-public import LogStore
-public import Primitives
-public import QueueClient
-public import Topology
+package import LogStore
+package import Primitives
+package import QueueClient
+package import Topology
 
 /// What a node tells its event loops, in the order in which it learned it.
-public enum NodeNews: Sendable {
+package enum NodeNews: Sendable {
     /// Some time has passed.
     case tick(Instant)
     /// A group has another leader, or none that is known.
@@ -34,7 +34,7 @@ public enum NodeNews: Sendable {
 
 extension ShardOutput {
     /// What the tick brought for the event loops.
-    public func forEachNews(_ take: (NodeNews) -> Void) {
+    package func forEachNews(_ take: (NodeNews) -> Void) {
         for (group, leader, term) in leaderChanges { take(.leaderChanged(group, leader, term)) }
         if !topologySteps.isEmpty { take(.topologyStepped(topologySteps)) }
         if !topologyApplied.isEmpty { take(.topologyApplied(topologyApplied)) }

@@ -24,8 +24,8 @@ struct Origin {
 
 extension Shard {
     /// What this start read for each group.
-    public var recovery: RecoveryLedger { origin.recovery }
+    package var recovery: RecoveryLedger { origin.recovery }
     /// See `holdBack`.
-    public var isHeldBack: Bool { origin.isHeldBack }
+    package var isHeldBack: Bool { origin.isHeldBack }
     var mayVote: Bool { origin.mayVote }
 }

@@ -5,7 +5,7 @@ package import Primitives
 ///     u8 kind, u64 group, u32 length, content
 ///
 /// The link has checked the payload's CRC32C; lengths are still never trusted.
-public enum PeerMessageKind: UInt8, Sendable {
+package enum PeerMessageKind: UInt8, Sendable {
     /// A `RaftMessage`; behind an append, its encoded entries.
     case raft = 1
     /// A `ClientMessage` from a gateway to the leader of the group.

@@ -1,4 +1,4 @@
-public import Primitives
+package import Primitives
 
 /// The other nodes: what is known of each, and what it is to be sent.
 struct Peers {
@@ -37,5 +37,5 @@ final class OutboxBox {
 
 extension Shard {
     /// All other nodes of the cluster, in order; those that are configured while it is not known.
-    public var peerNodes: [NodeID] { peers.nodes }
+    package var peerNodes: [NodeID] { peers.nodes }
 }

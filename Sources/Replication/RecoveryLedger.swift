@@ -1,28 +1,28 @@
 package import LogStore
-public import Primitives
+package import Primitives
 
 /// What recovery read of one group, and how the replica got on with it: 64 bytes.
-public struct GroupRecovery: Hashable, Sendable {
+package struct GroupRecovery: Hashable, Sendable {
     /// Whose log it is.
-    public let group: GroupID
+    package let group: GroupID
     /// The last entry that the snapshot found covers; zero without one.
-    public let snapshotIndex: LogIndex
+    package let snapshotIndex: LogIndex
     /// The last entry found, or the snapshot's: what must be applied.
-    public let lastIndex: LogIndex
+    package let lastIndex: LogIndex
     /// Bytes of the entries found.
-    public let entryBytes: UInt64
+    package let entryBytes: UInt64
     /// Entries found, those below the snapshot that it refers to included.
-    public let entries: UInt32
+    package let entries: UInt32
     /// Bytes of the snapshot, as they stand on the disk.
-    public let snapshotBytes: UInt32
+    package let snapshotBytes: UInt32
     /// Entries that the snapshot refers to and that were not found.
-    public let missing: UInt32
+    package let missing: UInt32
     /// Entries whose bytes are damaged.
-    public let damaged: UInt32
+    package let damaged: UInt32
     /// Entries that came from other members since.
-    public fileprivate(set) var repaired: UInt32 = 0
+    package fileprivate(set) var repaired: UInt32 = 0
     /// Entries applied until all that was found was applied.
-    public fileprivate(set) var replayed: UInt32 = 0
+    package fileprivate(set) var replayed: UInt32 = 0
     /// Milliseconds; the highest number while it is not applied.
     private var caughtUpMilliseconds = UInt32.max
     /// Zero for none.
@@ -40,11 +40,11 @@ public struct GroupRecovery: Hashable, Sendable {
     }
 
     /// Whether everything that was found is applied.
-    public var isCaughtUp: Bool { caughtUpMilliseconds < .max }
+    package var isCaughtUp: Bool { caughtUpMilliseconds < .max }
     /// How long after the store was open that was; nil before.
-    public var caughtUpAfter: Interval? { isCaughtUp ? .milliseconds(UInt64(caughtUpMilliseconds)) : nil }
+    package var caughtUpAfter: Interval? { isCaughtUp ? .milliseconds(UInt64(caughtUpMilliseconds)) : nil }
     /// Who led then and so said what is committed; nil when nothing had to be applied.
-    public var leader: NodeID? { leaderNumber == 0 ? nil : NodeID(leaderNumber) }
+    package var leader: NodeID? { leaderNumber == 0 ? nil : NodeID(leaderNumber) }
 
     fileprivate mutating func catchUp(after time: Interval, leader: NodeID?) {
         caughtUpMilliseconds = UInt32(clamping: min(time.nanoseconds / 1_000_000, UInt64(UInt32.max - 1)))
@@ -53,9 +53,9 @@ public struct GroupRecovery: Hashable, Sendable {
 }
 
 /// What this start read for each group, and when the group had caught up.
-public struct RecoveryLedger: Sendable {
+package struct RecoveryLedger: Sendable {
     /// Ascending by group.
-    public private(set) var groups: [GroupRecovery]
+    package private(set) var groups: [GroupRecovery]
     private let start: Instant
 
     /// - Parameters:
@@ -67,7 +67,7 @@ public struct RecoveryLedger: Sendable {
     }
 
     /// What is known of a group; nil for one that this start did not find.
-    public subscript(group: GroupID) -> GroupRecovery? { place(of: group).map { groups[$0] } }
+    package subscript(group: GroupID) -> GroupRecovery? { place(of: group).map { groups[$0] } }
 
     package mutating func repaired(_ group: GroupID) {
         if let place = place(of: group) { groups[place].repaired &+= 1 }

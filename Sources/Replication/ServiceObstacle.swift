@@ -1,7 +1,7 @@
-public import Primitives
+package import Primitives
 
 /// Why a node does not serve clients as it should.
-public enum ServiceObstacle: Hashable, Sendable {
+package enum ServiceObstacle: Hashable, Sendable {
     /// The cluster's metadata are not here, or are older than this start of the node.
     case metadataBehind
     /// The metadata have no leader, or one that this node does not reach.
@@ -22,7 +22,7 @@ public enum ServiceObstacle: Hashable, Sendable {
     case olderCopy
 
     /// An election, or a link that is made anew, may be all that there is to it.
-    public var mayPass: Bool {
+    package var mayPass: Bool {
         switch self {
         case .noMetadataLeader, .cutOff: true
         case .metadataBehind, .notTakenIn, .refilling, .late, .voteless, .recordsLost, .olderCopy: false
@@ -31,16 +31,16 @@ public enum ServiceObstacle: Hashable, Sendable {
 }
 
 /// How far a node is that lost its data directory.
-public struct RejoinProgress: Hashable, Sendable {
+package struct RejoinProgress: Hashable, Sendable {
     /// Replicated queues that should have a copy here.
-    public var queues: Int
+    package var queues: Int
     /// Those that have it: it votes in the queue's group.
-    public var whole: Int
+    package var whole: Int
     /// Queues whose only copy was in the lost directory, ascending: there is nobody to fill it again.
-    public var orphans: [GroupID]
+    package var orphans: [GroupID]
 
     /// Counts queues.
-    public init(queues: Int, whole: Int, orphans: [GroupID] = []) {
+    package init(queues: Int, whole: Int, orphans: [GroupID] = []) {
         self.queues = queues
         self.whole = whole
         self.orphans = orphans

@@ -1,4 +1,4 @@
-public import Primitives
+package import Primitives
 import Topology
 
 /// A question about the copies of the metadata, which the cluster's nodes apply one after the other.
@@ -41,7 +41,7 @@ extension Shard {
     ///
     /// - Returns: the question's number in `ShardOutput.metadataAnswers`; the answer is false when nobody could tell in
     ///   time.
-    public func confirmMetadata(now: Instant) -> UInt64 {
+    package func confirmMetadata(now: Instant) -> UInt64 {
         self.now = now
         let patience = metadata.questions.isLeaderSilent ? Shard.shortPatience : Shard.certaintyPatience
         return open(MetadataQuestion(index: nil, behind: [], deadline: now + patience)) { askLeader($0) }
@@ -50,7 +50,7 @@ extension Shard {
     /// Asks whether the nodes that are heard have applied all metadata that are applied here.
     ///
     /// - Returns: the question's number in `ShardOutput.metadataAnswers`; the answer is false when one did not in time.
-    public func awaitFollowers(now: Instant) -> UInt64 {
+    package func awaitFollowers(now: Instant) -> UInt64 {
         self.now = now
         let others = Set(peerNodes.filter { isUp($0) && isLinked($0) && knowsQuestions($0) })
         let question = MetadataQuestion(

@@ -1,5 +1,5 @@
-public import Primitives
-public import QueueClient
+package import Primitives
+package import QueueClient
 import QuorumQueue
 import Raft
 import Topology
@@ -37,7 +37,7 @@ struct SessionExpiry {
 // The leader's side of the queue clients, here and on other nodes.
 extension Shard {
     /// A message of this node's own queue client.
-    public func receive(_ message: ClientMessage, group: GroupID, now: Instant) {
+    package func receive(_ message: ClientMessage, group: GroupID, now: Instant) {
         self.now = now
         receive(message, group: group, from: node)
     }
@@ -61,14 +61,14 @@ extension Shard {
 
     /// Bytes of this node's queue clients' commands that may be forwarded to a leader in this tick, without bound when
     /// it is here; nil while the link has more than it can take.
-    public func commandRoom(to leader: NodeID) -> Int? {
+    package func commandRoom(to leader: NodeID) -> Int? {
         guard let peer = peers[leader], let box = peers.outboxes[leader] else { return Int.max }
         if peer.isBackedUp { return nil }
         return peer.isAppendsTurn ? 0 : max(0, configuration.tickBytesLimit - box.outbox.byteCount)
     }
 
     /// Sends this node's queue client's message to a leader elsewhere.
-    public func forward(_ message: ClientMessage, group: GroupID, to leader: NodeID) {
+    package func forward(_ message: ClientMessage, group: GroupID, to leader: NodeID) {
         peers.outboxes[leader]?.outbox.append(.client, group: group, sizeHint: message.sizeHint) {
             message.encode(into: &$0)
         }
@@ -76,7 +76,7 @@ extension Shard {
 
     /// Who leads a group, as far as this node knows, and in which term. For a group without a replica here, of which
     /// nobody has told: one of its members that is up, who will know, in term 0.
-    public func leader(of group: GroupID) -> (node: NodeID?, term: Term) {
+    package func leader(of group: GroupID) -> (node: NodeID?, term: Term) {
         if let replica = replicas[group] { return (replica.knownLeader, replica.raft.term) }
         if let distant = elections.distantLeaders[group], isUp(distant.node) { return (distant.node, distant.term) }
         let members = topology.queue(group: group)?.members ?? []
@@ -84,7 +84,7 @@ extension Shard {
     }
 
     /// Whether a node is heard; true for this one.
-    public func isUp(_ other: NodeID) -> Bool { other == node || peers[other]?.isUp ?? false }
+    package func isUp(_ other: NodeID) -> Bool { other == node || peers[other]?.isUp ?? false }
 
     private func refuse(_ message: ClientMessage, group: GroupID) {
         var answers: [(GatewayID, LeaderMessage)] = []
@@ -233,7 +233,7 @@ extension Shard {
     }
 
     /// The link to a peer has more than it can take, or can take more again: deliveries to it wait or go on.
-    public func setBackedUp(_ peer: NodeID, _ isBackedUp: Bool, now: Instant) {
+    package func setBackedUp(_ peer: NodeID, _ isBackedUp: Bool, now: Instant) {
         self.now = now
         guard peers[peer]?.isBackedUp ?? isBackedUp != isBackedUp else { return }
         peers[peer]?.isBackedUp = isBackedUp

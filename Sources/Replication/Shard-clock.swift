@@ -1,4 +1,4 @@
-public import Primitives
+package import Primitives
 
 // The time of entries: that of most nodes' clocks, and for each group never before its newest entry.
 extension Shard {
@@ -30,7 +30,7 @@ extension Shard {
     }
 
     /// A peer's heartbeat says what its clock says; nil when it is of an older version.
-    public func received(_ wall: WallTime?, sequence: UInt64, from node: NodeID, now: Instant) {
+    package func received(_ wall: WallTime?, sequence: UInt64, from node: NodeID, now: Instant) {
         self.now = now
         guard peers[node] != nil else { return }
         let wasKnown = clock.isKnown
@@ -54,5 +54,5 @@ extension Shard {
     }
 
     /// Milliseconds that this node's clock is ahead of most nodes' clocks; negative when it is behind.
-    public var clockError: Int64 { clock.error }
+    package var clockError: Int64 { clock.error }
 }

@@ -1,12 +1,12 @@
 import Primitives
 import Raft
-public import Topology
+package import Topology
 
 // What the cluster does not do before all of its nodes know it.
 extension Shard {
     /// Why the cluster cannot do this yet: nodes of it that run an older release, or may do so. Nil when this node
     /// knows of none: then no leader gets a command that it does not understand.
-    public func obstacle(to feature: ClusterFeature) -> String? {
+    package func obstacle(to feature: ClusterFeature) -> String? {
         guard !topology.isEnabled(feature) else { return nil }
         let others = clusterMembers.filter { $0 != node }
         let older = others.filter { peers[$0]?.featureLevel.map { $0 < feature.level } ?? false }

@@ -1,9 +1,9 @@
 import LogStore
-public import Primitives
+package import Primitives
 import QuorumQueue
 
 /// What became of a question about an image.
-public enum QueueImageAnswer: Sendable {
+package enum QueueImageAnswer: Sendable {
     /// The image is there, with so many messages.
     case opened(UInt64, messages: Int)
     case part(QueueImagePart)
@@ -14,19 +14,19 @@ public enum QueueImageAnswer: Sendable {
 }
 
 /// Messages of an image.
-public struct QueueImagePart: Sendable {
+package struct QueueImagePart: Sendable {
     /// A message as the queue keeps it.
-    public struct Message: Sendable {
+    package struct Message: Sendable {
         /// Its body.
-        public let body: Bytes
+        package let body: Bytes
         /// See `LiveStretch.due`.
-        public let due: WallTime
+        package let due: WallTime
     }
 
     /// In the order in which they were published.
-    public var messages: [Message] = []
+    package var messages: [Message] = []
     /// Where the next part begins; nil behind the last.
-    public var next: Int?
+    package var next: Int?
 }
 
 /// The messages of a queue as they were at one moment. While somebody reads it, the queue goes on, and no snapshot of
@@ -63,7 +63,7 @@ extension Shard {
     /// an earlier one.
     ///
     /// - Returns: names the image, and the answer in `ShardOutput.images`.
-    public func openImage(of group: GroupID, now: Instant) -> UInt64 {
+    package func openImage(of group: GroupID, now: Instant) -> UInt64 {
         self.now = now
         guard let replica = replicas[group], replica.isServing, replica.queue != nil else {
             return refuseImage(nextQuestion())
@@ -85,7 +85,7 @@ extension Shard {
     ///
     /// - Parameter place: 0, or `next` of the part before.
     /// - Returns: names the answer in `ShardOutput.images`.
-    public func readImage(_ id: UInt64, of group: GroupID, from place: Int, now: Instant) -> UInt64 {
+    package func readImage(_ id: UInt64, of group: GroupID, from place: Int, now: Instant) -> UInt64 {
         self.now = now
         let question = nextQuestion()
         guard let replica = replicas[group], let image = replica.queue?.image, image.id == id,

@@ -1,5 +1,5 @@
 import Primitives
-public import QuorumQueue
+package import QuorumQueue
 import Raft
 
 /// What a shard writes down for people; nothing that it does depends on it.
@@ -13,29 +13,29 @@ struct Reports {
 
 extension Shard {
     /// What lately became of the peers and of this node's leaderships.
-    public internal(set) var journal: EventJournal {
+    package internal(set) var journal: EventJournal {
         get { reports.journal }
         _modify { yield &reports.journal }
     }
     /// What traced messages came to in the queues that this node leads.
-    public var traces: TraceJournal { reports.traces }
+    package var traces: TraceJournal { reports.traces }
     /// How long commits and elections took.
-    public var times: ShardTimes { reports.times }
+    package var times: ShardTimes { reports.times }
     /// Damage met so far.
-    public var repairs: RepairTotals { reports.repairs }
+    package var repairs: RepairTotals { reports.repairs }
     /// Messages that left queues which this node led, other than by an acknowledgement.
-    public var departures: (quorum: QueueEndings, classic: QueueEndings) { reports.departures }
+    package var departures: (quorum: QueueEndings, classic: QueueEndings) { reports.departures }
 }
 
 // What the journal is told.
 extension Shard {
     /// Groups that had a leader and know none now; after a start all that were found, until theirs is known.
-    public var leaderlessGroups: Int { elections.leaderless.count }
+    package var leaderlessGroups: Int { elections.leaderless.count }
 
     func note(_ event: JournalEvent) { reports.journal.note(event, at: now) }
 
     /// An alarm of this node.
-    public func note(_ alarm: NodeAlarm, isRaised: Bool) {
+    package func note(_ alarm: NodeAlarm, isRaised: Bool) {
         note(isRaised ? .alarmRaised(alarm) : .alarmCleared(alarm))
     }
 

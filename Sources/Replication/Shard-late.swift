@@ -6,7 +6,7 @@ import Raft
 extension Shard {
     /// Copies here that lack much of what is committed, or all that was while this node was down. Those whose group has
     /// no majority now are not among them: nobody could bring them what they lack.
-    public var lateCopies: Int {
+    package var lateCopies: Int {
         groups.count { group in
             guard let replica = replicas[group], copies.late.contains(group) || isBehind(replica) else { return false }
             return replica.isVoter && !replica.isVolatile && hearsMajority(replica)

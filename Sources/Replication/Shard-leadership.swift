@@ -1,4 +1,4 @@
-public import Primitives
+package import Primitives
 import Raft
 import Topology
 
@@ -17,11 +17,11 @@ struct Elections {
 // Leaderships that are handed over while the node goes on: for maintenance, and back to who should have them.
 extension Shard {
     /// This node hands its leaderships over and takes none, unless there is nobody else.
-    public var isDraining: Bool { elections.isDraining }
+    package var isDraining: Bool { elections.isDraining }
 
     /// Hands every leadership over, and leaves them to others until `revive`. Call again until `ledGroups` is 0 or
     /// patience ends.
-    public func handOver(now: Instant) {
+    package func handOver(now: Instant) {
         self.now = now
         elections.isDraining = true
         for replica in allReplicas where replica.isLeader { handOver(replica) }
@@ -32,7 +32,7 @@ extension Shard {
     }
 
     /// Takes leaderships again after `handOver`.
-    public func revive(now: Instant) {
+    package func revive(now: Instant) {
         self.now = now
         guard isDraining else { return }
         elections.isDraining = false
@@ -40,7 +40,7 @@ extension Shard {
     }
 
     /// Groups with other members that this node leads.
-    public var ledGroups: Int { allReplicas.count { $0.isLeader && !$0.isAlone } }
+    package var ledGroups: Int { allReplicas.count { $0.isLeader && !$0.isAlone } }
 
     /// The voter that would go on best, of those that are to stay.
     func bestSuccessor(of replica: Replica, among intention: GroupDescriptor? = nil) -> NodeID? {
@@ -76,7 +76,7 @@ extension Shard {
 
     /// Tells the other nodes that this one has come back without having been away: what it should lead goes back to it
     /// as to one that was.
-    public func reclaimLeaderships(now: Instant) {
+    package func reclaimLeaderships(now: Instant) {
         self.now = now
         // News of no leadership. A release that sees no more in them than that has nothing to do.
         guard topology.isEnabled(.membership) else { return }

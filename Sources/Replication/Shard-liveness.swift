@@ -1,16 +1,16 @@
-public import PeerLink
-public import Primitives
+package import PeerLink
+package import Primitives
 import QueueClient
 import QuorumQueue
 import Raft
-public import Topology
+package import Topology
 
 // What the shard makes of the news about other nodes: elections, quorum checks, campaigns, the sweep.
 extension Shard {
     // MARK: Verdicts
 
     /// The data connection to a peer stands; its handshake said who it is, and what its release knows.
-    public func linkUp(_ identity: PeerIdentity, knowing level: FeatureLevel = .newest, now: Instant) {
+    package func linkUp(_ identity: PeerIdentity, knowing level: FeatureLevel = .newest, now: Instant) {
         self.now = now
         let node = identity.node
         guard peers[node] != nil else { return }
@@ -53,7 +53,7 @@ extension Shard {
     }
 
     /// The data connection to a peer is gone; what was on its way may be lost.
-    public func linkDown(_ node: NodeID, now: Instant) {
+    package func linkDown(_ node: NodeID, now: Instant) {
         self.now = now
         guard peers[node] != nil else { return }
         peers[node]?.isLinked = false
@@ -73,7 +73,7 @@ extension Shard {
     }
 
     /// A node is heard: for the first time, again, or as a new process.
-    public func nodeUp(_ node: NodeID, _ incarnation: Incarnation, now: Instant) {
+    package func nodeUp(_ node: NodeID, _ incarnation: Incarnation, now: Instant) {
         self.now = now
         guard peers[node] != nil else { return }
         let isNewProcess = peers[node]?.incarnation.map { $0 < incarnation } ?? false
@@ -96,7 +96,7 @@ extension Shard {
 
     /// A node should lose its leaderships. All groups that it led elect at once, those with recent traffic first.
     /// - Parameter hasEnded: its connections were ended on its side, or it said farewell.
-    public func nodeSuspected(_ node: NodeID, hasEnded: Bool = false, now: Instant) {
+    package func nodeSuspected(_ node: NodeID, hasEnded: Bool = false, now: Instant) {
         self.now = now
         guard peers[node] != nil else { return }
         if hasEnded { peers[node]?.end = .alleged }
@@ -116,7 +116,7 @@ extension Shard {
     }
 
     /// This node stood still for so long that others may have replaced it: it drops every leadership it cannot confirm.
-    public func nodeStalled(now: Instant) {
+    package func nodeStalled(now: Instant) {
         self.now = now
         for replica in allReplicas where replica.isLeader && !replica.isAlone {
             step(replica) { $0.quorumLost(into: &$1) }
@@ -294,7 +294,7 @@ extension Shard {
     // MARK: Digests
 
     /// The digest to put into heartbeats to a peer: over the groups that this node leads and the peer follows.
-    public func ledDigest(for peer: NodeID) -> UInt64 { peers[peer]?.ledDigest ?? 0 }
+    package func ledDigest(for peer: NodeID) -> UInt64 { peers[peer]?.ledDigest ?? 0 }
 
     /// How long two digests may differ before they are compared group by group: leadership may just be changing.
     private static let mismatchPatience = Interval.milliseconds(250)
@@ -302,7 +302,7 @@ extension Shard {
     /// A peer's heartbeat carried this digest of the groups it leads with this node as a member. When it differs from
     /// what is believed here for a while, the groups are compared one by one: a leadership that ended unheard is found
     /// although its node lives.
-    public func received(digest: UInt64, from node: NodeID, now: Instant) {
+    package func received(digest: UInt64, from node: NodeID, now: Instant) {
         self.now = now
         guard let peer = peers[node], !peer.isForeign else { return }
         let patience = peer.isLinked ? Shard.mismatchPatience : Shard.mismatchPatience * 8

@@ -53,7 +53,7 @@ extension Shard {
 
     /// This start goes by an older copy of its data directory, as an operator wants it: whoever was not put back, or
     /// less far, has more, and leads.
-    public func startsOnAcceptedCopy() {
+    package func startsOnAcceptedCopy() {
         origin.isOnAcceptedCopy = true
         // A group that is alone here may have got other members since.
         for group in groups where replicas[group]?.isVolatile == false { copies.late.insert(group) }

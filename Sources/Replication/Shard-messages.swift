@@ -1,11 +1,11 @@
-public import Primitives
+package import Primitives
 import QueueClient
-public import QuorumQueue
+package import QuorumQueue
 
 // What arrives over the peer links.
 extension Shard {
     /// A payload of a peer. A malformed message ends the payload; the caller resets the link when false is returned.
-    public func receive(_ payload: Bytes, from node: NodeID, now: Instant) -> Bool {
+    package func receive(_ payload: Bytes, from node: NodeID, now: Instant) -> Bool {
         self.now = now
         guard let peer = peers[node], !peer.isForeign, !peer.isOverruled else { return true }
         var reader = PeerPayloadReader(payload)
@@ -51,7 +51,7 @@ extension Shard {
     }
 
     /// Sends bytes to the broker of another node's event loop.
-    public func sendToGateway(_ gateway: GatewayID, _ payload: Bytes) {
+    package func sendToGateway(_ gateway: GatewayID, _ payload: Bytes) {
         let isFirst = gateway.shard == 0
         peers.outboxes[gateway.node]?.outbox.append(
             isFirst ? .gateway : .gatewayToLoop, group: .topology, sizeHint: payload.count

@@ -1,22 +1,22 @@
-public import Primitives
+package import Primitives
 import Topology
 
 // Which nodes are in the cluster.
 extension Shard {
     /// The data directory that the cluster knows a node with, as far as this node knows.
-    public func clusterStore(of node: NodeID) -> StoreID? {
+    package func clusterStore(of node: NodeID) -> StoreID? {
         if let store = topology.store(of: node) { return store }
         return topology.isForgotten(node) ? nil : founders.first { $0.node == node }?.store
     }
 
     /// The nodes of the cluster, this one included, as far as it knows; sorted.
-    public var clusterMembers: [NodeID] {
+    package var clusterMembers: [NodeID] {
         let founding = founders.map(\.node).filter { !topology.isForgotten($0) }
         return Set(founding + topology.members).sorted()
     }
 
     /// Takes a node for one to talk with.
-    public func addPeer(_ peer: NodeID) {
+    package func addPeer(_ peer: NodeID) {
         guard peer != node, peers[peer] == nil else { return }
         peers.add(peer)
         clock.size = peerNodes.count + 1

@@ -1,50 +1,50 @@
-public import Primitives
-public import QuorumQueue
+package import Primitives
+package import QuorumQueue
 import Raft
 
 /// What this node knows of one group.
-public struct GroupStatus: Hashable, Sendable {
+package struct GroupStatus: Hashable, Sendable {
     /// The group.
-    public var group: GroupID
+    package var group: GroupID
     /// The leader, as far as this node knows.
-    public var leader: NodeID?
+    package var leader: NodeID?
     /// All members, in order.
-    public var members: [NodeID]
+    package var members: [NodeID]
     /// The term of this replica.
-    public var term: Term
+    package var term: Term
     /// The last index of its log.
-    public var lastIndex: LogIndex
+    package var lastIndex: LogIndex
     /// The last index that it knows to be committed.
-    public var commit: LogIndex
+    package var commit: LogIndex
     /// The last index that its state machine has seen.
-    public var applied: LogIndex
+    package var applied: LogIndex
     /// Of a queue, as far as applied here.
-    public var messagesReady: Int
+    package var messagesReady: Int
     /// Messages that consumers hold.
-    public var messagesUnacknowledged: Int
+    package var messagesUnacknowledged: Int
     /// Messages that wait for their time.
-    public var messagesDelayed: Int
+    package var messagesDelayed: Int
     /// Dead letters: to be published elsewhere, or kept because they failed too often.
-    public var messagesDead: Int
+    package var messagesDead: Int
     /// Attached consumers.
-    public var consumers: Int
+    package var consumers: Int
     /// How often a message may fail; nil for ever.
-    public var deliveryLimit: Int?
+    package var deliveryLimit: Int?
     /// Messages that came and went, as far as applied here and since this node started.
-    public var traffic: QueueTraffic
+    package var traffic: QueueTraffic
     /// The same a second, lately.
-    public var rates: QueueRates
+    package var rates: QueueRates
     /// The last index that is on this node's disk.
-    public var durable: LogIndex
+    package var durable: LogIndex
     /// The last index that the newest snapshot covers.
-    public var snapshot: LogIndex
+    package var snapshot: LogIndex
     /// How long the last entry took to its commit that was timed; zero on followers.
-    public var commitTime: Interval
+    package var commitTime: Interval
 }
 
 extension Shard {
     /// The state of a group's replica here; nil when there is none.
-    public func status(of group: GroupID) -> GroupStatus? {
+    package func status(of group: GroupID) -> GroupStatus? {
         guard let replica = replicas[group] else { return nil }
         let buried = replica.queue?.machine.messagesBeingBuried ?? 0
         let sample = replica.queue?.sample ?? QueueSample()
@@ -63,5 +63,5 @@ extension Shard {
     }
 
     /// The nodes that are heard, this one included, ascending.
-    public var liveNodes: [NodeID] { ([node] + peerNodes.filter { peers[$0]?.isUp ?? false }).sorted() }
+    package var liveNodes: [NodeID] { ([node] + peerNodes.filter { peers[$0]?.isUp ?? false }).sorted() }
 }

@@ -1,5 +1,5 @@
-public import LogStore
-public import Primitives
+package import LogStore
+package import Primitives
 import QueueClient
 import QuorumQueue
 package import Raft
@@ -289,7 +289,7 @@ extension Shard {
     // MARK: The node log's answers
 
     /// Records became durable.
-    public func logCompleted(_ completions: [LogCompletion], now: Instant) {
+    package func logCompleted(_ completions: [LogCompletion], now: Instant) {
         self.now = now
         for completion in completions {
             for location in completion.locations { note(location) }

@@ -1,5 +1,5 @@
-public import LogStore
-public import Primitives
+package import LogStore
+package import Primitives
 
 /// A read that is under way.
 struct PendingRead {
@@ -54,7 +54,7 @@ extension Shard {
     }
 
     /// Entries were read, or could not be.
-    public func readCompleted(_ id: UInt64, _ result: Result<[Entry], EntryReadFailure>, now: Instant) {
+    package func readCompleted(_ id: UInt64, _ result: Result<[Entry], EntryReadFailure>, now: Instant) {
         self.now = now
         guard let pending = readBack.pending.removeValue(forKey: id) else { return }
         if pending.purpose == .verification { return verified(result) }

@@ -3,16 +3,16 @@ import Primitives
 import Raft
 
 /// Damage that a shard has met since the start.
-public struct RepairTotals: Hashable, Sendable {
+package struct RepairTotals: Hashable, Sendable {
     /// Entries whose bytes were not the entry's, found by recovery, a read or the scrub.
-    public var found = 0
+    package var found = 0
     /// Entries that came from other members since.
-    public var repaired = 0
+    package var repaired = 0
     /// Records beside the entries that were damaged and written again.
-    public var rewritten = 0
+    package var rewritten = 0
 
     /// None.
-    public init() {}
+    package init() {}
 }
 
 /// The entries of a replica whose bytes this disk does not have any more, and that other members are asked for.

@@ -1,11 +1,11 @@
-public import LogStore
-public import Primitives
+package import LogStore
+package import Primitives
 
 // The scrub of the node log met damage. What is needed of it is written again: entries from other members' copies,
 // everything else from what the running node knows.
 extension Shard {
     /// Damage in a cold segment. To be called in the order of the node log's completions.
-    public func scrubbed(_ report: ScrubReport, now: Instant) {
+    package func scrubbed(_ report: ScrubReport, now: Instant) {
         self.now = now
         for location in report.entries { noteDamage(at: location) }
         for record in report.records {

@@ -1,4 +1,4 @@
-public import Primitives
+package import Primitives
 import Raft
 import Topology
 
@@ -11,7 +11,7 @@ extension Shard {
     /// An answer of nil says that every copy that was lost with an earlier data directory is whole again, and that the
     /// others have what was committed while the node was down: by it people stop nodes and replace disks one after the
     /// other. It costs the same with any number of queues, but for a node that comes back.
-    public var serviceObstacle: ServiceObstacle? {
+    package var serviceObstacle: ServiceObstacle? {
         if isHeldBack { return .olderCopy }
         // A start tells of the past first. Once it has come to itself, every queue of before has its replica here.
         guard let metadata = replicas[.topology], isMetadataCurrent else { return .metadataBehind }
@@ -31,7 +31,7 @@ extension Shard {
     }
 
     /// Copies here that should vote, and do not as their logs are in doubt.
-    public var votelessCopies: Int {
+    package var votelessCopies: Int {
         copies.voteless.count { group in
             replicas[group]?.isVoter ?? false
                 || topology.queue(group: group)?.copy(on: node).map { !$0.isLeaving } ?? false
@@ -39,7 +39,7 @@ extension Shard {
     }
 
     /// Whether the data connection to another node stands.
-    public func isLinked(_ other: NodeID) -> Bool { peers[other]?.isLinked ?? false }
+    package func isLinked(_ other: NodeID) -> Bool { peers[other]?.isLinked ?? false }
 
     /// Whether a node is heard, and can be sent something; true for this one.
     private func reaches(_ other: NodeID) -> Bool { other == node || isUp(other) && isLinked(other) }
@@ -68,7 +68,7 @@ extension Shard {
     // MARK: Quorum
 
     /// The groups that would be without a majority if this node stopped, ascending.
-    public var groupsThatNeedThisNode: [GroupID] { groupsThatNeedThisNode(apart: [:]) }
+    package var groupsThatNeedThisNode: [GroupID] { groupsThatNeedThisNode(apart: [:]) }
 
     /// The groups that would be without a majority if this node stopped, ascending. Of the other voters those count
     /// that are heard and linked, on the data directories that they are known with: one that is merely heard takes no
@@ -76,7 +76,7 @@ extension Shard {
     ///
     /// - Parameter apart: nodes with whom a node is not linked, by that node, both ways: whoever leads then has to
     ///   reach a majority.
-    public func groupsThatNeedThisNode(apart: [NodeID: Set<NodeID>]) -> [GroupID] {
+    package func groupsThatNeedThisNode(apart: [NodeID: Set<NodeID>]) -> [GroupID] {
         groups.filter { group in
             guard let replica = replicas[group], !replica.isVolatile else { return false }
             // The others may still go by the members of before.

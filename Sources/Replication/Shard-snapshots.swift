@@ -1,5 +1,5 @@
-public import LogStore
-public import Primitives
+package import LogStore
+package import Primitives
 import Raft
 
 /// A snapshot of this replica's own, on its way to the disk.
@@ -124,12 +124,12 @@ extension Shard {
 
     /// Which of these entries are needed, for the node log's reclamation. To be asked behind a flush: what is dead here
     /// must be dead by the log's records, too.
-    public func isLive(_ locations: [EntryLocation]) -> [Bool] {
+    package func isLive(_ locations: [EntryLocation]) -> [Bool] {
         locations.map { replicas[$0.group]?.needs($0) ?? origin.undescribed[$0.group]?.needs($0) ?? false }
     }
 
     /// Copies of entries became durable; the originals are given up.
-    public func relocated(_ relocations: [Relocation], now: Instant) {
+    package func relocated(_ relocations: [Relocation], now: Instant) {
         self.now = now
         for relocation in relocations {
             let (from, to) = (relocation.from, relocation.to)

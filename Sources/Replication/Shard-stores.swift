@@ -1,12 +1,12 @@
-public import PeerLink
-public import Primitives
+package import PeerLink
+package import Primitives
 import Raft
 import Topology
 
 // The data directories of nodes: lost, replaced, away for a time, or put back to an older copy.
 
 /// What is to become of a node that wants to be linked.
-public enum StoreVerdict: Hashable, Sendable {
+package enum StoreVerdict: Hashable, Sendable {
     case welcome
     /// Its data directory is an older copy of itself. The cluster's metadata have a leader without it, so the node can
     /// be given everything anew.
@@ -184,7 +184,7 @@ extension Shard {
     }
 
     /// The node whose data directory this one is, as far as it says so itself; nil for one that belongs to nobody yet.
-    public var storeOwner: NodeID? {
+    package var storeOwner: NodeID? {
         let members = configurations(of: .topology).flatMap(\.descriptor.members) + founders
         return topology.owner(of: store) ?? members.first { $0.store == store }?.node
     }
@@ -192,7 +192,7 @@ extension Shard {
     // MARK: Older copies
 
     /// A peer's heartbeat said how far its log is durable.
-    public func heard(_ identity: PeerIdentity, frame: UInt64) { stores.memory.heard(identity, frame: frame) }
+    package func heard(_ identity: PeerIdentity, frame: UInt64) { stores.memory.heard(identity, frame: frame) }
 
     /// Whether the cluster looks after data directories. The metadata of a start may not be far enough yet to say so.
     private var watchesStores: Bool { topology.isEnabled(.returningStores) || stores.memory.isRemembering }
@@ -205,7 +205,7 @@ extension Shard {
     package func remember(_ known: [StoreID: ProcessFrame]) { stores.memory.remember(known) }
 
     /// A process says that an operator has accepted its data directory as it is.
-    public func accepted(_ identity: PeerIdentity) {
+    package func accepted(_ identity: PeerIdentity) {
         // The metadata hear of it, too, before the next start comes.
         if stores.memory.accept(identity) {
             stores.nextReaches = min(stores.nextReaches, now + Shard.storeLookInterval)
@@ -214,7 +214,7 @@ extension Shard {
 
     /// Looks at a node before it is linked.
     /// - Parameter found: what it found in its data directory when it started; nil for an older release.
-    public func verdict(on identity: PeerIdentity, found: StoreMark?) -> StoreVerdict {
+    package func verdict(on identity: PeerIdentity, found: StoreMark?) -> StoreVerdict {
         guard watchesStores else { return .welcome }
         if let known = stores.memory.reach(of: identity.store)?.incarnation, known > identity.incarnation {
             return .isOutrun(by: known)
@@ -245,7 +245,7 @@ extension Shard {
     }
 
     /// A process has less than it had itself: its machine was put back together with its memory.
-    public func rewound(_ process: PeerIdentity) {
+    package func rewound(_ process: PeerIdentity) {
         guard watchesStores else { return }
         stores.memory.forgot(process)
         guard let peer = peers[process.node], peer.isLinked, !peer.isOverruled, peer.process == process.incarnation
@@ -256,7 +256,7 @@ extension Shard {
 
     /// This node's own data directory is an older copy of itself, and nobody knows whether the others are a majority:
     /// until the process ends, nothing that it says counts.
-    public func holdBack(now: Instant) {
+    package func holdBack(now: Instant) {
         self.now = now
         origin.isHeldBack = true
         for replica in allReplicas where !replica.isVolatile {

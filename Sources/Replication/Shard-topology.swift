@@ -1,7 +1,7 @@
-public import Primitives
+package import Primitives
 import QuorumQueue
 import Raft
-public import Topology
+package import Topology
 
 /// What this node wants of the metadata's group, and owes it.
 struct MetadataWork {
@@ -19,7 +19,7 @@ struct MetadataWork {
 extension Shard {
     /// Proposes a change of the metadata. Its outcome comes as a `TopologyApplied` with the id returned, once the local
     /// copy has applied it, or as an expired request in `ShardOutput.topologyExpired`.
-    public func propose(_ command: TopologyCommand, now: Instant) -> TopologyRequestID {
+    package func propose(_ command: TopologyCommand, now: Instant) -> TopologyRequestID {
         self.now = now
         let (id, encoded, isDue) = metadata.requests.add(
             command, node: node, incarnation: incarnation, deadline: now + configuration.topologyTimeout)
@@ -39,7 +39,7 @@ extension Shard {
     }
 
     /// Who leads the topology group, as far as this node knows.
-    public var topologyLeader: NodeID? { replicas[.topology]?.knownLeader }
+    package var topologyLeader: NodeID? { replicas[.topology]?.knownLeader }
 
     /// This node leads the group and has applied everything.
     func startServingTopology(_ replica: Replica) {

@@ -1,4 +1,4 @@
-public import Primitives
+package import Primitives
 import Raft
 import Topology
 
@@ -20,7 +20,7 @@ extension Shard {
     private static let tracedLimit = 64
 
     /// The last commands that came for the group hold a traced message. Does nothing where this node does not lead it.
-    public func trace(_ trace: String, in group: GroupID) {
+    package func trace(_ trace: String, in group: GroupID) {
         guard let replica = replicas[group], let leadership = replica.leadership else { return }
         if leadership.traced.count == Shard.tracedLimit { leadership.traced.removeFirst() }
         leadership.traced.append(TracedEntry(trace: trace, waiting: leadership.pending.batchCount))

@@ -1,17 +1,17 @@
-public import LogStore
+package import LogStore
 import PeerLink
-public import Primitives
+package import Primitives
 import QueueClient
 import QuorumQueue
 import Raft
-public import Topology
+package import Topology
 
 /// All replicas of a node that one event loop serves, and everything between them: the pure core of replication.
 ///
 /// Inputs are methods; they change state and collect what is to be done. `flush` ends a tick: it turns the commands of
 /// the tick into entries, applies what is committed and returns the work as a value. The shard has no clock, no
 /// randomness but its seed, and does no I/O. It is confined to its loop.
-public final class Shard {
+package final class Shard {
     let identity: PeerIdentity
     let configuration: ShardConfiguration
     /// The time of the current input.
@@ -20,7 +20,7 @@ public final class Shard {
     var random: SeededRandom
 
     /// The local copy of the cluster's metadata.
-    public internal(set) var topology = Topology()
+    package internal(set) var topology = Topology()
     var replicas: [GroupID: Replica] = [:]
     /// The groups in order: whatever walks over all replicas walks over this, for the same order everywhere.
     var groups: [GroupID] = []
@@ -55,19 +55,19 @@ public final class Shard {
     var reports = Reports()
 
     /// This node.
-    public var node: NodeID { identity.node }
+    package var node: NodeID { identity.node }
     /// This start of it.
-    public var incarnation: Incarnation { identity.incarnation }
+    package var incarnation: Incarnation { identity.incarnation }
     /// Its data directory.
-    public var store: StoreID { identity.store }
+    package var store: StoreID { identity.store }
     /// Index of the last topology entry applied here.
-    public var topologyApplied: LogIndex { replicas[.topology]?.applied ?? .zero }
+    package var topologyApplied: LogIndex { replicas[.topology]?.applied ?? .zero }
 
     /// - Parameters:
     ///   - peers: all other configured nodes.
     ///   - recovered: what the node log held.
     ///   - seed: the source of all jitter.
-    public init(
+    package init(
         node: NodeID, peers: [NodeID], recovered: RecoveredStore, configuration: ShardConfiguration, seed: UInt64,
         now: Instant
     ) {
@@ -92,7 +92,7 @@ public final class Shard {
     }
 
     /// The members that founded the cluster; empty before that.
-    public var founders: [GroupDescriptor.Member] { replicas[.topology]?.founding.members ?? [] }
+    package var founders: [GroupDescriptor.Member] { replicas[.topology]?.founding.members ?? [] }
 
     // MARK: Replicas
 
@@ -134,7 +134,7 @@ public final class Shard {
     /// Creates the topology group. Called once, when `Formation` says so: to found the cluster, or on an empty store in
     /// the place of a founder's.
     /// - Parameter members: the founders.
-    public func found(members: [GroupDescriptor.Member], now: Instant) {
+    package func found(members: [GroupDescriptor.Member], now: Instant) {
         self.now = now
         guard replicas[.topology] == nil, let first = members.map(\.node).min() else { return }
         createReplica(.topology, GroupDescriptor(members: members, preferredLeader: first))
@@ -223,7 +223,7 @@ public final class Shard {
     static let applyLimit = 2_048
 
     /// Ends the tick: proposes, applies, and returns all work.
-    public func flush(now: Instant, wall: WallTime) -> ShardOutput {
+    package func flush(now: Instant, wall: WallTime) -> ShardOutput {
         self.now = now
         clock.note(wall, at: now)
         if metadata.areMembersNew { followMembers() }
@@ -286,19 +286,19 @@ public final class Shard {
     }
 
     /// Work is left for another tick although no input may come: call `flush` again soon.
-    public var hasPostponedWork: Bool {
+    package var hasPostponedWork: Bool {
         !agenda.queued.isEmpty || agenda.postponedAppends.contains { !(peers[$0.to]?.isBackedUp ?? false) }
     }
 
     /// The next moment at which `tick` has something to do.
-    public var nextDeadline: Instant {
+    package var nextDeadline: Instant {
         min(
             min(agenda.next, heldRecords.until, timers.next), min(nextCampaign, elections.returns.next),
             min(readBack.retries.next, absences.due.next), min(metadata.next, stores.next))
     }
 
     /// Lets time pass: campaigns, retransmissions, expiries.
-    public func tick(now: Instant) {
+    package func tick(now: Instant) {
         self.now = now
         runCampaigns()
         runExpiries()

@@ -1,58 +1,58 @@
-public import LogStore
-public import Primitives
-public import QueueClient
-public import Raft
-public import Topology
+package import LogStore
+package import Primitives
+package import QueueClient
+package import Raft
+package import Topology
 
 /// Entries to read back from the node log.
-public struct ReadRequest: Sendable {
+package struct ReadRequest: Sendable {
     /// Names the request in `Shard.readCompleted`.
-    public let id: UInt64
+    package let id: UInt64
     /// Where the entries lie; contiguous by index.
-    public let locations: [EntryLocation]
+    package let locations: [EntryLocation]
 }
 
 /// What a shard asks for at the end of a tick. Nothing in it has happened yet.
-public struct ShardOutput: Sendable {
+package struct ShardOutput: Sendable {
     /// Records for the node log, in order, and the ticket under which their completion is reported.
-    public var records: [LogRecord] = []
+    package var records: [LogRecord] = []
     /// Names `records` in their completion; 0 when there are none.
-    public var ticket: UInt64 = 0
+    package var ticket: UInt64 = 0
     /// Payloads for peers; those of one peer are in order.
-    public var payloads: [(to: NodeID, payload: Bytes)] = []
+    package var payloads: [(to: NodeID, payload: Bytes)] = []
     /// Messages of leaders, here or elsewhere, for the queue clients of this node: those of one event loop, or of all
     /// of them when `to` is nil.
-    public var leaderMessages: [(group: GroupID, from: NodeID, to: UInt16?, message: LeaderMessage)] = []
+    package var leaderMessages: [(group: GroupID, from: NodeID, to: UInt16?, message: LeaderMessage)] = []
     /// Groups whose leader changed, as far as this node knows.
-    public var leaderChanges: [(group: GroupID, leader: NodeID?, term: Term)] = []
+    package var leaderChanges: [(group: GroupID, leader: NodeID?, term: Term)] = []
     /// What the local copy of the topology applied.
-    public var topologyApplied: [TopologyApplied] = []
+    package var topologyApplied: [TopologyApplied] = []
     /// The same for those who keep a copy of their own.
-    public var topologySteps: [TopologyStep] = []
+    package var topologySteps: [TopologyStep] = []
     /// Counters of this node's topology requests whose time is over.
-    public var topologyExpired: [UInt64] = []
+    package var topologyExpired: [UInt64] = []
     /// What `Shard.confirmMetadata` and `Shard.awaitFollowers` asked: whether it is so, or was not known in time.
-    public var metadataAnswers: [(question: UInt64, isSo: Bool)] = []
+    package var metadataAnswers: [(question: UInt64, isSo: Bool)] = []
     /// Messages of other nodes' brokers for an event loop of this one.
-    public var gatewayMessages: [(from: NodeID, to: UInt16, payload: Bytes)] = []
+    package var gatewayMessages: [(from: NodeID, to: UInt16, payload: Bytes)] = []
     /// Queues led here whose dead letters nobody takes.
-    public var deadLettersWaiting: [GroupID] = []
+    package var deadLettersWaiting: [GroupID] = []
     /// Entries to read back; each is answered by `Shard.readCompleted`.
-    public var reads: [ReadRequest] = []
+    package var reads: [ReadRequest] = []
     /// Answers about images, by the numbers of the questions.
-    public var images: [(question: UInt64, answer: QueueImageAnswer)] = []
+    package var images: [(question: UInt64, answer: QueueImageAnswer)] = []
     /// States to encode or decode; each is answered by `Shard.snapshotWorked`.
-    public var snapshotWork: [SnapshotWork] = []
+    package var snapshotWork: [SnapshotWork] = []
     /// Places in the node log whose entries are not needed any more.
-    public var releases: [SegmentRelease] = []
+    package var releases: [SegmentRelease] = []
     /// Events worth a line in the log.
-    public var events: [ShardEvent] = []
+    package var events: [ShardEvent] = []
 
     /// No work.
-    public init() {}
+    package init() {}
 
     /// Nothing to do.
-    public var isEmpty: Bool {
+    package var isEmpty: Bool {
         records.isEmpty && payloads.isEmpty && leaderMessages.isEmpty && leaderChanges.isEmpty
             && topologyApplied.isEmpty && topologyExpired.isEmpty && gatewayMessages.isEmpty && reads.isEmpty
             && images.isEmpty && snapshotWork.isEmpty && releases.isEmpty && events.isEmpty
@@ -61,7 +61,7 @@ public struct ShardOutput: Sendable {
 }
 
 /// One step from a state of the topology to a newer one.
-public enum TopologyStep: Sendable {
+package enum TopologyStep: Sendable {
     /// A committed entry of the topology group.
     case entry(Entry)
     /// A snapshot took the place of the state.
@@ -69,17 +69,17 @@ public enum TopologyStep: Sendable {
 }
 
 /// A leadership that ended.
-public struct LostLeader: Hashable, Sendable {
+package struct LostLeader: Hashable, Sendable {
     /// Who led.
-    public let node: NodeID
+    package let node: NodeID
     /// Whether that node is heard: then it stepped down.
-    public let isUp: Bool
+    package let isUp: Bool
     /// How long nobody led.
-    public let gap: Interval
+    package let gap: Interval
 }
 
 /// Something an operator wants to see.
-public enum ShardEvent: Equatable, Sendable {
+package enum ShardEvent: Equatable, Sendable {
     /// With the one before it, if this node knew one.
     case becameLeader(GroupID, Term, after: LostLeader?)
     case steppedDown(GroupID, Term)

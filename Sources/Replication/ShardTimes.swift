@@ -1,14 +1,14 @@
-public import Primitives
+package import Primitives
 import Raft
 
 /// How long things took on a node since it started, in nanoseconds.
-public struct ShardTimes: Hashable, Sendable {
+package struct ShardTimes: Hashable, Sendable {
     /// From a leader's proposal to its commit, of one entry of each group at a time.
-    public var commits = BucketHistogram.times
+    package var commits = BucketHistogram.times
     /// From this node's campaigns to its leaderships.
-    public var elections = BucketHistogram.times
+    package var elections = BucketHistogram.times
     /// From the first group without a leader until all had one again.
-    public var failovers = BucketHistogram.times
+    package var failovers = BucketHistogram.times
 }
 
 extension Shard {

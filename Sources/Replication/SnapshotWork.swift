@@ -1,18 +1,18 @@
-public import Primitives
+package import Primitives
 
 /// A state to encode or decode that is too large for the shard's loop: a loop must not stand still for a snapshot.
-public struct SnapshotWork: Sendable {
+package struct SnapshotWork: Sendable {
     enum Kind: Sendable {
         case encode(any GroupState)
         case decode(Bytes, as: any GroupState.Type, at: LogIndex)
     }
 
     /// Names the work in `Shard.snapshotWorked`.
-    public let id: UInt64
+    package let id: UInt64
     let kind: Kind
 
     /// Does the work, on any thread; some milliseconds a MiB.
-    public func run() -> SnapshotWorkResult {
+    package func run() -> SnapshotWorkResult {
         switch kind {
         case .encode(let state): return SnapshotWorkResult(kind: .encoded(state.compressed()))
         case .decode(let bytes, let type, let index):
@@ -27,7 +27,7 @@ public struct SnapshotWork: Sendable {
 }
 
 /// What became of a piece of work; for `Shard.snapshotWorked`.
-public struct SnapshotWorkResult: Sendable {
+package struct SnapshotWorkResult: Sendable {
     enum Kind: Sendable {
         /// Nil when the state is too large.
         case encoded(Bytes?)
@@ -64,7 +64,7 @@ extension Shard {
     }
 
     /// A piece of `ShardOutput.snapshotWork` was done.
-    public func snapshotWorked(_ id: UInt64, _ result: SnapshotWorkResult, now: Instant) {
+    package func snapshotWorked(_ id: UInt64, _ result: SnapshotWorkResult, now: Instant) {
         self.now = now
         guard let (group, purpose) = snapshotJobs.open.removeValue(forKey: id), let replica = replicas[group] else {
             return

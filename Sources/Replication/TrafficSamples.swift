@@ -2,22 +2,22 @@ package import Primitives
 package import QuorumQueue
 
 /// Messages a second that came and went in a queue, over the last five to ten seconds.
-public struct QueueRates: Hashable, Sendable {
+package struct QueueRates: Hashable, Sendable {
     /// See `QueueTraffic`.
-    public var published = 0.0
+    package var published = 0.0
     /// See `QueueTraffic`.
-    public var delivered = 0.0
+    package var delivered = 0.0
     /// See `QueueTraffic`.
-    public var redelivered = 0.0
+    package var redelivered = 0.0
     /// See `QueueTraffic`.
-    public var acknowledged = 0.0
+    package var acknowledged = 0.0
     /// By how much the queue's messages that nobody holds became more, or fewer.
-    public var ready = 0.0
+    package var ready = 0.0
     /// The same of those that consumers hold.
-    public var unacknowledged = 0.0
+    package var unacknowledged = 0.0
 
     /// Nothing moves.
-    public init() {}
+    package init() {}
 
     init(from earlier: QueueSample, to sample: QueueSample, within time: Interval) {
         func rate(_ count: (QueueSample) -> Int64) -> Double {

@@ -1,4 +1,4 @@
-public import Primitives
+package import Primitives
 
 /// Which requests of a node's newest process were applied, so that none takes effect twice.
 ///
@@ -83,22 +83,22 @@ extension TopologyState {
 extension Topology {
     /// How far apart the numbers of one process's requests may be that are under way at once. One that is further
     /// behind the newest applied counts as applied.
-    public static let requestWindow = AppliedRequests.window
+    package static let requestWindow = AppliedRequests.window
 
     /// The newest process of a node that the metadata have heard of. What earlier ones ask for is refused.
-    public func newestProcess(of node: NodeID) -> Incarnation? {
+    package func newestProcess(of node: NodeID) -> Incarnation? {
         [incarnation(of: node), box.state.requests[node]?.incarnation].compactMap { $0 }.max()
     }
 
     /// Whether a request was applied, as far as the state remembers.
-    public func hasApplied(_ id: TopologyRequestID) -> Bool {
+    package func hasApplied(_ id: TopologyRequestID) -> Bool {
         guard let known = box.state.requests[id.node], known.incarnation == id.incarnation else { return false }
         return known.contains(id.counter)
     }
 
     /// What those are told whose commands were applied before this state, and whose answers were lost. Nothing is
     /// changed.
-    public func answers(to commands: [TopologyCommand]) -> [TopologyOutcome] {
+    package func answers(to commands: [TopologyCommand]) -> [TopologyOutcome] {
         zip(commands, rehearse(commands)).map { command, outcome in
             // It was made, and is gone again.
             switch (command, outcome) {

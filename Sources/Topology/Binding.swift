@@ -1,14 +1,14 @@
-public import Primitives
+package import Primitives
 
 /// What a binding leads to.
-public enum BindingDestination: Hashable, Sendable {
+package enum BindingDestination: Hashable, Sendable {
     /// A queue, by name.
     case queue(String)
     /// An exchange, by name.
     case exchange(String)
 
     /// The name of the queue or exchange.
-    public var name: String {
+    package var name: String {
         switch self {
         case .queue(let name), .exchange(let name): name
         }
@@ -17,20 +17,20 @@ public enum BindingDestination: Hashable, Sendable {
 
 /// A binding. Two bindings are the same when all parts are, as in RabbitMQ: the same pair may be bound with several
 /// keys and arguments.
-public struct Binding: Hashable, Sendable {
+package struct Binding: Hashable, Sendable {
     /// The virtual host of both ends.
-    public var vhost: String
+    package var vhost: String
     /// The exchange that messages come from; never the default exchange.
-    public var source: String
+    package var source: String
     /// Where messages go.
-    public var destination: BindingDestination
+    package var destination: BindingDestination
     /// At most 255 bytes.
-    public var routingKey: Bytes
+    package var routingKey: Bytes
     /// What a headers exchange matches; part of the identity for all types.
-    public var arguments: TopologyArguments
+    package var arguments: TopologyArguments
 
     /// Collects the parts of a binding.
-    public init(
+    package init(
         vhost: String, source: String, destination: BindingDestination, routingKey: Bytes,
         arguments: TopologyArguments = [:]
     ) {
@@ -42,7 +42,7 @@ public struct Binding: Hashable, Sendable {
     }
 
     /// The same with a key of text.
-    public init(
+    package init(
         vhost: String, source: String, destination: BindingDestination, routingKey: String,
         arguments: TopologyArguments = [:]
     ) {

@@ -10,7 +10,7 @@ enum HashSource: Sendable {
 }
 
 /// A property that `x-consistent-hash` can hash, by RabbitMQ's names.
-public enum HashedProperty: String, Sendable, CaseIterable {
+package enum HashedProperty: String, Sendable, CaseIterable {
     /// For matching an answer with its request.
     case correlationID = "correlation_id"
     /// The publisher's name for the message.

@@ -9,7 +9,7 @@ extension Topology {
     /// may be of a type that its setting does not take: then it says nothing.
     ///
     /// It changes with `TopologyChange.policySet` and `.policyCleared`, and may have with `TopologyChange.replaced`.
-    public func effectiveArguments(of queue: QueueRecord) -> TopologyArguments {
+    package func effectiveArguments(of queue: QueueRecord) -> TopologyArguments {
         let policy = effectivePolicy(of: queue)
         let own = queue.arguments.fields.compactMap { field -> (String, TopologyValue)? in
             guard let name = PolicySetting.name(ofArgument: field.name) else { return nil }
@@ -23,32 +23,32 @@ extension Topology {
     }
 
     /// What the policies of a queue say, without its arguments.
-    public func effectivePolicy(of queue: QueueRecord) -> TopologyArguments {
+    package func effectivePolicy(of queue: QueueRecord) -> TopologyArguments {
         PolicyRecord.merge(policy(.user, of: queue), policy(.operator, of: queue))
     }
 
     /// What the policies of an exchange say, without its arguments.
-    public func effectivePolicy(of exchange: ExchangeRecord) -> TopologyArguments {
+    package func effectivePolicy(of exchange: ExchangeRecord) -> TopologyArguments {
         PolicyRecord.merge(policy(.user, of: exchange), policy(.operator, of: exchange))
     }
 
     /// The policy of this kind that applies to a queue.
-    public func policy(_ kind: PolicyKind, of queue: QueueRecord) -> PolicyRecord? {
+    package func policy(_ kind: PolicyKind, of queue: QueueRecord) -> PolicyRecord? {
         policies(queue.vhost)?.policy(kind, of: queue)
     }
 
     /// The policy of this kind that applies to an exchange.
-    public func policy(_ kind: PolicyKind, of exchange: ExchangeRecord) -> PolicyRecord? {
+    package func policy(_ kind: PolicyKind, of exchange: ExchangeRecord) -> PolicyRecord? {
         policies(exchange.vhost)?.policy(kind, ofExchange: exchange.name)
     }
 
     /// The policy of this name.
-    public func policy(_ kind: PolicyKind, _ name: String, vhost: String) -> PolicyRecord? {
+    package func policy(_ kind: PolicyKind, _ name: String, vhost: String) -> PolicyRecord? {
         policies(vhost)?.find(kind, name)
     }
 
     /// The highest priority first, then by name; empty when there is no such virtual host.
-    public func policies(_ kind: PolicyKind, vhost: String) -> [PolicyRecord] {
+    package func policies(_ kind: PolicyKind, vhost: String) -> [PolicyRecord] {
         policies(vhost)?.records.filter { $0.kind == kind } ?? []
     }
 

@@ -1,5 +1,5 @@
 /// The exchange types built in.
-public enum ExchangeType: String, Hashable, Sendable, CaseIterable {
+package enum ExchangeType: String, Hashable, Sendable, CaseIterable {
     /// By equality of the key.
     case direct
     /// To all that is bound.
@@ -24,26 +24,26 @@ public enum ExchangeType: String, Hashable, Sendable, CaseIterable {
 }
 
 /// An exchange: what `exchange.declare` asks for and what the topology keeps.
-public struct ExchangeRecord: Hashable, Sendable {
+package struct ExchangeRecord: Hashable, Sendable {
     /// The virtual host it is in.
-    public var vhost: String
+    package var vhost: String
     /// At most 255 bytes; empty for the default exchange.
-    public var name: String
+    package var name: String
     /// How it routes.
-    public var type: ExchangeType
+    package var type: ExchangeType
     /// Compared when it is declared again; every exchange survives restarts.
-    public var durable: Bool
+    package var durable: Bool
     /// Deleted when the last binding from it goes.
-    public var autoDelete: Bool
+    package var autoDelete: Bool
     /// Takes messages from other exchanges only, not from clients.
-    public var isInternal: Bool
+    package var isInternal: Bool
     /// As the client sent them.
-    public var arguments: TopologyArguments
+    package var arguments: TopologyArguments
     /// The user that declared it, for management.
-    public var user: String
+    package var user: String
 
     /// Collects the parts of an exchange.
-    public init(
+    package init(
         vhost: String, name: String, type: ExchangeType, durable: Bool, autoDelete: Bool = false,
         isInternal: Bool = false, arguments: TopologyArguments = [:], user: String = ""
     ) {
@@ -58,18 +58,18 @@ public struct ExchangeRecord: Hashable, Sendable {
     }
 
     /// Where messages go that this exchange routes nowhere (argument `alternate-exchange`).
-    public var alternate: String? {
+    package var alternate: String? {
         if case .string(let name)? = arguments["alternate-exchange"] { name } else { nil }
     }
 
     /// How it finds a message's way: its type, or that which `x-delayed-type` names.
-    public var routingType: ExchangeType {
+    package var routingType: ExchangeType {
         guard type == .delayedMessage, case .string(let name)? = arguments["x-delayed-type"] else { return type }
         return ExchangeType(rawValue: name) ?? type
     }
 
     /// Why its type does not take the arguments, in RabbitMQ's words; nil for a good one.
-    public var problem: String? {
+    package var problem: String? {
         if let problem = arguments.problem { return problem }
         guard routingType != .delayedMessage else {
             return "Invalid argument, 'x-delayed-type' must be an existing exchange type"
@@ -93,7 +93,7 @@ public struct ExchangeRecord: Hashable, Sendable {
     }
 
     /// The exchanges every virtual host has; they are never deleted.
-    public static func predeclared(in vhost: String) -> [ExchangeRecord] {
+    package static func predeclared(in vhost: String) -> [ExchangeRecord] {
         func exchange(_ name: String, _ type: ExchangeType, isInternal: Bool = false) -> ExchangeRecord {
             ExchangeRecord(vhost: vhost, name: name, type: type, durable: true, isInternal: isInternal)
         }
@@ -105,5 +105,5 @@ public struct ExchangeRecord: Hashable, Sendable {
     }
 
     /// Whether the name is one of those that clients may not declare or delete: the default exchange and `amq.`.
-    public static func isReserved(_ name: String) -> Bool { name.isEmpty || name.utf8.starts(with: "amq.".utf8) }
+    package static func isReserved(_ name: String) -> Bool { name.isEmpty || name.utf8.starts(with: "amq.".utf8) }
 }

@@ -1,16 +1,16 @@
 /// What all nodes of a cluster can do together. It begins with the first one, and a committed command raises it when
 /// every node has said that it knows the next.
-public struct FeatureLevel: Hashable, Comparable, Sendable {
+package struct FeatureLevel: Hashable, Comparable, Sendable {
     /// Bits that a handshake has for levels.
     private static let limit: UInt8 = 64
 
     /// 1 to 64.
-    public let rawValue: UInt8
+    package let rawValue: UInt8
 
     /// What every release knows.
-    public static let first = FeatureLevel(known: 1)
+    package static let first = FeatureLevel(known: 1)
     /// The last one that this release knows.
-    public static let newest = ClusterFeature.allCases.map(\.level).max() ?? .first
+    package static let newest = ClusterFeature.allCases.map(\.level).max() ?? .first
 
     fileprivate init(known rawValue: UInt8) { self.rawValue = rawValue }
 
@@ -22,20 +22,20 @@ public struct FeatureLevel: Hashable, Comparable, Sendable {
 
     /// As nodes announce it in their handshake: a bit for each level behind the first, so that the bits that two nodes
     /// have in common are the level that both know.
-    public var bits: UInt64 { (1 << UInt64(rawValue - 1)) - 1 }
+    package var bits: UInt64 { (1 << UInt64(rawValue - 1)) - 1 }
 
     /// The level that a node with these bits knows.
-    public init(bits: UInt64) {
+    package init(bits: UInt64) {
         rawValue = min(UInt8((~bits).trailingZeroBitCount) + 1, FeatureLevel.limit)
     }
 
     /// Older before newer.
-    public static func < (a: FeatureLevel, b: FeatureLevel) -> Bool { a.rawValue < b.rawValue }
+    package static func < (a: FeatureLevel, b: FeatureLevel) -> Bool { a.rawValue < b.rawValue }
 }
 
 /// What a release can do and the one before it cannot, where all nodes have to do it alike: RabbitMQ's feature flags.
 /// Nothing of it is written before the cluster's level is that of the feature.
-public enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
+package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
     /// Nodes come into the cluster and leave it, and queues move between nodes.
     case membership = "cluster_membership"
     /// Users whose passwords RabbitMQ hashed with SHA-512 or MD5.
@@ -64,7 +64,7 @@ public enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
     case queueRules4 = "queue_rules_4"
 
     /// From which level on it is there.
-    public var level: FeatureLevel {
+    package var level: FeatureLevel {
         switch self {
         case .membership, .passwordAlgorithms: FeatureLevel(known: 2)
         case .nodeQuestions: FeatureLevel(known: 3)
@@ -79,7 +79,7 @@ public enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
     }
 
     /// What it is, for people.
-    public var summary: String {
+    package var summary: String {
         switch self {
         case .membership: "Nodes join and leave the cluster, and queues move between nodes"
         case .passwordAlgorithms: "Users with passwords that RabbitMQ hashed with SHA-512 or MD5"
@@ -102,7 +102,7 @@ public enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
 
 extension TopologyCommand {
     /// What all nodes have to know before the command may change anything; nil for what every release knows.
-    public var feature: ClusterFeature? {
+    package var feature: ClusterFeature? {
         switch self {
         case .admitNode, .forgetNode, .setQueueMembers, .queueMembersSettled: .membership
         case .storeLeft, .storesReached: .returningStores
@@ -139,10 +139,10 @@ extension UserRecord {
 extension Topology {
     /// What the cluster's nodes can do together. Above `FeatureLevel.newest` the metadata are those of a newer release,
     /// and this one must not go on with them.
-    public var featureLevel: FeatureLevel { box.state.featureLevel }
+    package var featureLevel: FeatureLevel { box.state.featureLevel }
 
     /// Whether all nodes know the feature.
-    public func isEnabled(_ feature: ClusterFeature) -> Bool { feature.level <= featureLevel }
+    package func isEnabled(_ feature: ClusterFeature) -> Bool { feature.level <= featureLevel }
 }
 
 extension TopologyState {

@@ -1,22 +1,22 @@
-public import Primitives
+package import Primitives
 
 /// A node of the cluster.
-public struct NodeRecord: Hashable, Sendable {
+package struct NodeRecord: Hashable, Sendable {
     /// The configured number.
-    public var id: NodeID
+    package var id: NodeID
     /// Like `warren@host`; at most 255 bytes.
-    public var name: String
+    package var name: String
     /// The data directory that this membership means.
-    public var store: StoreID
+    package var store: StoreID
     /// `host:port` of the peer listener.
-    public var peerAddress: String
+    package var peerAddress: String
     /// `host:port` of the AMQP listener.
-    public var clientAddress: String
+    package var clientAddress: String
     /// `host:port` of the HTTP listener.
-    public var managementAddress: String
+    package var managementAddress: String
 
     /// Collects the parts.
-    public init(
+    package init(
         id: NodeID, name: String, store: StoreID, peerAddress: String, clientAddress: String,
         managementAddress: String
     ) {

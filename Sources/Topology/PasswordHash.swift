@@ -1,7 +1,7 @@
 internal import CCrypto
 
 /// How a password becomes a digest, by RabbitMQ's names.
-public enum PasswordAlgorithm: String, Hashable, Sendable, CaseIterable {
+package enum PasswordAlgorithm: String, Hashable, Sendable, CaseIterable {
     /// What new passwords are hashed with.
     case sha256 = "rabbit_password_hashing_sha256"
     /// An alternative in RabbitMQ's configuration.
@@ -35,17 +35,17 @@ public enum PasswordAlgorithm: String, Hashable, Sendable, CaseIterable {
 
 /// A password as RabbitMQ keeps it: base64(salt ‖ digest(salt ‖ password)) with a salt of four bytes, so that
 /// definitions move between the two.
-public struct PasswordHash: Hashable, Sendable {
+package struct PasswordHash: Hashable, Sendable {
     static let saltLength = 4
     static let lengthLimit = saltLength + 64
 
     /// Salt and digest; their length tells the algorithm.
-    public let bytes: [UInt8]
+    package let bytes: [UInt8]
     /// How the digest was made.
-    public let algorithm: PasswordAlgorithm
+    package let algorithm: PasswordAlgorithm
 
     /// Hashes `password` with SHA-256. The salt comes from the caller, who has the randomness.
-    public init(password: String, salt: UInt32) {
+    package init(password: String, salt: UInt32) {
         let prefix = [
             UInt8(truncatingIfNeeded: salt >> 24), UInt8(truncatingIfNeeded: salt >> 16),
             UInt8(truncatingIfNeeded: salt >> 8), UInt8(truncatingIfNeeded: salt),
@@ -55,7 +55,7 @@ public struct PasswordHash: Hashable, Sendable {
     }
 
     /// Takes salt and digest; nil when they have the length of no algorithm.
-    public init?(bytes: [UInt8]) {
+    package init?(bytes: [UInt8]) {
         let length = bytes.count - PasswordHash.saltLength
         guard let algorithm = PasswordAlgorithm.allCases.first(where: { $0.digestLength == length }) else { return nil }
         self.bytes = bytes
@@ -63,16 +63,16 @@ public struct PasswordHash: Hashable, Sendable {
     }
 
     /// Takes the text of RabbitMQ's definitions; nil when it is not base64 of a salt and a digest.
-    public init?(base64: String) {
+    package init?(base64: String) {
         guard let bytes = Base64.decode(base64) else { return nil }
         self.init(bytes: bytes)
     }
 
     /// The text of RabbitMQ's definitions.
-    public var base64: String { Base64.encode(bytes) }
+    package var base64: String { Base64.encode(bytes) }
 
     /// Whether `password` has this hash. The time does not depend on where the digests differ.
-    public func verify(_ password: [UInt8]) -> Bool {
+    package func verify(_ password: [UInt8]) -> Bool {
         let candidate = algorithm.digest(bytes.prefix(PasswordHash.saltLength) + password)
         guard candidate.count == algorithm.digestLength else { return false }
         var difference: UInt8 = 0
@@ -81,5 +81,5 @@ public struct PasswordHash: Hashable, Sendable {
     }
 
     /// Whether `password` has this hash.
-    public func verify(_ password: String) -> Bool { verify(Array(password.utf8)) }
+    package func verify(_ password: String) -> Bool { verify(Array(password.utf8)) }
 }

@@ -1,5 +1,5 @@
 /// What an operation does to a resource, in RabbitMQ's access model.
-public enum PermissionKind: String, Hashable, Sendable, CaseIterable, CustomStringConvertible {
+package enum PermissionKind: String, Hashable, Sendable, CaseIterable, CustomStringConvertible {
     /// Create, delete or alter it.
     case configure
     /// Publish to it, or bind to it.
@@ -8,24 +8,24 @@ public enum PermissionKind: String, Hashable, Sendable, CaseIterable, CustomStri
     case read
 
     /// The word that refusals have for it.
-    public var description: String { rawValue }
+    package var description: String { rawValue }
 }
 
 /// What one user may do in one virtual host: three patterns over resource names.
-public struct Permissions: Hashable, Sendable {
+package struct Permissions: Hashable, Sendable {
     /// Whose.
-    public let user: String
+    package let user: String
     /// Where.
-    public let vhost: String
+    package let vhost: String
     /// What may be created, deleted and altered.
-    public let configure: PermissionPattern
+    package let configure: PermissionPattern
     /// What may be written to.
-    public let write: PermissionPattern
+    package let write: PermissionPattern
     /// What may be read from.
-    public let read: PermissionPattern
+    package let read: PermissionPattern
 
     /// Compiles the patterns.
-    public init(user: String, vhost: String, configure: String, write: String, read: String) {
+    package init(user: String, vhost: String, configure: String, write: String, read: String) {
         self.user = user
         self.vhost = vhost
         self.configure = PermissionPattern(configure)
@@ -34,7 +34,7 @@ public struct Permissions: Hashable, Sendable {
     }
 
     /// Whether the pattern of `kind` finds itself in `resource`. The default exchange is asked for as `amq.default`.
-    public func allows(_ kind: PermissionKind, _ resource: String) -> Bool {
+    package func allows(_ kind: PermissionKind, _ resource: String) -> Bool {
         let name = resource.isEmpty ? "amq.default" : resource
         return switch kind {
         case .configure: configure.matches(name)
@@ -46,9 +46,9 @@ public struct Permissions: Hashable, Sendable {
 
 /// A compiled permission pattern: searched for anywhere in the name, as Erlang's `re:run` does; an empty one is found
 /// in the empty name only.
-public struct PermissionPattern: Hashable, Sendable {
+package struct PermissionPattern: Hashable, Sendable {
     /// The pattern as the user wrote it.
-    public let text: String
+    package let text: String
     private let program: Program
 
     private enum Program: Sendable {
@@ -59,7 +59,7 @@ public struct PermissionPattern: Hashable, Sendable {
     }
 
     /// Compiles `text`. A pattern that does not compile matches nothing: whoever takes it from a user asks `isValid`.
-    public init(_ text: String) {
+    package init(_ text: String) {
         self.text = text
         switch text {
         case "", "^$": program = .emptiness
@@ -70,20 +70,20 @@ public struct PermissionPattern: Hashable, Sendable {
     }
 
     /// A pattern that takes upper and lower case for the same; nil for a text that is none.
-    public init?(ignoringCase text: String) {
+    package init?(ignoringCase text: String) {
         guard let pattern = CompiledPattern(text, ignoringCase: true) else { return nil }
         self.text = text
         program = .pattern(pattern)
     }
 
     /// Whether the patterns are written alike.
-    public static func == (a: PermissionPattern, b: PermissionPattern) -> Bool { a.text.hasSameBytes(as: b.text) }
+    package static func == (a: PermissionPattern, b: PermissionPattern) -> Bool { a.text.hasSameBytes(as: b.text) }
 
     /// Combines the text.
-    public func hash(into hasher: inout Hasher) { hasher.combine(text) }
+    package func hash(into hasher: inout Hasher) { hasher.combine(text) }
 
     /// Whether `text` is a pattern.
-    public static func isValid(_ text: String) -> Bool { text.isEmpty || CompiledPattern(text) != nil }
+    package static func isValid(_ text: String) -> Bool { text.isEmpty || CompiledPattern(text) != nil }
 
     /// The pattern that is found where `text` is.
     static func escape(_ text: String) -> String {
@@ -98,7 +98,7 @@ public struct PermissionPattern: Hashable, Sendable {
     }
 
     /// Whether the pattern occurs in `name`.
-    public func matches(_ name: String) -> Bool {
+    package func matches(_ name: String) -> Bool {
         switch program {
         case .everything: true
         case .emptiness: name.isEmpty

@@ -1,5 +1,5 @@
 /// Whose policy it is. A queue or exchange has at most one of each kind.
-public enum PolicyKind: UInt8, Hashable, Sendable, CaseIterable {
+package enum PolicyKind: UInt8, Hashable, Sendable, CaseIterable {
     /// Of those who use the virtual host.
     case user = 1
     /// Of those who run the cluster: it limits what the other one and the arguments ask for.
@@ -7,7 +7,7 @@ public enum PolicyKind: UInt8, Hashable, Sendable, CaseIterable {
 }
 
 /// What a policy can apply to: RabbitMQ's `apply-to`.
-public enum PolicyScope: String, Hashable, Sendable, CaseIterable {
+package enum PolicyScope: String, Hashable, Sendable, CaseIterable {
     /// Queues and exchanges.
     case all
     /// Queues of all types.
@@ -23,24 +23,24 @@ public enum PolicyScope: String, Hashable, Sendable, CaseIterable {
 }
 
 /// Settings for all queues and exchanges of a virtual host whose names match.
-public struct PolicyRecord: Hashable, Sendable {
+package struct PolicyRecord: Hashable, Sendable {
     /// Whose it is.
-    public var kind: PolicyKind
+    package var kind: PolicyKind
     /// The virtual host it is in.
-    public var vhost: String
+    package var vhost: String
     /// Unique among those of the same kind and virtual host; at most 255 bytes.
-    public var name: String
+    package var name: String
     /// A regular expression, searched for anywhere in the names.
-    public var pattern: String
+    package var pattern: String
     /// What it can apply to.
-    public var scope: PolicyScope
+    package var scope: PolicyScope
     /// By the names of `PolicySetting`.
-    public var definition: TopologyArguments
+    package var definition: TopologyArguments
     /// Where several match, the one of highest priority applies, and no other.
-    public var priority: Int64
+    package var priority: Int64
 
     /// Collects the parts. Whoever takes them from a user asks for the `problem`.
-    public init(
+    package init(
         kind: PolicyKind, vhost: String, name: String, pattern: String, scope: PolicyScope = .all,
         definition: TopologyArguments, priority: Int64 = 0
     ) {
@@ -57,10 +57,10 @@ public struct PolicyRecord: Hashable, Sendable {
 extension PolicyRecord {
     /// Why RabbitMQ would refuse it, in its words; nil for a good one. The topology takes what is proposed, so that
     /// versions which know other settings agree.
-    public var problem: String? { problemOfWords ?? (definition.isEmpty ? "no policy provided" : nil) }
+    package var problem: String? { problemOfWords ?? (definition.isEmpty ? "no policy provided" : nil) }
 
     /// The same for one that may say nothing: it keeps policies of lower priority away from what it matches.
-    public var problemOfWords: String? {
+    package var problemOfWords: String? {
         if name.isEmpty || name.utf8.count > TopologyLimit.name { return "a policy's name has 1 to 255 bytes" }
         if pattern.utf8.count > TopologyLimit.text { return "pattern must not exceed \(TopologyLimit.text) bytes" }
         if !PermissionPattern.isValid(pattern) { return "pattern should be regular expression but is invalid" }

@@ -1,17 +1,17 @@
-public import Primitives
+package import Primitives
 
 /// A copy of a queue on a node.
-public struct QueueCopy: Hashable, Sendable {
+package struct QueueCopy: Hashable, Sendable {
     /// Where it is.
-    public var node: NodeID
+    package var node: NodeID
     /// The revision of the members that the node came with; 0 for those of the queue's declaration. A node that left
     /// and came back has forgotten what its first copy promised: the two are different members of the group.
-    public var since: UInt64
+    package var since: UInt64
     /// The node should have it no more, and keeps it until the group goes on without it.
-    public var isLeaving: Bool
+    package var isLeaving: Bool
 
     /// Names a copy.
-    public init(node: NodeID, since: UInt64, isLeaving: Bool = false) {
+    package init(node: NodeID, since: UInt64, isLeaving: Bool = false) {
         self.node = node
         self.since = since
         self.isLeaving = isLeaving
@@ -19,26 +19,26 @@ public struct QueueCopy: Hashable, Sendable {
 }
 
 /// Who has a quorum queue, once that is another matter than its declaration.
-public struct QueueMembership: Hashable, Sendable {
+package struct QueueMembership: Hashable, Sendable {
     /// Grows with each change of the queue's members: what is known of an older one says nothing of a newer one.
-    public var revision: UInt64
+    package var revision: UInt64
     /// One of the members; it leads where that can be.
-    public var preferredLeader: NodeID
+    package var preferredLeader: NodeID
     /// Sorted by node, each once; 1 to 7 of them are not leaving: the members.
-    public var copies: [QueueCopy]
+    package var copies: [QueueCopy]
 
     /// The nodes that should have the queue, sorted.
-    public var members: [NodeID] { copies.filter { !$0.isLeaving }.map(\.node) }
+    package var members: [NodeID] { copies.filter { !$0.isLeaving }.map(\.node) }
     /// The nodes that still have it and should not, sorted.
-    public var leaving: [NodeID] { copies.filter(\.isLeaving).map(\.node) }
+    package var leaving: [NodeID] { copies.filter(\.isLeaving).map(\.node) }
 }
 
 extension QueueRecord {
     /// Grows with each change of its members; 0 as long as they are those of its declaration.
-    public var membershipRevision: UInt64 { membership?.revision ?? 0 }
+    package var membershipRevision: UInt64 { membership?.revision ?? 0 }
 
     /// The nodes that should have the queue, sorted; of a transient queue its owner alone.
-    public var members: [NodeID] {
+    package var members: [NodeID] {
         if let membership { return membership.members }
         switch declaration.placement {
         case .quorum(let members, _): return members
@@ -47,7 +47,7 @@ extension QueueRecord {
     }
 
     /// The node that leads where that can be.
-    public var preferredLeader: NodeID {
+    package var preferredLeader: NodeID {
         if let membership { return membership.preferredLeader }
         switch declaration.placement {
         case .quorum(_, let leader): return leader
@@ -56,10 +56,10 @@ extension QueueRecord {
     }
 
     /// Its members, and who has not left yet; sorted by node.
-    public var copies: [QueueCopy] { membership?.copies ?? members.map { QueueCopy(node: $0, since: 0) } }
+    package var copies: [QueueCopy] { membership?.copies ?? members.map { QueueCopy(node: $0, since: 0) } }
 
     /// The copy on a node; nil when it has none.
-    public func copy(on node: NodeID) -> QueueCopy? { copies.first { $0.node == node } }
+    package func copy(on node: NodeID) -> QueueCopy? { copies.first { $0.node == node } }
 }
 
 extension QueueMembership {

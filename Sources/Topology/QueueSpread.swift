@@ -1,21 +1,21 @@
-public import Primitives
+package import Primitives
 
 /// Spreads replicated queues over nodes, with as few moves as that takes: afterwards no node has two copies more than
 /// another, as far as the sizes of the queues allow, and leaderships are even where members allow it.
-public struct QueueSpread: Sendable {
+package struct QueueSpread: Sendable {
     /// Other members for a queue.
-    public struct Move: Hashable, Sendable {
+    package struct Move: Hashable, Sendable {
         /// The queue's id.
-        public let queue: UInt64
+        package let queue: UInt64
         /// Sorted.
-        public let members: [NodeID]
+        package let members: [NodeID]
         /// One of them.
-        public let preferredLeader: NodeID
+        package let preferredLeader: NodeID
         /// The members that the queue had.
-        public let basis: TopologyBasis
+        package let basis: TopologyBasis
 
         /// Other members for a queue.
-        public init(of queue: QueueRecord, to members: [NodeID], preferredLeader: NodeID) {
+        package init(of queue: QueueRecord, to members: [NodeID], preferredLeader: NodeID) {
             self.queue = queue.id
             self.members = members
             self.preferredLeader = preferredLeader
@@ -23,7 +23,7 @@ public struct QueueSpread: Sendable {
         }
 
         /// The change of the metadata that makes it.
-        public var command: TopologyCommand { .setQueueMembers(queue, members, preferredLeader: preferredLeader) }
+        package var command: TopologyCommand { .setQueueMembers(queue, members, preferredLeader: preferredLeader) }
     }
 
     private let queues: [QueueRecord]
@@ -42,7 +42,7 @@ public struct QueueSpread: Sendable {
     ///   - nodes: those that may have queues; members on others are replaced by them, or go where there are too few.
     ///   - down: those of them that are not heard now: they keep what they have, and get nothing.
     ///   - copies: how many a queue is to have at least; as many as it has unless told.
-    public init(
+    package init(
         _ queues: [QueueRecord], over nodes: [NodeID], down: Set<NodeID> = [],
         copies: (QueueRecord) -> Int = { $0.members.count }
     ) {
@@ -55,7 +55,7 @@ public struct QueueSpread: Sendable {
     }
 
     /// What has to be changed; empty when no node is up.
-    public mutating func moves() -> [Move] {
+    package mutating func moves() -> [Move] {
         guard !takers.isEmpty else { return [] }
         for node in nodes { (copies[node], leads[node]) = (0, 0) }
         for group in members { for node in group { copies[node]? += 1 } }
@@ -71,7 +71,7 @@ public struct QueueSpread: Sendable {
     }
 
     /// Queues that have fewer copies than they are to have, as there are too few nodes. To be asked after `moves`.
-    public var shortQueues: Int { queues.indices.count { members[$0].count < sizes[$0] } }
+    package var shortQueues: Int { queues.indices.count { members[$0].count < sizes[$0] } }
 
     private func fewest(_ counts: [NodeID: Int], _ candidates: [NodeID]) -> NodeID? {
         candidates.min { (counts[$0] ?? 0, $0) < (counts[$1] ?? 0, $1) }

@@ -2,7 +2,7 @@ import Primitives
 
 /// RabbitMQ's types of queues, as far as there are any here. A durable queue is replicated whatever its type: the type
 /// says what its clients can rely on.
-public enum QueueType: String, Hashable, Sendable, CaseIterable {
+package enum QueueType: String, Hashable, Sendable, CaseIterable {
     /// Messages have priorities from 0 to 31, and may fail so often.
     case quorum
     /// RabbitMQ's older type.
@@ -11,7 +11,7 @@ public enum QueueType: String, Hashable, Sendable, CaseIterable {
 
 extension QueueRecord {
     /// What RabbitMQ would have made of the declaration.
-    public var type: QueueType {
+    package var type: QueueType {
         switch arguments["x-queue-type"] {
         case .string(let name): QueueType(rawValue: name) ?? .quorum
         default: durable && !autoDelete && !isExclusive ? .quorum : .classic
@@ -20,7 +20,7 @@ extension QueueRecord {
 
     /// Whether clients find what they know of RabbitMQ's classic queues. Durable queues from before
     /// `ClusterFeature.queueTypes` go on as quorum queues, whatever their type.
-    public var hasClassicRules: Bool { isTransient || followsType && type == .classic }
+    package var hasClassicRules: Bool { isTransient || followsType && type == .classic }
 }
 
 extension TopologyState {

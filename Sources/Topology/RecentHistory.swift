@@ -17,14 +17,14 @@ enum RecentHistory {
 
 extension ExchangeRecord {
     /// Messages that it remembers; nil for those of other types.
-    public var historyLength: Int? {
+    package var historyLength: Int? {
         guard routingType == .recentHistory else { return nil }
         guard case .int(let length)? = arguments["x-recent-history-length"] else { return Int(RecentHistory.length) }
         return Int(clamping: length)
     }
 
     /// The queue that has them.
-    public var historyQueue: String? { routingType == .recentHistory ? RecentHistory.prefix + name : nil }
+    package var historyQueue: String? { routingType == .recentHistory ? RecentHistory.prefix + name : nil }
 
     /// Why it cannot remember what it is to; nil when it can.
     var historyProblem: String? {
@@ -42,7 +42,7 @@ extension ExchangeRecord {
 
 extension QueueRecord {
     /// Whether it has the last messages of an exchange.
-    public var isHistory: Bool { name.utf8.starts(with: RecentHistory.prefix.utf8) }
+    package var isHistory: Bool { name.utf8.starts(with: RecentHistory.prefix.utf8) }
 }
 
 extension TopologyState {

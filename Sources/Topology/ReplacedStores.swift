@@ -1,5 +1,5 @@
 import HashTreeCollections
-public import Primitives
+package import Primitives
 
 // Data directories in whose place others have come. One that is needed is welcome back.
 //
@@ -7,18 +7,18 @@ public import Primitives
 // without the old directory one by one, and until the last of them has, the old one may be what completes a majority.
 
 /// How far a node's log had come, as the others heard.
-public struct StoreReach: Hashable, Sendable {
+package struct StoreReach: Hashable, Sendable {
     /// Whose log it is.
-    public var node: NodeID
+    package var node: NodeID
     /// The data directory that the log is in.
-    public var store: StoreID
+    package var store: StoreID
     /// The process that said it.
-    public var incarnation: Incarnation
+    package var incarnation: Incarnation
     /// The last frame that was durable then. It never falls as long as the directory is the same.
-    public var frame: UInt64
+    package var frame: UInt64
 
     /// Says how far a log had come.
-    public init(node: NodeID, store: StoreID, incarnation: Incarnation, frame: UInt64) {
+    package init(node: NodeID, store: StoreID, incarnation: Incarnation, frame: UInt64) {
         self.node = node
         self.store = store
         self.incarnation = incarnation
@@ -28,25 +28,25 @@ public struct StoreReach: Hashable, Sendable {
 
 extension Topology {
     /// Whether another data directory has taken this one's place.
-    public func isReplaced(_ store: StoreID, of node: NodeID) -> Bool {
+    package func isReplaced(_ store: StoreID, of node: NodeID) -> Bool {
         let stores = stores(of: node)
         return stores.last?.store != store && stores.contains { $0.store == store }
     }
 
     /// Whether another data directory has taken this one's place, and no queue counts on it any more.
-    public func isRetired(_ store: StoreID, of node: NodeID) -> Bool {
+    package func isRetired(_ store: StoreID, of node: NodeID) -> Bool {
         isReplaced(store, of: node) && box.state.replaced[store] == nil
     }
 
     /// The data directories in whose places others have come and that are welcome back, sorted, each with the queues
     /// whose groups may still count on it.
-    public var returningStores: [(store: StoreID, queues: Set<UInt64>)] {
+    package var returningStores: [(store: StoreID, queues: Set<UInt64>)] {
         box.state.replaced.sorted { $0.key < $1.key }.map { (store: $0.key, queues: $0.value) }
     }
 
     /// Whether some queue may still count on a data directory in whose place another has come, and will say when it
     /// does not. A queue without a majority elsewhere keeps the directory welcome, and nobody waiting.
-    public func isCountedOn(_ store: StoreID) -> Bool {
+    package func isCountedOn(_ store: StoreID) -> Bool {
         box.state.replaced[store]?.contains { id in
             guard let copies = box.state.queue(id: id)?.copies else { return false }
             let left = copies.count { copy in
@@ -57,10 +57,10 @@ extension Topology {
     }
 
     /// The node that a data directory is or was known with.
-    public func owner(of store: StoreID) -> NodeID? { box.state.owner(of: store) }
+    package func owner(of store: StoreID) -> NodeID? { box.state.owner(of: store) }
 
     /// How far the log of a node had come when the metadata were told last.
-    public func reach(of node: NodeID) -> StoreReach? { box.state.reaches[node] }
+    package func reach(of node: NodeID) -> StoreReach? { box.state.reaches[node] }
 }
 
 extension TopologyState {

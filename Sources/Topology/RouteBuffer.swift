@@ -1,32 +1,32 @@
-public import Primitives
+package import Primitives
 
 /// A handle on a virtual host of one `Topology` and of what `Topology.apply` makes of it. It outlives the host without
 /// harm: a successor of the same name has another serial. To another `Topology`, such as a snapshot that takes this
 /// one's place, it may name any host: keep it no longer than the value.
-public struct VirtualHostRef: Hashable, Sendable {
+package struct VirtualHostRef: Hashable, Sendable {
     let slot: UInt32
     let serial: UInt64
 }
 
 /// A handle on an exchange in its virtual host, cheaper than its name. It outlives the exchange without harm.
-public struct ExchangeRef: Hashable, Sendable {
+package struct ExchangeRef: Hashable, Sendable {
     let slot: UInt32
     let serial: UInt32
 }
 
 /// The result of routing and its scratch memory: keep one and reuse it, so that routing allocates nothing.
-public struct RouteBuffer: Sendable {
+package struct RouteBuffer: Sendable {
     /// The queues reached: each once, oldest first.
-    public internal(set) var targets: [GroupID] = []
+    package internal(set) var targets: [GroupID] = []
     /// The queues that remember the message for exchanges on its way. It counts as one that goes nowhere all the same
     /// when it reached no other.
-    public internal(set) var histories: [GroupID] = []
+    package internal(set) var histories: [GroupID] = []
     /// An exchange was met that looks at more than the key, or at nothing: another message with the same exchange and
     /// key may route elsewhere.
-    public internal(set) var dependsOnHeaders = false
+    package internal(set) var dependsOnHeaders = false
 
     /// More routing keys of the message, besides the one that it is routed by: each exchange on the way looks at all.
-    public var otherKeys: [Bytes] = []
+    package var otherKeys: [Bytes] = []
 
     /// Where the message came in.
     let node: NodeID?
@@ -45,7 +45,7 @@ public struct RouteBuffer: Sendable {
     /// - Parameters:
     ///   - seed: for exchanges that send messages anywhere.
     ///   - node: where the messages come in, for exchanges that keep them there.
-    public init(seed: UInt64 = 0, at node: NodeID? = nil) {
+    package init(seed: UInt64 = 0, at node: NodeID? = nil) {
         random = SeededRandom(seed: seed)
         self.node = node
     }

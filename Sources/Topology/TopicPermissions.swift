@@ -2,22 +2,22 @@ import Primitives
 
 /// With which routing keys one user may publish to a topic exchange and bind from it. Without any, all keys are allowed
 /// to whom the exchange is.
-public struct TopicPermissions: Hashable, Sendable {
+package struct TopicPermissions: Hashable, Sendable {
     /// Whose.
-    public let user: String
+    package let user: String
     /// Where.
-    public let vhost: String
+    package let vhost: String
     /// The exchange; empty for the default one, which is no topic exchange.
-    public let exchange: String
+    package let exchange: String
     /// With what may be published, as it was set.
-    public let write: String
+    package let write: String
     /// With what may be bound, as it was set.
-    public let read: String
+    package let read: String
     private let writePattern: PermissionPattern
     private let readPattern: PermissionPattern
 
     /// Compiles the patterns, in which `{username}` and `{vhost}` stand for the names.
-    public init(user: String, vhost: String, exchange: String, write: String, read: String) {
+    package init(user: String, vhost: String, exchange: String, write: String, read: String) {
         self.user = user
         self.vhost = vhost
         self.exchange = exchange
@@ -33,7 +33,7 @@ public struct TopicPermissions: Hashable, Sendable {
     }
 
     /// Whether the pattern of `kind` finds itself in the key. Nothing is configured by a key.
-    public func allows(_ kind: PermissionKind, _ key: String) -> Bool {
+    package func allows(_ kind: PermissionKind, _ key: String) -> Bool {
         switch kind {
         case .configure: true
         case .write: writePattern.matches(key)
@@ -44,13 +44,13 @@ public struct TopicPermissions: Hashable, Sendable {
 
 extension Topology {
     /// Whether the user may publish to a topic exchange with this key, or bind from it.
-    public func allows(user: String, vhost: String, _ kind: PermissionKind, exchange: String, key: String) -> Bool {
+    package func allows(user: String, vhost: String, _ kind: PermissionKind, exchange: String, key: String) -> Bool {
         guard let user = box.state.users[Bytes(user)], !user.topics.isEmpty else { return true }
         return user.topics[TopicPlace(vhost: vhost, exchange: exchange)]?.allows(kind, key) ?? true
     }
 
     /// All topic permissions, sorted by user, virtual host and exchange.
-    public var topicPermissions: [TopicPermissions] { sorted(box.state.users).flatMap(\.sortedTopics) }
+    package var topicPermissions: [TopicPermissions] { sorted(box.state.users).flatMap(\.sortedTopics) }
 }
 
 /// An exchange of any virtual host.

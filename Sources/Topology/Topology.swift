@@ -1,12 +1,12 @@
 import HashTreeCollections
-public import Primitives
+package import Primitives
 
 /// The state machine of the cluster's metadata, and the router over it.
 ///
 /// A value: a copy costs two retains, and the first change after a copy duplicates the whole state, so nobody keeps
 /// copies for long. Determinism: output and state depend on the applied entries only, dictionaries are
 /// read in sorted order.
-public struct Topology: Sendable {
+package struct Topology: Sendable {
     private(set) var box: Box
     private var routing: Routing
 
@@ -17,7 +17,7 @@ public struct Topology: Sendable {
     }
 
     /// The state before the first entry.
-    public init() { self.init(TopologyState()) }
+    package init() { self.init(TopologyState()) }
 
     init(_ state: TopologyState) {
         box = Box(state)
@@ -28,7 +28,7 @@ public struct Topology: Sendable {
 
     /// Applies a committed entry: one result per request, in order. An entry at or below `lastApplied` does nothing;
     /// one that is not a batch of commands moves `lastApplied` only.
-    public mutating func apply(_ entry: Entry) -> [TopologyApplied] {
+    package mutating func apply(_ entry: Entry) -> [TopologyApplied] {
         guard entry.index > box.state.lastApplied else { return [] }
         if !isKnownUniquelyReferenced(&box) { box = Box(box.state) }
         let applied = box.state.apply(entry)
@@ -41,7 +41,7 @@ public struct Topology: Sendable {
 
 extension Topology {
     /// What commands would come to, one after the other, if nobody else changed anything meanwhile. Nothing is changed.
-    public func rehearse(_ commands: [TopologyCommand]) -> [TopologyOutcome] {
+    package func rehearse(_ commands: [TopologyCommand]) -> [TopologyOutcome] {
         var copy = box.state
         return commands.map { copy.rehearse($0) }
     }
@@ -51,35 +51,35 @@ extension Topology {
 
 extension Topology {
     /// The newest entry applied.
-    public var lastApplied: LogIndex { box.state.lastApplied }
+    package var lastApplied: LogIndex { box.state.lastApplied }
 
     /// Grows with every change of state: as long as it stands, cached routes and records hold.
-    public var generation: UInt64 { box.state.generation }
+    package var generation: UInt64 { box.state.generation }
 
     /// Grows with every change of users, permissions, limits and virtual hosts: as long as it stands, cached checks
     /// hold.
-    public var accessGeneration: UInt64 { box.state.accessGeneration }
+    package var accessGeneration: UInt64 { box.state.accessGeneration }
 
     /// Whether the defaults of a new cluster were created.
-    public var isBootstrapped: Bool { box.state.isBootstrapped }
+    package var isBootstrapped: Bool { box.state.isBootstrapped }
 
     /// A checksum of the whole state; equal on all replicas at equal `lastApplied`.
-    public func stateHash() -> UInt64 { box.state.hash() }
+    package func stateHash() -> UInt64 { box.state.hash() }
 }
 
 // MARK: - Routing
 
 extension Topology {
     /// A handle on a virtual host, for `route`.
-    public func virtualHostRef(_ name: String) -> VirtualHostRef? { routing.ref(name) }
+    package func virtualHostRef(_ name: String) -> VirtualHostRef? { routing.ref(name) }
 
     /// The exchange of this name, found without making a string. Nil when there is none, or the virtual host is gone.
-    public func exchangeRef(_ name: UnsafeRawBufferPointer, in vhost: VirtualHostRef) -> ExchangeRef? {
+    package func exchangeRef(_ name: UnsafeRawBufferPointer, in vhost: VirtualHostRef) -> ExchangeRef? {
         routing.exchange(name, in: vhost)
     }
 
     /// The queue of this name, found without making a string: where the default exchange leads.
-    public func queueTarget(_ name: UnsafeRawBufferPointer, in vhost: VirtualHostRef) -> GroupID? {
+    package func queueTarget(_ name: UnsafeRawBufferPointer, in vhost: VirtualHostRef) -> GroupID? {
         routing.queue(name, in: vhost)
     }
 
@@ -90,7 +90,7 @@ extension Topology {
     ///   - properties: likewise.
     /// - Returns: false when the exchange or the virtual host is gone.
     @discardableResult
-    public func route(
+    package func route(
         _ exchange: ExchangeRef, in vhost: VirtualHostRef, key: UnsafeRawBufferPointer,
         into buffer: inout RouteBuffer, headers: (String) -> TopologyValue? = { _ in nil },
         properties: (HashedProperty) -> TopologyValue? = { _ in nil }
@@ -106,48 +106,48 @@ extension Topology {
 
 extension Topology {
     /// Sorted by name.
-    public var virtualHosts: [VirtualHostRecord] { box.state.sortedHosts.map(\.record) }
+    package var virtualHosts: [VirtualHostRecord] { box.state.sortedHosts.map(\.record) }
 
     /// The virtual host of this name.
-    public func virtualHost(_ name: String) -> VirtualHostRecord? { box.state.hosts[Bytes(name)]?.record }
+    package func virtualHost(_ name: String) -> VirtualHostRecord? { box.state.hosts[Bytes(name)]?.record }
 
     /// The exchange of this name.
-    public func exchange(_ name: String, vhost: String) -> ExchangeRecord? {
+    package func exchange(_ name: String, vhost: String) -> ExchangeRecord? {
         box.state.hosts[Bytes(vhost)]?.exchanges[Bytes(name)]?.record
     }
 
     /// Sorted by name; empty when there is no such virtual host.
-    public func exchanges(vhost: String) -> [ExchangeRecord] {
+    package func exchanges(vhost: String) -> [ExchangeRecord] {
         box.state.hosts[Bytes(vhost)]?.sortedExchanges.map(\.record) ?? []
     }
 
     /// The queue of this name.
-    public func queue(_ name: String, vhost: String) -> QueueRecord? {
+    package func queue(_ name: String, vhost: String) -> QueueRecord? {
         box.state.hosts[Bytes(vhost)]?.queues[Bytes(name)]?.record
     }
 
     /// The queue of this group.
-    public func queue(group: GroupID) -> QueueRecord? { box.state.queue(id: group.rawValue) }
+    package func queue(group: GroupID) -> QueueRecord? { box.state.queue(id: group.rawValue) }
 
     /// Sorted by name; empty when there is no such virtual host.
-    public func queues(vhost: String) -> [QueueRecord] {
+    package func queues(vhost: String) -> [QueueRecord] {
         box.state.hosts[Bytes(vhost)]?.sortedQueues.map(\.record) ?? []
     }
 
     /// Sorted by id, of all virtual hosts.
-    public var queues: [QueueRecord] { box.state.queueIDs.compactMap { box.state.queue(id: $0) } }
+    package var queues: [QueueRecord] { box.state.queueIDs.compactMap { box.state.queue(id: $0) } }
 
     /// In canonical order; empty when there is no such virtual host. The implicit bindings of the default exchange are
     /// not among them.
-    public func bindings(vhost: String) -> [Binding] { box.state.hosts[Bytes(vhost)]?.sortedBindings ?? [] }
+    package func bindings(vhost: String) -> [Binding] { box.state.hosts[Bytes(vhost)]?.sortedBindings ?? [] }
 
     /// The bindings that come from an exchange, in canonical order.
-    public func bindings(source: String, vhost: String) -> [Binding] {
+    package func bindings(source: String, vhost: String) -> [Binding] {
         box.state.hosts[Bytes(vhost)]?.bindings(source: Bytes(source)) ?? []
     }
 
     /// Whether messages to an exchange may get anywhere: something is bound to it, or it has an alternate exchange.
-    public func leadsAnywhere(exchange: String, vhost: String) -> Bool {
+    package func leadsAnywhere(exchange: String, vhost: String) -> Bool {
         guard let host = box.state.hosts[Bytes(vhost)], let exchange = host.exchanges[Bytes(exchange)] else {
             return false
         }
@@ -155,41 +155,41 @@ extension Topology {
     }
 
     /// The bindings that lead to a queue or exchange, in canonical order.
-    public func bindings(destination: BindingDestination, vhost: String) -> [Binding] {
+    package func bindings(destination: BindingDestination, vhost: String) -> [Binding] {
         box.state.hosts[Bytes(vhost)]?.bindings(destination: destination) ?? []
     }
 
     /// Whether there are queues that `node` alone has.
-    public func hasTransientQueues(of node: NodeID) -> Bool { box.state.transients[node] != nil }
+    package func hasTransientQueues(of node: NodeID) -> Bool { box.state.transients[node] != nil }
 
     /// The queues that go with a connection, by their ids.
-    public func exclusiveQueues(of owner: ConnectionOwner) -> [QueueRecord] {
+    package func exclusiveQueues(of owner: ConnectionOwner) -> [QueueRecord] {
         box.state.transients[owner.node, default: []].compactMap { box.state.queue(id: $0) }
             .filter { $0.exclusiveOwner == owner }.sorted { $0.id < $1.id }
     }
 
     /// Sorted by id.
-    public var nodes: [NodeRecord] { box.state.sortedNodes }
+    package var nodes: [NodeRecord] { box.state.sortedNodes }
 
     /// The node of this id.
-    public func node(_ id: NodeID) -> NodeRecord? { box.state.nodes[id] }
+    package func node(_ id: NodeID) -> NodeRecord? { box.state.nodes[id] }
 
     /// The newest incarnation of a node that the topology has seen.
-    public func incarnation(of node: NodeID) -> Incarnation? { box.state.incarnations[node] }
+    package func incarnation(of node: NodeID) -> Incarnation? { box.state.incarnations[node] }
 }
 
 // MARK: - Users
 
 extension Topology {
     /// Sorted by name.
-    public var users: [UserRecord] { box.state.sortedUsers }
+    package var users: [UserRecord] { box.state.sortedUsers }
 
     /// The user of this name.
-    public func user(_ name: String) -> UserRecord? { box.state.users[Bytes(name)]?.record }
+    package func user(_ name: String) -> UserRecord? { box.state.users[Bytes(name)]?.record }
 
     /// The user, when the password is right. An empty one never is, whatever hash is stored: that is how RabbitMQ's
     /// users are locked out (`rabbit_auth_backend_internal`).
-    public func authenticate(user name: String, password: [UInt8]) -> UserRecord? {
+    package func authenticate(user name: String, password: [UInt8]) -> UserRecord? {
         guard !password.isEmpty, let record = user(name), let hash = record.passwordHash, hash.verify(password) else {
             return nil
         }
@@ -197,26 +197,26 @@ extension Topology {
     }
 
     /// What a user may do in a virtual host; nil when the user may not enter it.
-    public func permissions(user: String, vhost: String) -> Permissions? {
+    package func permissions(user: String, vhost: String) -> Permissions? {
         box.state.users[Bytes(user)]?.permissions[Bytes(vhost)]
     }
 
     /// All permissions, sorted by user, then virtual host.
-    public var permissions: [Permissions] { box.state.sortedPermissions }
+    package var permissions: [Permissions] { box.state.sortedPermissions }
 
     /// Whether the user may do this to the exchange or queue named `resource`.
-    public func allows(user: String, vhost: String, _ kind: PermissionKind, _ resource: String) -> Bool {
+    package func allows(user: String, vhost: String, _ kind: PermissionKind, _ resource: String) -> Bool {
         permissions(user: user, vhost: vhost)?.allows(kind, resource) ?? false
     }
 }
 
 extension Topology {
     /// Whether a queue of this group existed and was deleted: its id was given out, and no queue has it any more.
-    public func isDeleted(_ group: GroupID) -> Bool {
+    package func isDeleted(_ group: GroupID) -> Bool {
         group != .topology && group.rawValue <= box.state.lastID && queue(group: group) == nil
     }
 
     /// Whether a queue, a change of members or a data directory would have this number by now, if any ever had: numbers
     /// are no lower than the index of their entry.
-    public func hasGivenOut(_ number: UInt64) -> Bool { number <= max(box.state.lastID, lastApplied.rawValue) }
+    package func hasGivenOut(_ number: UInt64) -> Bool { number <= max(box.state.lastID, lastApplied.rawValue) }
 }

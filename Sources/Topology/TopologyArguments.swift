@@ -1,25 +1,25 @@
 /// The arguments of a queue, exchange or binding: named values, sorted by name, no name twice (the first wins, as a
 /// lookup in RabbitMQ's field tables does), so that equality does not depend on the order a client wrote them in.
-public struct TopologyArguments: Hashable, Sendable {
+package struct TopologyArguments: Hashable, Sendable {
     /// One named value.
-    public struct Field: Hashable, Sendable {
+    package struct Field: Hashable, Sendable {
         /// At most 255 bytes.
-        public let name: String
+        package let name: String
         /// What it is set to.
-        public let value: TopologyValue
+        package let value: TopologyValue
 
         /// Compares the bytes of the name and the value.
-        public static func == (a: Field, b: Field) -> Bool { a.name.hasSameBytes(as: b.name) && a.value == b.value }
+        package static func == (a: Field, b: Field) -> Bool { a.name.hasSameBytes(as: b.name) && a.value == b.value }
     }
 
     /// Sorted by the bytes of the name.
-    public let fields: [Field]
+    package let fields: [Field]
 
     /// No arguments.
-    public init() { fields = [] }
+    package init() { fields = [] }
 
     /// Sorts the fields and keeps the first of each name.
-    public init(_ fields: [(String, TopologyValue)]) {
+    package init(_ fields: [(String, TopologyValue)]) {
         let sorted = fields.enumerated().sorted { a, b in
             a.element.0.hasSameBytes(as: b.element.0)
                 ? a.offset < b.offset : a.element.0.precedesInBytes(b.element.0)
@@ -34,16 +34,16 @@ public struct TopologyArguments: Hashable, Sendable {
     }
 
     /// Whether there are none.
-    public var isEmpty: Bool { fields.isEmpty }
+    package var isEmpty: Bool { fields.isEmpty }
 
     /// Why the metadata cannot hold them; nil when it can.
-    public var problem: String? {
+    package var problem: String? {
         fields.allSatisfy { $0.value.isNested(within: TopologyLimit.depth) }
             ? nil : "arguments are nested more than \(TopologyLimit.depth) levels deep"
     }
 
     /// The value of `name`, by binary search.
-    public subscript(name: String) -> TopologyValue? {
+    package subscript(name: String) -> TopologyValue? {
         var low = 0
         var high = fields.count
         while low < high {
@@ -58,7 +58,7 @@ public struct TopologyArguments: Hashable, Sendable {
 
 extension TopologyArguments: ExpressibleByDictionaryLiteral {
     /// For tests and fixed arguments.
-    public init(dictionaryLiteral elements: (String, TopologyValue)...) { self.init(elements) }
+    package init(dictionaryLiteral elements: (String, TopologyValue)...) { self.init(elements) }
 }
 
 extension TopologyValue {

@@ -1,7 +1,7 @@
 import Primitives
 
 /// What a proposer saw and built its change on. When somebody changed it first, the change is `stale` and built anew.
-public enum TopologyBasis: Hashable, Sendable {
+package enum TopologyBasis: Hashable, Sendable {
     /// The members of a queue, by its id and `QueueRecord.membershipRevision`.
     case queueMembers(UInt64, revision: UInt64)
     /// What a global parameter said; nil when there was none.

@@ -1,10 +1,10 @@
-public import Primitives
+package import Primitives
 
 /// A change of the cluster's metadata. A proposer that lost the answer proposes the same request again; it takes effect
 /// once (`ClusterFeature.singleRequests`). Before that feature, and at the border to it, it may twice: so every command
 /// leaves the same state when it is applied twice in a row. Whether a user may do it, and reserved names, are the
 /// proposer's checks.
-public enum TopologyCommand: Hashable, Sendable {
+package enum TopologyCommand: Hashable, Sendable {
     /// Creates the first virtual host, user and permissions of a new cluster. Has an effect once in its life, so that a
     /// deleted default user stays deleted.
     case bootstrap(TopologyBootstrap)
@@ -84,20 +84,20 @@ public enum TopologyCommand: Hashable, Sendable {
 }
 
 /// The defaults of a new cluster.
-public struct TopologyBootstrap: Hashable, Sendable {
+package struct TopologyBootstrap: Hashable, Sendable {
     /// The virtual host to create.
-    public var vhost: String
+    package var vhost: String
     /// The user to create.
-    public var user: UserRecord
+    package var user: UserRecord
     /// What the user may configure in the virtual host.
-    public var configure: String
+    package var configure: String
     /// What the user may write to.
-    public var write: String
+    package var write: String
     /// What the user may read from.
-    public var read: String
+    package var read: String
 
     /// Names the defaults; the hash in `user` carries its salt.
-    public init(
+    package init(
         vhost: String = "/", user: UserRecord, configure: String = ".*", write: String = ".*", read: String = ".*"
     ) {
         self.vhost = vhost

@@ -1,7 +1,7 @@
-public import Primitives
+package import Primitives
 
 /// Something with a name, for refusals.
-public enum TopologyResource: Hashable, Sendable {
+package enum TopologyResource: Hashable, Sendable {
     /// By name.
     case virtualHost(String)
     /// By name.
@@ -14,7 +14,7 @@ public enum TopologyResource: Hashable, Sendable {
 
 extension TopologyResource: CustomStringConvertible {
     /// As RabbitMQ's error texts name it: `queue 'q' in vhost '/'`.
-    public var description: String {
+    package var description: String {
         switch self {
         case .virtualHost(let name): "vhost '\(name)'"
         case .user(let name): "user '\(name)'"
@@ -25,24 +25,24 @@ extension TopologyResource: CustomStringConvertible {
 }
 
 /// A declaration that differs from what exists (406 PRECONDITION_FAILED).
-public struct Inequivalence: Hashable, Sendable, CustomStringConvertible {
+package struct Inequivalence: Hashable, Sendable, CustomStringConvertible {
     /// What exists.
-    public let resource: TopologyResource
+    package let resource: TopologyResource
     /// The property or argument that differs.
-    public let argument: String
+    package let argument: String
     /// What the client sent, as RabbitMQ writes it: `'true'`, `none`, `the value '1' of type 'signedint'`.
-    public let received: String
+    package let received: String
     /// What exists, written likewise.
-    public let current: String
+    package let current: String
 
     /// RabbitMQ's text, which clients match on.
-    public var description: String {
+    package var description: String {
         "inequivalent arg '\(argument)' for \(resource): received \(received) but current is \(current)"
     }
 }
 
 /// What became of a command. The same on every replica.
-public enum TopologyOutcome: Hashable, Sendable {
+package enum TopologyOutcome: Hashable, Sendable {
     /// The state is as asked, whether or not it was so before.
     case done
     /// The queue as it is now; `created` when this command made it.
@@ -66,7 +66,7 @@ public enum TopologyOutcome: Hashable, Sendable {
 }
 
 /// A change of state, in the order in which it happened. What it names is already in (or gone from) the topology.
-public enum TopologyChange: Hashable, Sendable {
+package enum TopologyChange: Hashable, Sendable {
     /// With its predeclared exchanges.
     case virtualHostCreated(String)
     /// After the changes for all that was in it.
@@ -125,13 +125,13 @@ public enum TopologyChange: Hashable, Sendable {
 }
 
 /// What applying one request did.
-public struct TopologyApplied: Hashable, Sendable {
+package struct TopologyApplied: Hashable, Sendable {
     /// Whose it was.
-    public let request: TopologyRequestID
+    package let request: TopologyRequestID
     /// What the proposer is told.
-    public let outcome: TopologyOutcome
+    package let outcome: TopologyOutcome
     /// What changed; empty when nothing did.
-    public let changes: [TopologyChange]
+    package let changes: [TopologyChange]
 
     /// The result of a request.
     package init(request: TopologyRequestID, outcome: TopologyOutcome, changes: [TopologyChange]) {

@@ -1,19 +1,19 @@
-public import Primitives
+package import Primitives
 
 /// Names one proposal of a node, so that the node finds the outcome when its own copy applies the command.
-public struct TopologyRequestID: Hashable, Sendable {
+package struct TopologyRequestID: Hashable, Sendable {
     /// The proposer.
-    public var node: NodeID
+    package var node: NodeID
     /// The proposer's, so that counters may start again.
-    public var incarnation: Incarnation
+    package var incarnation: Incarnation
     /// Counts the node's proposals in this incarnation.
-    public var counter: UInt64
+    package var counter: UInt64
 
     /// Nobody's: of changes that no request brought.
-    public static let none = TopologyRequestID(node: NodeID(0), incarnation: Incarnation(0), counter: 0)
+    package static let none = TopologyRequestID(node: NodeID(0), incarnation: Incarnation(0), counter: 0)
 
     /// Names a proposal.
-    public init(node: NodeID, incarnation: Incarnation, counter: UInt64) {
+    package init(node: NodeID, incarnation: Incarnation, counter: UInt64) {
         self.node = node
         self.incarnation = incarnation
         self.counter = counter
@@ -25,24 +25,24 @@ public struct TopologyRequestID: Hashable, Sendable {
 ///
 /// Layout, little-endian, version 1: varint length of what follows; u8 version, u16 node, u32 incarnation, u64 counter,
 /// u8 command, its fields.
-public struct TopologyRequest: Hashable, Sendable {
+package struct TopologyRequest: Hashable, Sendable {
     /// Most bytes of one request.
-    public static let sizeLimit = 1 << 19
+    package static let sizeLimit = 1 << 19
     static let version: UInt8 = 1
 
     /// Who waits.
-    public var id: TopologyRequestID
+    package var id: TopologyRequestID
     /// What to do.
-    public var command: TopologyCommand
+    package var command: TopologyCommand
 
     /// Pairs them.
-    public init(id: TopologyRequestID, command: TopologyCommand) {
+    package init(id: TopologyRequestID, command: TopologyCommand) {
         self.id = id
         self.command = command
     }
 
     /// Appends the encoding. What a client made larger than `sizeLimit` fails `validate` at the leader.
-    public func encode(into writer: inout ByteWriter) {
+    package func encode(into writer: inout ByteWriter) {
         var payload = ByteWriter(capacity: 128)
         payload.write(TopologyRequest.version)
         payload.write(id.node.rawValue)
@@ -53,14 +53,14 @@ public struct TopologyRequest: Hashable, Sendable {
     }
 
     /// Reads one request. Throws `DecodingFailure` for anything that is not exactly one.
-    public init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+    package init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         var payload = ByteReader(try reader.readLengthPrefixed(limit: TopologyRequest.sizeLimit))
         self = try TopologyRequest.parse(&payload).get()
     }
 
     /// Checks untrusted requests, as a leader must before it proposes them, and returns how many there are.
     /// Throws `DecodingFailure` unless all parse.
-    public static func validate(_ headers: UnsafeRawBufferPointer) throws(DecodingFailure) -> Int {
+    package static func validate(_ headers: UnsafeRawBufferPointer) throws(DecodingFailure) -> Int {
         var reader = ByteReader(headers)
         var count = 0
         while !reader.isAtEnd {
@@ -100,7 +100,7 @@ extension TopologyRequest {
 
 extension TopologyCommand {
     /// Why no leader takes the command; nil when one may.
-    public var problem: String? {
+    package var problem: String? {
         var writer = ByteWriter()
         TopologyRequest(id: .none, command: self).encode(into: &writer)
         guard writer.count <= TopologyRequest.sizeLimit else {

@@ -4,7 +4,7 @@ extension Topology {
     /// What a snapshot that takes the place of this state changes, for whoever follows the changes one by one: queues,
     /// virtual hosts and users that are gone, then `.replaced`, which stands for everything else, then new queues.
     /// Empty when nothing changed.
-    public func changes(to newer: Topology) -> [TopologyChange] {
+    package func changes(to newer: Topology) -> [TopologyChange] {
         guard newer.generation != generation else { return [] }
         var changes: [TopologyChange] = []
         for queue in queues where newer.state.queue(id: queue.id) == nil { changes.append(.queueDeleted(queue)) }
@@ -28,7 +28,7 @@ extension Topology {
 
     /// About how many bytes `encodeSnapshot` makes, within a factor of four or so. Costs time in proportion to the
     /// exchanges and users.
-    public var approximateSnapshotSize: Int {
+    package var approximateSnapshotSize: Int {
         var size = 64 + state.nodes.count * 96 + state.incarnations.count * 8
         for tenures in state.stores.values { size += 4 + tenures.count * 24 }
         size += state.requests.count * 526

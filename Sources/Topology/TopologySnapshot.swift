@@ -1,5 +1,5 @@
 import HashTreeCollections
-public import Primitives
+package import Primitives
 
 // The canonical bytes of the state: equal states, equal bytes, on every machine. The routing is not in
 // them; it is rebuilt.
@@ -14,10 +14,10 @@ public import Primitives
 
 extension Topology {
     /// Appends the state in its canonical bytes.
-    public func encodeSnapshot(into writer: inout ByteWriter) { state.encode(into: &writer) }
+    package func encodeSnapshot(into writer: inout ByteWriter) { state.encode(into: &writer) }
 
     /// Restores a state. Throws `DecodingFailure` for anything that is not exactly one snapshot.
-    public init(snapshot bytes: Bytes) throws(DecodingFailure) {
+    package init(snapshot bytes: Bytes) throws(DecodingFailure) {
         let state = try bytes.withUnsafeBytes { buffer throws(DecodingFailure) in
             var reader = ByteReader(buffer)
             let state = try TopologyState(decoding: &reader)

@@ -1,8 +1,8 @@
-public import Primitives
+package import Primitives
 
 /// A value in the arguments of a queue, exchange or binding, or in a message header: AMQP's field types, folded to what
 /// routing and equivalence distinguish (integers of all widths are one class, as in RabbitMQ).
-public enum TopologyValue: Sendable {
+package enum TopologyValue: Sendable {
     /// AMQP's `V`. In a headers binding it asks for the presence of the header only.
     case void
     /// AMQP's `t`.
@@ -25,7 +25,7 @@ public enum TopologyValue: Sendable {
 
 extension TopologyValue: Hashable {
     /// Strings are equal when their bytes are: AMQP knows no canonical equivalence of Unicode.
-    public static func == (a: TopologyValue, b: TopologyValue) -> Bool {
+    package static func == (a: TopologyValue, b: TopologyValue) -> Bool {
         switch (a, b) {
         case (.void, .void): true
         case (.bool(let x), .bool(let y)): x == y
@@ -41,7 +41,7 @@ extension TopologyValue: Hashable {
     }
 
     /// Combines the value; strings that differ in bytes only by normalisation collide, which is harmless.
-    public func hash(into hasher: inout Hasher) {
+    package func hash(into hasher: inout Hasher) {
         switch self {
         case .void: hasher.combine(0)
         case .bool(let value): hasher.combine(value)
@@ -58,7 +58,7 @@ extension TopologyValue: Hashable {
 
 extension TopologyValue {
     /// The name RabbitMQ uses for the type in its error texts.
-    public var typeName: String {
+    package var typeName: String {
         switch self {
         case .void: "void"
         case .bool: "bool"
@@ -73,7 +73,7 @@ extension TopologyValue {
     }
 
     /// The value as RabbitMQ shows scalars in its error texts; containers show their type only.
-    public var text: String {
+    package var text: String {
         switch self {
         case .void: "undefined"
         case .bool(let value): value ? "true" : "false"

@@ -1,7 +1,7 @@
 import Primitives
 
 /// What a virtual host or a user may have so many of, by RabbitMQ's names.
-public enum UsageLimit: String, Hashable, Sendable, CaseIterable {
+package enum UsageLimit: String, Hashable, Sendable, CaseIterable {
     /// Client connections, in the whole cluster.
     case connections = "max-connections"
     /// Open channels of a user, in the whole cluster.
@@ -11,14 +11,14 @@ public enum UsageLimit: String, Hashable, Sendable, CaseIterable {
 }
 
 /// Whose usage is limited.
-public enum UsageOwner: Hashable, Sendable {
+package enum UsageOwner: Hashable, Sendable {
     /// By name.
     case virtualHost(String)
     /// By name.
     case user(String)
 
     /// Names are the same only byte by byte.
-    public static func == (a: UsageOwner, b: UsageOwner) -> Bool {
+    package static func == (a: UsageOwner, b: UsageOwner) -> Bool {
         switch (a, b) {
         case (.virtualHost(let x), .virtualHost(let y)), (.user(let x), .user(let y)): x.hasSameBytes(as: y)
         default: false
@@ -26,7 +26,7 @@ public enum UsageOwner: Hashable, Sendable {
     }
 
     /// As `==`.
-    public func hash(into hasher: inout Hasher) {
+    package func hash(into hasher: inout Hasher) {
         switch self {
         case .virtualHost(let name): hasher.combine(Bytes(name))
         case .user(let name):
@@ -36,7 +36,7 @@ public enum UsageOwner: Hashable, Sendable {
     }
 
     /// The limits that it can have.
-    public var limits: [UsageLimit] {
+    package var limits: [UsageLimit] {
         switch self {
         case .virtualHost: [.connections, .queues]
         case .user: [.connections, .channels]
@@ -45,39 +45,39 @@ public enum UsageOwner: Hashable, Sendable {
 }
 
 /// The limits of a virtual host or user, as they were set.
-public struct UsageLimits: Hashable, Sendable {
+package struct UsageLimits: Hashable, Sendable {
     private var values: [UsageLimit: Int64] = [:]
 
     /// None.
-    public init() {}
+    package init() {}
 
     /// What was set; nil when nothing was.
-    public subscript(limit: UsageLimit) -> Int64? {
+    package subscript(limit: UsageLimit) -> Int64? {
         get { values[limit] }
         set { values[limit] = newValue }
     }
 
     /// How many there may be; nil for any number, as for a negative limit.
-    public func most(_ limit: UsageLimit) -> Int64? { values[limit].flatMap { $0 < 0 ? nil : $0 } }
+    package func most(_ limit: UsageLimit) -> Int64? { values[limit].flatMap { $0 < 0 ? nil : $0 } }
 
     /// Those that were set, by name.
-    public var all: [(limit: UsageLimit, value: Int64)] {
+    package var all: [(limit: UsageLimit, value: Int64)] {
         UsageLimit.allCases.compactMap { limit in values[limit].map { (limit, $0) } }
     }
 
     /// Whether nothing was set.
-    public var isEmpty: Bool { values.isEmpty }
+    package var isEmpty: Bool { values.isEmpty }
 }
 
 extension Topology {
     /// The virtual hosts and users that have limits, in order of their names.
-    public var limitedOwners: [UsageOwner] {
+    package var limitedOwners: [UsageOwner] {
         sorted(box.state.hosts).filter { !$0.limits.isEmpty }.map { .virtualHost($0.record.name) }
             + sorted(box.state.users).filter { !$0.limits.isEmpty }.map { .user($0.record.name) }
     }
 
     /// The limits of a virtual host or user; none where there is no such one.
-    public func limits(of owner: UsageOwner) -> UsageLimits {
+    package func limits(of owner: UsageOwner) -> UsageLimits {
         switch owner {
         case .virtualHost(let name): box.state.hosts[Bytes(name)]?.limits ?? UsageLimits()
         case .user(let name): box.state.users[Bytes(name)]?.limits ?? UsageLimits()

@@ -1,17 +1,17 @@
 import CPlatform
 import Glibc
-public import Primitives
+package import Primitives
 
 /// A directory of POSIX files, locked for this process as long as the value or a copy lives.
-public struct FileDisk: Disk {
+package struct FileDisk: Disk {
     /// An open file; `close(_:)` ends it.
-    public struct File: Sendable {
+    package struct File: Sendable {
         fileprivate let descriptor: Int32
         fileprivate let name: String
     }
 
     /// The file that carries the lock.
-    public static let lockName = "lock"
+    package static let lockName = "lock"
 
     private final class Directory: Sendable {
         let descriptor: Int32
@@ -30,11 +30,11 @@ public struct FileDisk: Disk {
 
     private let directory: Directory
     /// Where the files are.
-    public let path: String
+    package let path: String
 
     /// Opens the directory at `path`, makes it when its parent exists, and locks it.
     /// - Throws: `DiskFailure.system` with `EWOULDBLOCK` and the operation `lock` when another process works on it.
-    public init(path: String) throws(DiskFailure) {
+    package init(path: String) throws(DiskFailure) {
         self.path = path
         if mkdir(path, 0o750) == 0 { try FileDisk.syncParent(of: path) }
         var descriptor: Int32 = -1
@@ -50,7 +50,7 @@ public struct FileDisk: Disk {
     }
 
     /// Names in the directory, sorted, without those that start with a dot.
-    public func list() throws(DiskFailure) -> [String] {
+    package func list() throws(DiskFailure) -> [String] {
         var names: [String] = []
         let result = withUnsafeMutablePointer(to: &names) { pointer in
             warren_list_directory(
@@ -64,10 +64,10 @@ public struct FileDisk: Disk {
     }
 
     /// Opens an existing file.
-    public func open(_ name: String) throws(DiskFailure) -> File { try open(name, create: false) }
+    package func open(_ name: String) throws(DiskFailure) -> File { try open(name, create: false) }
 
     /// Creates an empty file that must not exist.
-    public func create(_ name: String) throws(DiskFailure) -> File { try open(name, create: true) }
+    package func create(_ name: String) throws(DiskFailure) -> File { try open(name, create: true) }
 
     private func open(_ name: String, create: Bool) throws(DiskFailure) -> File {
         var descriptor: Int32 = -1
@@ -77,14 +77,14 @@ public struct FileDisk: Disk {
     }
 
     /// Bytes of the file.
-    public func length(of file: File) throws(DiskFailure) -> Int {
+    package func length(of file: File) throws(DiskFailure) -> Int {
         var length: UInt64 = 0
         try FileDisk.check(warren_file_length(file.descriptor, &length), "length", file.name)
         return Int(length)
     }
 
     /// Reads up to the buffer's size; fewer bytes only at the end of the file.
-    public func read(
+    package func read(
         _ file: File, at offset: Int, into buffer: UnsafeMutableRawBufferPointer
     ) throws(DiskFailure) -> Int {
         guard let base = buffer.baseAddress, buffer.count > 0 else { return 0 }
@@ -96,7 +96,7 @@ public struct FileDisk: Disk {
 
     /// Reads like `read`, but only what the page cache holds.
     /// - Returns: nil when any of it would have to come from the device.
-    public func readCached(
+    package func readCached(
         _ file: File, at offset: Int, into buffer: UnsafeMutableRawBufferPointer
     ) throws(DiskFailure) -> Int? {
         guard let base = buffer.baseAddress, buffer.count > 0 else { return 0 }
@@ -108,12 +108,12 @@ public struct FileDisk: Disk {
     }
 
     /// Starts reading that range into the page cache.
-    public func willNeed(_ file: File, at offset: Int, count: Int) {
+    package func willNeed(_ file: File, at offset: Int, count: Int) {
         _ = warren_will_need(file.descriptor, UInt64(offset), UInt64(count))
     }
 
     /// Allocates the space, where the file system can.
-    public func reserve(_ file: File, count: Int) throws(DiskFailure) -> Bool {
+    package func reserve(_ file: File, count: Int) throws(DiskFailure) -> Bool {
         let result = warren_allocate(file.descriptor, UInt64(count))
         if result == EOPNOTSUPP { return false }
         try FileDisk.check(result, "allocate", file.name)
@@ -121,12 +121,12 @@ public struct FileDisk: Disk {
     }
 
     /// Drops that range's pages from the page cache, as far as they are written.
-    public func evict(_ file: File, at offset: Int, count: Int) {
+    package func evict(_ file: File, at offset: Int, count: Int) {
         _ = warren_wont_need(file.descriptor, UInt64(offset), UInt64(count))
     }
 
     /// Writes all parts with as few calls as the kernel allows.
-    public func write(_ file: File, at offset: Int, _ parts: [Bytes]) throws(DiskFailure) {
+    package func write(_ file: File, at offset: Int, _ parts: [Bytes]) throws(DiskFailure) {
         let result = withUnsafeTemporaryAllocation(of: iovec.self, capacity: max(parts.count, 1)) { vectors in
             for (index, part) in parts.enumerated() {
                 // `parts` keeps the memory alive until after the call.
@@ -146,34 +146,34 @@ public struct FileDisk: Disk {
     }
 
     /// fdatasync. An error is final: the pages may count as clean afterwards.
-    public func sync(_ file: File) throws(DiskFailure) {
+    package func sync(_ file: File) throws(DiskFailure) {
         try FileDisk.check(warren_fdatasync(file.descriptor), "fdatasync", file.name)
     }
 
     /// Gives the descriptor back; the file must not be used afterwards.
-    public func close(_ file: File) { Glibc.close(file.descriptor) }
+    package func close(_ file: File) { Glibc.close(file.descriptor) }
 
     /// Replaces `newName` if it exists.
-    public func rename(_ name: String, to newName: String) throws(DiskFailure) {
+    package func rename(_ name: String, to newName: String) throws(DiskFailure) {
         let result = renameat(directory.descriptor, name, directory.descriptor, newName)
         try FileDisk.check(result == 0 ? 0 : errno, "rename", name)
     }
 
     /// Exchanges two names in one step, or replaces `other` where the file system cannot.
-    public func exchange(_ name: String, _ other: String) throws(DiskFailure) {
+    package func exchange(_ name: String, _ other: String) throws(DiskFailure) {
         let result = warren_exchange_at(directory.descriptor, name, other)
         if result == EOPNOTSUPP { return try rename(name, to: other) }
         try FileDisk.check(result, "exchange", name)
     }
 
     /// Removes the name.
-    public func remove(_ name: String) throws(DiskFailure) {
+    package func remove(_ name: String) throws(DiskFailure) {
         let result = unlinkat(directory.descriptor, name, 0)
         try FileDisk.check(result == 0 ? 0 : errno, "remove", name)
     }
 
     /// fsync of the directory.
-    public func syncDirectory() throws(DiskFailure) {
+    package func syncDirectory() throws(DiskFailure) {
         try FileDisk.check(warren_fsync(directory.descriptor), "fsync", path)
     }
 

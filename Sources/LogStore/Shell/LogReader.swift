@@ -1,11 +1,11 @@
-public import Primitives
+package import Primitives
 import Synchronization
 
 /// Reads entries: at once what the page cache holds, anything else on a thread of its own, so that no event loop waits
 /// for a device.
-public final class LogReader: @unchecked Sendable {
+package final class LogReader: @unchecked Sendable {
     /// What a request became: one result for each location, in its order.
-    public typealias Completion = @Sendable ([Result<Entry, EntryReadFailure>]) -> Void
+    package typealias Completion = @Sendable ([Result<Entry, EntryReadFailure>]) -> Void
 
     private let disk: FileDisk
     private let monitor = Monitor()
@@ -27,18 +27,18 @@ public final class LogReader: @unchecked Sendable {
     }
 
     /// Bytes behind the last entry of a request that the kernel is asked to read ahead.
-    public static let readAhead = 256 << 10
+    package static let readAhead = 256 << 10
     /// Files held open for `readCached`.
     private static let cachedFileLimit = 16
 
     /// Starts the thread.
-    public init(disk: FileDisk) {
+    package init(disk: FileDisk) {
         self.disk = disk
         thread = WorkerThread(name: "log reader") { [self] in run() }
     }
 
     /// Queues a read, from any thread. `completion` is called on the reader's thread; after `shutdown` it never is.
-    public func submit(_ locations: [EntryLocation], completion: @escaping Completion) {
+    package func submit(_ locations: [EntryLocation], completion: @escaping Completion) {
         monitor.withLock {
             guard !isStopping else { return }
             requests.append(Request(locations: locations, completion: completion))
@@ -48,7 +48,7 @@ public final class LogReader: @unchecked Sendable {
 
     /// Reads an entry without waiting for the device, from any thread.
     /// - Returns: nil when the page cache does not hold all of it, or anything is wrong with it: `submit` it then.
-    public func readCached(_ location: EntryLocation) -> Entry? {
+    package func readCached(_ location: EntryLocation) -> Entry? {
         cachedFiles.withLock { files in
             guard let file = cachedFile(of: location.segment, in: &files) else { return nil }
             var writer = ByteWriter(capacity: Int(location.length))
@@ -70,7 +70,7 @@ public final class LogReader: @unchecked Sendable {
 
     /// Gives up the descriptors of segments that were retired, from any thread: they would keep the space of files that
     /// are gone, and of a recycled one they show another segment.
-    public func forget(_ segments: [UInt32]) {
+    package func forget(_ segments: [UInt32]) {
         cachedFiles.withLock { files in
             for cached in files where segments.contains(cached.segment) { disk.close(cached.file) }
             files.removeAll { segments.contains($0.segment) }
@@ -83,7 +83,7 @@ public final class LogReader: @unchecked Sendable {
     }
 
     /// Finishes the read under way, drops the rest, and ends the thread. Blocks; not from a completion.
-    public func shutdown() {
+    package func shutdown() {
         monitor.withLock {
             isStopping = true
             requests.removeAll()

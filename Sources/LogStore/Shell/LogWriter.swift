@@ -1,12 +1,12 @@
-public import Primitives
+package import Primitives
 import Synchronization
 
 /// The writer over files.
-public typealias LogWriter = DiskLogWriter<FileDisk>
+package typealias LogWriter = DiskLogWriter<FileDisk>
 
 /// The thread that writes the node log: takes everything that is queued, makes one write and one fdatasync of it, and
 /// reports once.
-public final class DiskLogWriter<D: Disk>: @unchecked Sendable {
+package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
     private let monitor = Monitor()
     // Guarded by the monitor.
     private var queue: [Submission] = []
@@ -81,7 +81,7 @@ public final class DiskLogWriter<D: Disk>: @unchecked Sendable {
     ///   - onScrub: called on the writer thread, behind the completions so far, for each segment in which the scrub
     ///     found
     ///     something wrong.
-    public init(
+    package init(
         log: NodeLog<D>, onCompletion: @escaping @Sendable ([LogCompletion]) -> Void,
         onFailure: @escaping @Sendable (LogStoreFailure) -> Void,
         isLive: (@Sendable ([EntryLocation], @escaping @Sendable ([Bool]) -> Void) -> Void)? = nil,
@@ -115,7 +115,7 @@ public final class DiskLogWriter<D: Disk>: @unchecked Sendable {
 
     /// Queues records, from any thread; see `NodeLog.stage`. After a failure or `shutdown` they are dropped without a
     /// completion.
-    public func submit(_ records: [LogRecord], ticket: UInt64) {
+    package func submit(_ records: [LogRecord], ticket: UInt64) {
         let submission = Submission(ticket: ticket, records: records)
         let isEnough = monitor.withLock {
             guard !isStopping && !hasEnded else { return false }
@@ -131,7 +131,7 @@ public final class DiskLogWriter<D: Disk>: @unchecked Sendable {
     }
 
     /// Takes note, from any thread, of entries that are not needed any more; see `NodeLog.release`.
-    public func release(_ releases: [SegmentRelease]) {
+    package func release(_ releases: [SegmentRelease]) {
         guard !releases.isEmpty else { return }
         monitor.withLock {
             guard !isStopping && !hasEnded else { return }
@@ -142,25 +142,25 @@ public final class DiskLogWriter<D: Disk>: @unchecked Sendable {
     }
 
     /// How long the write and sync under way has taken; zero when there is none. For heartbeats, from any thread.
-    public func oldestUnfinishedSync(at now: Instant) -> Interval {
+    package func oldestUnfinishedSync(at now: Instant) -> Interval {
         let began = writeBegan.load(ordering: .relaxed)
         return began == 0 ? .zero : now - Instant(nanoseconds: began)
     }
 
     /// The last frame that is durable; for heartbeats, from any thread.
-    public var lastFrame: UInt64 { frame.load(ordering: .relaxed) }
+    package var lastFrame: UInt64 { frame.load(ordering: .relaxed) }
 
     /// How long writes with their syncs took, and the bytes written; for metrics.
-    public var totals: (syncs: BucketHistogram, bytes: UInt64) {
+    package var totals: (syncs: BucketHistogram, bytes: UInt64) {
         (syncTimes.withLock { $0 }, bytes.load(ordering: .relaxed))
     }
 
     /// What the scrub has done so far; for metrics.
-    public var scrubTotals: ScrubTotals { scrubbed.withLock { $0 } }
+    package var scrubTotals: ScrubTotals { scrubbed.withLock { $0 } }
 
     /// Writes what is queued and the mark of an orderly stop, then ends the threads. What waits for space is tried once
     /// more and then dropped. Blocks; not from a callback.
-    public func shutdown() {
+    package func shutdown() {
         monitor.withLock {
             isStopping = true
             wake()

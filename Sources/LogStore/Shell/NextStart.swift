@@ -1,25 +1,25 @@
-public import Primitives
+package import Primitives
 
 /// What a process leaves to the next start on its data directory, in the file `next-start` there: a word and its value
 /// a line, so that an operator can read it.
-public struct NextStart: Hashable, Sendable {
+package struct NextStart: Hashable, Sendable {
     /// The start gets this number at least: others know a later one of the node than its clock and directory do.
-    public var leastIncarnation: Incarnation?
+    package var leastIncarnation: Incarnation?
     /// What the directory holds goes into a subdirectory of this name, and the node starts on an empty one.
-    public var setAside: String?
+    package var setAside: String?
     /// An operator has accepted that the directory is an older copy of itself.
-    public var acceptsOlderCopy = false
+    package var acceptsOlderCopy = false
 
     private static let fileName = "next-start"
     private static let sizeLimit = 4_096
     /// Subdirectories with what nodes have set aside begin so; a number follows.
-    public static let asidePrefix = "set-aside-"
+    package static let asidePrefix = "set-aside-"
 
     /// Nothing special.
-    public init() {}
+    package init() {}
 
     /// What was left on a disk; nothing special where there is no such file.
-    public init(on disk: FileDisk) throws(DiskFailure) {
+    package init(on disk: FileDisk) throws(DiskFailure) {
         self.init(text: try disk.text(of: NextStart.fileName, limit: NextStart.sizeLimit) ?? "")
     }
 
@@ -39,7 +39,7 @@ public struct NextStart: Hashable, Sendable {
     }
 
     /// Leaves it on a disk, durably, all or nothing. Nothing special takes the file away.
-    public func write(to disk: FileDisk) throws(DiskFailure) {
+    package func write(to disk: FileDisk) throws(DiskFailure) {
         guard self != NextStart() else {
             guard try disk.list().contains(NextStart.fileName) else { return }
             try disk.remove(NextStart.fileName)
@@ -54,7 +54,7 @@ public struct NextStart: Hashable, Sendable {
 
     /// Has the next start set aside what the disk holds, under the next free name.
     /// - Returns: the name of the subdirectory.
-    public mutating func orderSettingAside(on disk: FileDisk) throws(DiskFailure) -> String {
+    package mutating func orderSettingAside(on disk: FileDisk) throws(DiskFailure) -> String {
         let numbers = try disk.list().compactMap { name in
             name.hasPrefix(NextStart.asidePrefix) ? Int(name.dropFirst(NextStart.asidePrefix.count)) : nil
         }
@@ -65,7 +65,7 @@ public struct NextStart: Hashable, Sendable {
     }
 
     /// The subdirectory that a part of a data directory was moved to already; nil where nothing was. Changes nothing.
-    public static func begunSettingAside(on disk: ReadOnlyDisk) throws(DiskFailure) -> String? {
+    package static func begunSettingAside(on disk: ReadOnlyDisk) throws(DiskFailure) -> String? {
         let names = try disk.list()
         guard names.contains(fileName) else { return nil }
         let file = try disk.open(fileName)
@@ -75,7 +75,7 @@ public struct NextStart: Hashable, Sendable {
     }
 
     /// Sets aside what the disk holds, if that was ordered. Interrupted, it goes on at the next start.
-    public mutating func setAside(on disk: FileDisk) throws(LogStoreFailure) {
+    package mutating func setAside(on disk: FileDisk) throws(LogStoreFailure) {
         guard let name = setAside else { return }
         let names = try disking { () throws(DiskFailure) in try disk.list() }
         if names.contains(StoreIdentity.fileName), let found = try? StoreIdentity.read(from: disk) {

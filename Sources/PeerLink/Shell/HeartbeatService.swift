@@ -1,22 +1,22 @@
-public import Logging
-public import NIOCore
-public import Primitives
+package import Logging
+package import NIOCore
+package import Primitives
 import Synchronization
 
 /// What heartbeats tell of this node, asked for by the heartbeat thread before each beat; must be quick and
 /// thread-safe.
-public struct HeartbeatSources: Sendable {
+package struct HeartbeatSources: Sendable {
     /// Age of the oldest unfinished fdatasync at the given time; zero when none is under way.
-    public var diskAge: @Sendable (Instant) -> Interval
+    package var diskAge: @Sendable (Instant) -> Interval
     /// Digest of the groups that this node leads and the given peer follows, with their terms.
-    public var digest: @Sendable (NodeID) -> UInt64
+    package var digest: @Sendable (NodeID) -> UInt64
     /// The last frame of the log that is on the disk; 0 for none.
-    public var frame: @Sendable () -> UInt64
+    package var frame: @Sendable () -> UInt64
     /// The system's wall clock; nil for one that is not told of.
-    public var wall: @Sendable () -> WallTime?
+    package var wall: @Sendable () -> WallTime?
 
     /// Collects the parts.
-    public init(
+    package init(
         diskAge: @escaping @Sendable (Instant) -> Interval = { _ in .zero },
         digest: @escaping @Sendable (NodeID) -> UInt64 = { _ in 0 },
         frame: @escaping @Sendable () -> UInt64 = { 0 }, wall: @escaping @Sendable () -> WallTime? = { nil }
@@ -29,11 +29,11 @@ public struct HeartbeatSources: Sendable {
 }
 
 /// The last frame that a process called durable in its node's log.
-public struct ProcessFrame: Hashable, Sendable {
+package struct ProcessFrame: Hashable, Sendable {
     /// Which start of the node it is.
-    public var incarnation: Incarnation
+    package var incarnation: Incarnation
     /// The number of the frame.
-    public var frame: UInt64
+    package var frame: UInt64
 
     package init(incarnation: Incarnation, frame: UInt64) {
         self.incarnation = incarnation
@@ -62,7 +62,7 @@ public struct ProcessFrame: Hashable, Sendable {
 /// The thread owns the listening socket, reads each accepted connection's preamble, keeps the heartbeat connections and
 /// hands the data connections over. Verdicts collect until `takeVerdicts`; `notify` is called, from any thread, when
 /// the first one is waiting.
-public final class HeartbeatService: Sendable {
+package final class HeartbeatService: Sendable {
     /// What the thread and the callers share.
     struct Shared {
         var liveness: NodeLiveness
@@ -120,14 +120,14 @@ public final class HeartbeatService: Sendable {
     }
 
     /// Callbacks of the thread.
-    public struct Handlers: Sendable {
+    package struct Handlers: Sendable {
         /// Verdicts are waiting.
-        public var notify: @Sendable () -> Void
+        package var notify: @Sendable () -> Void
         /// A data connection, its preamble read; the receiver owns the descriptor.
-        public var dataConnection: @Sendable (CInt) -> Void
+        package var dataConnection: @Sendable (CInt) -> Void
 
         /// Collects the parts.
-        public init(
+        package init(
             notify: @escaping @Sendable () -> Void, dataConnection: @escaping @Sendable (CInt) -> Void
         ) {
             self.notify = notify
@@ -144,7 +144,7 @@ public final class HeartbeatService: Sendable {
     private let wakeUp: WakePipe
 
     /// Collects the parts.
-    public init(
+    package init(
         configuration: PeerLinkConfiguration, sources: HeartbeatSources, eventLoops: [any EventLoop], logger: Logger
     ) {
         self.configuration = configuration
@@ -166,7 +166,7 @@ public final class HeartbeatService: Sendable {
     ///
     /// - Returns: the port listened on.
     /// - Throws: `SocketFailure` when the address cannot be resolved or bound.
-    public func start(_ handlers: Handlers) throws(SocketFailure) -> UInt16 {
+    package func start(_ handlers: Handlers) throws(SocketFailure) -> UInt16 {
         let listener = try SystemSocket.listen(for: configuration.listen)
         let port = SocketAddressBytes(boundTo: listener)?.port ?? configuration.listen.port
         let start = HeartbeatThread.Start(
@@ -181,7 +181,7 @@ public final class HeartbeatService: Sendable {
 
     /// Says farewell to all peers and ends the thread, which calls `completion` last. The event loops must live until
     /// then.
-    public func stop(_ completion: @escaping @Sendable () -> Void) {
+    package func stop(_ completion: @escaping @Sendable () -> Void) {
         stopped.withLock { $0 = completion }
         withShared { $0.isStopping = true }
         wake()
@@ -201,13 +201,13 @@ public final class HeartbeatService: Sendable {
     }
 
     /// A data connection ended without a farewell.
-    public func linkReset(_ node: NodeID, _ incarnation: Incarnation) {
+    package func linkReset(_ node: NodeID, _ incarnation: Incarnation) {
         let now = MonotonicClock.now()
         withShared { $0.liveness.linkReset(node, incarnation, now: now, into: &$0.verdicts) }
     }
 
     /// A peer said on a data connection that it stops.
-    public func stopping(_ node: NodeID, _ incarnation: Incarnation) {
+    package func stopping(_ node: NodeID, _ incarnation: Incarnation) {
         let now = MonotonicClock.now()
         withShared { $0.liveness.stopping(node, incarnation, now: now, into: &$0.verdicts) }
     }
@@ -216,7 +216,7 @@ public final class HeartbeatService: Sendable {
 
     /// What the owner says of a process that has proved who it is, peer or stranger: with a refusal its heartbeat
     /// connections are closed, and refused from now on; nil takes that back.
-    public func judge(_ peer: PeerIdentity, _ refusal: PeerRefusal?) {
+    package func judge(_ peer: PeerIdentity, _ refusal: PeerRefusal?) {
         let refused = refusal.map { Refused(incarnation: peer.incarnation, refusal: $0) }
         let isNews = withShared { shared in
             let known = shared.refusals[peer.store]
@@ -229,7 +229,7 @@ public final class HeartbeatService: Sendable {
     }
 
     /// What a peer has said since the last call against this process for good.
-    public func takeRefusal() -> PeerRefusal? {
+    package func takeRefusal() -> PeerRefusal? {
         withShared { shared in
             defer { shared.refusal = nil }
             return shared.refusal
@@ -237,7 +237,7 @@ public final class HeartbeatService: Sendable {
     }
 
     /// The nodes that have proved who they are since the last call, and are no peers or were refused before.
-    public func takeStrangers() -> [AuthenticatedPeer] {
+    package func takeStrangers() -> [AuthenticatedPeer] {
         withShared { shared in
             defer { shared.strangers.removeAll() }
             return shared.strangers
@@ -245,7 +245,7 @@ public final class HeartbeatService: Sendable {
     }
 
     /// What changed since the last call, in order.
-    public func takeVerdicts() -> [LivenessVerdict] {
+    package func takeVerdicts() -> [LivenessVerdict] {
         withShared { shared in
             let verdicts = shared.verdicts
             shared.verdicts.removeAll()
@@ -255,33 +255,33 @@ public final class HeartbeatService: Sendable {
     }
 
     /// What the detector believes of the node.
-    public func status(of node: NodeID) -> LivenessStatus { withShared { $0.liveness.status(of: node) } }
+    package func status(of node: NodeID) -> LivenessStatus { withShared { $0.liveness.status(of: node) } }
 
     /// The newest incarnation of the node that proved itself.
-    public func incarnation(of node: NodeID) -> Incarnation? { withShared { $0.liveness.incarnation(of: node) } }
+    package func incarnation(of node: NodeID) -> Incarnation? { withShared { $0.liveness.incarnation(of: node) } }
 
     /// The last heartbeat of the node's newest process: its digest and its reported ages.
-    public func lastHeartbeat(of node: NodeID) -> Heartbeat? { withShared { $0.liveness.report(of: node) } }
+    package func lastHeartbeat(of node: NodeID) -> Heartbeat? { withShared { $0.liveness.report(of: node) } }
 
     /// What the last processes on a store said to be durable in its log, as far as they were heard; ascending.
-    public func frames(of store: StoreID) -> [ProcessFrame] { withShared { $0.frames[store] ?? [] } }
+    package func frames(of store: StoreID) -> [ProcessFrame] { withShared { $0.frames[store] ?? [] } }
 
     /// Whether a process has called less of its log durable than it had before.
-    public func isRewound(_ process: PeerIdentity) -> Bool {
+    package func isRewound(_ process: PeerIdentity) -> Bool {
         withShared { $0.rewound[process.store] == process.incarnation }
     }
 
     /// Time since the node's last sign of life.
-    public func silence(of node: NodeID) -> Interval {
+    package func silence(of node: NodeID) -> Interval {
         let now = MonotonicClock.now()
         return withShared { $0.liveness.silence(of: node, now: now) }
     }
 
     /// The cluster was founded: from now on it is checked.
-    public func setCluster(_ cluster: ClusterID?) { withShared { $0.cluster = cluster } }
+    package func setCluster(_ cluster: ClusterID?) { withShared { $0.cluster = cluster } }
 
     /// Begins to dial and to watch a peer.
-    public func add(_ peer: PeerEndpoint) {
+    package func add(_ peer: PeerEndpoint) {
         guard peer.node != configuration.identity.node else { return }
         let now = MonotonicClock.now()
         withShared { shared in
@@ -295,7 +295,7 @@ public final class HeartbeatService: Sendable {
     }
 
     /// Forgets a peer and closes its connections.
-    public func remove(_ node: NodeID) {
+    package func remove(_ node: NodeID) {
         withShared { shared in
             shared.peers.removeAll { $0.node == node }
             shared.places[node] = nil

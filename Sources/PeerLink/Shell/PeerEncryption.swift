@@ -1,12 +1,12 @@
-public import NIOCore
+package import NIOCore
 
 /// Puts TLS below the data connections. What it verifies comes on top of the shared secret.
-public struct PeerEncryption: Sendable {
+package struct PeerEncryption: Sendable {
     /// Makes the handler for one connection, in which this node has the given role.
-    public var makeHandler: @Sendable (PeerHandshake.Role) throws -> any ChannelHandler
+    package var makeHandler: @Sendable (PeerHandshake.Role) throws -> any ChannelHandler
 
     /// Encrypts with the handlers that `makeHandler` makes.
-    public init(makeHandler: @escaping @Sendable (PeerHandshake.Role) throws -> any ChannelHandler) {
+    package init(makeHandler: @escaping @Sendable (PeerHandshake.Role) throws -> any ChannelHandler) {
         self.makeHandler = makeHandler
     }
 }

@@ -1,6 +1,6 @@
 import Logging
 import NIOCore
-public import Primitives
+package import Primitives
 
 extension PeerLinks {
     func handshakeFailed(_ handler: PeerChannelHandler, _ reason: String) {
@@ -94,7 +94,7 @@ extension PeerLinks {
     /// Closes the link to a node, if it is still there, and makes another: it sent what its receiver does not
     /// understand, or a new handshake is to tell what the last one could not. May be called from within
     /// `PeerLinksDelegate.received`.
-    public func reset(_ node: NodeID, _ reason: LinkDownReason = .notUnderstood) {
+    package func reset(_ node: NodeID, _ reason: LinkDownReason = .notUnderstood) {
         guard let index = index(of: node), peers[index].link != nil else { return }
         close(index, reason, farewell: .closing)
         if let index = self.index(of: node) { scheduleDial(index) }

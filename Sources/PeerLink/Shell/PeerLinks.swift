@@ -1,25 +1,25 @@
-public import Logging
-public import NIOCore
-public import Primitives
+package import Logging
+package import NIOCore
+package import Primitives
 
 /// The state of one peer, for display.
-public struct PeerStatus: Hashable, Sendable {
+package struct PeerStatus: Hashable, Sendable {
     /// Where the peer is configured to be.
-    public var endpoint: PeerEndpoint
+    package var endpoint: PeerEndpoint
     /// What the detector believes of it.
-    public var liveness: LivenessStatus
+    package var liveness: LivenessStatus
     /// Time since its last sign of life.
-    public var silence: Interval
+    package var silence: Interval
     /// The peer at the other end of the open link; nil without one.
-    public var linked: PeerIdentity?
+    package var linked: PeerIdentity?
     /// Bytes waiting for the peer's socket.
-    public var bufferedBytes: Int
+    package var bufferedBytes: Int
     /// Bytes sent and received on the open link.
-    public var bytesSent: UInt64
+    package var bytesSent: UInt64
     /// Bytes received on the open link.
-    public var bytesReceived: UInt64
+    package var bytesReceived: UInt64
     /// Why the last attempt to connect failed, while there is no link.
-    public var trouble: String?
+    package var trouble: String?
 }
 
 /// The node's links to its peers: one data connection each, on one event loop, beside the heartbeats.
@@ -27,7 +27,7 @@ public struct PeerStatus: Hashable, Sendable {
 /// Everything is called on the loop. Of two nodes the lower dials; a node that has just started is noticed by its
 /// heartbeats, so that the other need not wait to dial it. Messages arrive in order and once, or not at all when the
 /// link goes down: whoever sends keeps what must not be lost.
-public final class PeerLinks {
+package final class PeerLinks {
     /// What is known of one peer.
     struct Peer {
         var endpoint: PeerEndpoint
@@ -45,15 +45,15 @@ public final class PeerLinks {
     }
 
     /// What the links were made with; from `start` on with the port that is listened on.
-    public private(set) var configuration: PeerLinkConfiguration
+    package private(set) var configuration: PeerLinkConfiguration
     /// The loop that everything is called on.
-    public let eventLoop: any EventLoop
+    package let eventLoop: any EventLoop
     /// Told of everything; must outlive the links or be nil.
-    public weak var delegate: (any PeerLinksDelegate)?
+    package weak var delegate: (any PeerLinksDelegate)?
     /// What each peer is told at the end of the handshake, at most 64 KiB: this node's view of the cluster.
-    public var bootstrap = Bytes()
+    package var bootstrap = Bytes()
     /// The cluster this node belongs to; set it once it was bootstrapped.
-    public var cluster: ClusterID? {
+    package var cluster: ClusterID? {
         didSet { heartbeats.setCluster(cluster) }
     }
 
@@ -71,7 +71,7 @@ public final class PeerLinks {
     /// - Parameters:
     ///   - eventLoop: of a `MultiThreadedEventLoopGroup`; all methods are called on it.
     ///   - otherLoops: loops whose turns are watched as well.
-    public init(
+    package init(
         configuration: PeerLinkConfiguration, eventLoop: any EventLoop, otherLoops: [any EventLoop] = [],
         sources: HeartbeatSources, logger: Logger
     ) {
@@ -98,7 +98,7 @@ public final class PeerLinks {
     /// - Returns: the port listened on.
     /// - Throws: `SocketFailure` when the address cannot be resolved or bound.
     @discardableResult
-    public func start() throws(SocketFailure) -> UInt16 {
+    package func start() throws(SocketFailure) -> UInt16 {
         eventLoop.preconditionInEventLoop()
         let bound = NIOLoopBound(self, eventLoop: eventLoop)
         let eventLoop = eventLoop
@@ -113,7 +113,7 @@ public final class PeerLinks {
 
     /// Says farewell to all peers, closes everything and ends the heartbeat thread; the future is done when it has
     /// ended.
-    public func shutdown() -> EventLoopFuture<Void> {
+    package func shutdown() -> EventLoopFuture<Void> {
         eventLoop.preconditionInEventLoop()
         let promise = eventLoop.makePromise(of: Void.self)
         guard !isStopped else {
@@ -140,7 +140,7 @@ public final class PeerLinks {
     ///
     /// - Returns: false when there is no link, or the message is longer than `PeerLinkLimits.messageBytes`.
     @discardableResult
-    public func send(_ payload: Bytes, followedBy parts: [Bytes] = [], to node: NodeID) -> Bool {
+    package func send(_ payload: Bytes, followedBy parts: [Bytes] = [], to node: NodeID) -> Bool {
         guard let index = index(of: node), let link = peers[index].link else { return false }
         var count = payload.count
         for part in parts { count += part.count }
@@ -158,7 +158,7 @@ public final class PeerLinks {
     }
 
     /// Hands everything gathered to the sockets, with one system call per peer.
-    public func flush() {
+    package func flush() {
         guard needsFlush else { return }
         needsFlush = false
         for index in peers.indices { peers[index].link?.flush() }
@@ -166,7 +166,7 @@ public final class PeerLinks {
 
     /// Whether more than `PeerLinkLimits.backedUpBytes` wait for the node's socket: time to send only what is small and
     /// urgent. `linkDrained` tells when it is over.
-    public func isBackedUp(_ node: NodeID) -> Bool {
+    package func isBackedUp(_ node: NodeID) -> Bool {
         guard let index = index(of: node), let link = peers[index].link else { return false }
         return link.isBackedUp
     }
@@ -185,36 +185,36 @@ public final class PeerLinks {
     // MARK: - Queries
 
     /// Whether messages can be sent to `node`.
-    public func isLinked(_ node: NodeID) -> Bool { index(of: node).map { peers[$0].link != nil } ?? false }
+    package func isLinked(_ node: NodeID) -> Bool { index(of: node).map { peers[$0].link != nil } ?? false }
 
     /// Where a peer is looked for.
-    public func endpoint(of node: NodeID) -> PeerEndpoint? { index(of: node).map { peers[$0].endpoint } }
+    package func endpoint(of node: NodeID) -> PeerEndpoint? { index(of: node).map { peers[$0].endpoint } }
 
     /// Who is at the other end of the open link to `node`.
-    public func linkedPeer(_ node: NodeID) -> PeerIdentity? {
+    package func linkedPeer(_ node: NodeID) -> PeerIdentity? {
         index(of: node).flatMap { peers[$0].link?.peer?.identity }
     }
 
     /// The features that both ends of the open link to `node` announced; nil without a link.
-    public func features(of node: NodeID) -> UInt64? { index(of: node).flatMap { peers[$0].link?.peer?.features } }
+    package func features(of node: NodeID) -> UInt64? { index(of: node).flatMap { peers[$0].link?.peer?.features } }
 
     /// What the detector believes of `node`.
-    public func liveness(of node: NodeID) -> LivenessStatus { heartbeats.status(of: node) }
+    package func liveness(of node: NodeID) -> LivenessStatus { heartbeats.status(of: node) }
 
     /// The newest incarnation of `node` that proved itself.
-    public func incarnation(of node: NodeID) -> Incarnation? { heartbeats.incarnation(of: node) }
+    package func incarnation(of node: NodeID) -> Incarnation? { heartbeats.incarnation(of: node) }
 
     /// The last heartbeat of the node's newest process, with its digest.
-    public func lastHeartbeat(of node: NodeID) -> Heartbeat? { heartbeats.lastHeartbeat(of: node) }
+    package func lastHeartbeat(of node: NodeID) -> Heartbeat? { heartbeats.lastHeartbeat(of: node) }
 
     /// What the last processes on a store said to be durable in its log, as far as they were heard; ascending.
-    public func frames(of store: StoreID) -> [ProcessFrame] { heartbeats.frames(of: store) }
+    package func frames(of store: StoreID) -> [ProcessFrame] { heartbeats.frames(of: store) }
 
     /// Whether a process has called less of its log durable than it had before.
-    public func isRewound(_ process: PeerIdentity) -> Bool { heartbeats.isRewound(process) }
+    package func isRewound(_ process: PeerIdentity) -> Bool { heartbeats.isRewound(process) }
 
     /// The state of all peers, ascending by node.
-    public func snapshot() -> [PeerStatus] {
+    package func snapshot() -> [PeerStatus] {
         peers.map { peer in
             PeerStatus(
                 endpoint: peer.endpoint, liveness: heartbeats.status(of: peer.endpoint.node),
@@ -228,7 +228,7 @@ public final class PeerLinks {
     // MARK: - Membership
 
     /// Adds a peer, or changes its address, which takes effect with the next dial.
-    public func add(_ endpoint: PeerEndpoint) {
+    package func add(_ endpoint: PeerEndpoint) {
         guard endpoint.node != configuration.identity.node else { return }
         if let index = index(of: endpoint.node) { peers[index].endpoint = endpoint } else { insert(endpoint) }
         heartbeats.add(endpoint)
@@ -236,7 +236,7 @@ public final class PeerLinks {
     }
 
     /// Forgets a peer and closes its link.
-    public func remove(_ node: NodeID) {
+    package func remove(_ node: NodeID) {
         guard let index = index(of: node) else { return }
         peers[index].redial?.cancel()
         peers[index].watch?.cancel()

@@ -2,14 +2,14 @@ import Glibc
 import Primitives
 
 /// Why a socket operation failed.
-public struct SocketFailure: Error, Hashable, Sendable, CustomStringConvertible {
+package struct SocketFailure: Error, Hashable, Sendable, CustomStringConvertible {
     /// What was tried.
-    public var operation: String
+    package var operation: String
     /// The error of the system.
-    public var errno: Int32
+    package var errno: Int32
 
     /// The operation and the error in words.
-    public var description: String { "\(operation): \(String(cString: strerror(errno)))" }
+    package var description: String { "\(operation): \(String(cString: strerror(errno)))" }
 }
 
 /// Non-blocking TCP, straight on the system calls: the heartbeat thread polls its few sockets itself.

@@ -1,14 +1,14 @@
 import LogStore
 import Logging
-public import PeerLink
-public import Primitives
+package import PeerLink
+package import Primitives
 import Topology
 
 extension ReplicationNode: PeerLinksDelegate {
     /// A data directory that was replaced, or whose node was taken out of the cluster, does not come back. One that the
     /// cluster does not know may be that of a node that lost its own: it is let in, and counts for nothing before it is
     /// taken in. A release that the cluster has left behind would not understand what it is sent.
-    public func refusal(of peer: AuthenticatedPeer) -> PeerRefusal? {
+    package func refusal(of peer: AuthenticatedPeer) -> PeerRefusal? {
         let node = peer.identity.node
         if let reason = retirement(of: peer.identity.store, node) { return PeerRefusal(.retired, reason) }
         guard FeatureLevel(bits: peer.features) >= shard.topology.featureLevel else {
@@ -72,7 +72,7 @@ extension ReplicationNode: PeerLinksDelegate {
 
     /// Who is in the cluster may talk to a node that does not know all of it yet. A node from outside is taken into the
     /// metadata first, and is a peer then.
-    public func admits(_ stranger: AuthenticatedPeer, at address: PeerAddress) -> Bool {
+    package func admits(_ stranger: AuthenticatedPeer, at address: PeerAddress) -> Bool {
         let node = stranger.identity.node
         if let cluster = stranger.cluster, cluster == clusterID || formation != nil {
             shard.addPeer(node)
@@ -143,7 +143,7 @@ extension ReplicationNode: PeerLinksDelegate {
     }
 
     /// A peer refuses this node.
-    public func notAdmitted(_ refusal: PeerRefusal) {
+    package func notAdmitted(_ refusal: PeerRefusal) {
         if refusal.code == .wentBack { return setAside(refusal.text) }
         if refusal.code == .older { return holdBack(refusal.text) }
         // A member that some stranger refuses goes on; a node that is no member yet has nothing to go on with, and one
@@ -175,7 +175,7 @@ extension ReplicationNode: PeerLinksDelegate {
 
     /// The others know a later start of this node than this one: its clock was behind when the directory was made, or
     /// another directory had the node's place while this one was away.
-    public func outrun(by known: Incarnation) {
+    package func outrun(by known: Incarnation) {
         restart("the others know a later start of this node: its clock is or was behind") {
             order, disk throws(DiskFailure) in
             var randomness = SystemRandomNumberGenerator()
@@ -195,7 +195,7 @@ extension ReplicationNode: PeerLinksDelegate {
     }
 
     /// The data connection to a peer stands; `bootstrap` says what its store knows.
-    public func linkUp(_ peer: PeerIdentity, bootstrap: Bytes) {
+    package func linkUp(_ peer: PeerIdentity, bootstrap: Bytes) {
         if formation != nil {
             do throws(DecodingFailure) {
                 let report = try StoreReport(decoding: bootstrap)
@@ -212,7 +212,7 @@ extension ReplicationNode: PeerLinksDelegate {
     }
 
     /// The data connection to a peer is gone.
-    public func linkDown(_ node: NodeID, reason: LinkDownReason) {
+    package func linkDown(_ node: NodeID, reason: LinkDownReason) {
         formation?.forget(node)
         shard.linkDown(node, now: .now)
         delegate?.take(.linkReset(node))
@@ -220,20 +220,20 @@ extension ReplicationNode: PeerLinksDelegate {
     }
 
     /// A payload of a peer.
-    public func received(_ payload: Bytes, from node: NodeID) {
+    package func received(_ payload: Bytes, from node: NodeID) {
         if !shard.receive(payload, from: node, now: .now) { links?.reset(node) }
         setNeedsFlush()
     }
 
     /// A link that had too much to send can take more.
-    public func linkDrained(_ node: NodeID) {
+    package func linkDrained(_ node: NodeID) {
         shard.setBackedUp(node, false, now: .now)
         delegate?.take(.linkDrained(node))
         setNeedsFlush()
     }
 
     /// Nodes are heard, suspected, or this one stood still.
-    public func livenessChanged(_ verdicts: [LivenessVerdict]) {
+    package func livenessChanged(_ verdicts: [LivenessVerdict]) {
         for verdict in verdicts {
             switch verdict {
             case .up(let node, let incarnation):

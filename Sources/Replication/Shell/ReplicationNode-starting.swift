@@ -1,14 +1,14 @@
-public import LogStore
-public import Logging
-public import NIOCore
+package import LogStore
+package import Logging
+package import NIOCore
 import NIOPosix
 import PeerLink
-public import Primitives
+package import Primitives
 import Synchronization
 import Topology
 
 /// Why a node cannot start.
-public enum NodeStartFailure: Error, CustomStringConvertible {
+package enum NodeStartFailure: Error, CustomStringConvertible {
     case store(directory: String, LogStoreFailure)
     case peers(String)
     /// The store held records, but not the one that names the cluster's members. What is missing never means that it
@@ -18,7 +18,7 @@ public enum NodeStartFailure: Error, CustomStringConvertible {
     case otherNode(directory: String, owner: NodeID, configured: NodeID)
 
     /// For the operator.
-    public var description: String {
+    package var description: String {
         switch self {
         case .store(let directory, let failure): "the store in \(directory) cannot be used: \(failure)"
         case .peers(let reason): "peers cannot be listened for: \(reason)"
@@ -33,15 +33,15 @@ public enum NodeStartFailure: Error, CustomStringConvertible {
 }
 
 /// What opening a store took.
-public struct StoreOpening: Sendable {
+package struct StoreOpening: Sendable {
     /// When it began.
-    public let startedAt: WallTime
+    package let startedAt: WallTime
     /// How long it took.
-    public let duration: Interval
+    package let duration: Interval
     /// The number of this start.
-    public let incarnation: Incarnation
+    package let incarnation: Incarnation
     /// What was read and met.
-    public let report: RecoveryReport
+    package let report: RecoveryReport
 
     package init(startedAt: WallTime, duration: Interval, incarnation: Incarnation, report: RecoveryReport) {
         self.startedAt = startedAt
@@ -52,7 +52,7 @@ public struct StoreOpening: Sendable {
 }
 
 /// What was read from the data directory, on its way to the node's loop.
-public struct OpenedStore: Sendable {
+package struct OpenedStore: Sendable {
     let configuration: NodeConfiguration
     let log: NodeLog<FileDisk>
     let recovered: RecoveredStore
@@ -66,7 +66,7 @@ public struct OpenedStore: Sendable {
     /// found. Blocks; not for an event loop.
     ///
     /// - Throws: `NodeStartFailure.store`.
-    public init(configuration: NodeConfiguration, logger: Logger) throws(NodeStartFailure) {
+    package init(configuration: NodeConfiguration, logger: Logger) throws(NodeStartFailure) {
         self.configuration = configuration
         let startedAt = WallTime.now
         let began = Instant.now
@@ -146,7 +146,7 @@ extension ReplicationNode {
     /// Puts a node together. Called on the event loop; `start` sets it going.
     ///
     /// - Parameter otherLoops: the node's event loops besides, to be watched for stalls.
-    public convenience init(
+    package convenience init(
         store: OpenedStore, eventLoop: any EventLoop, otherLoops: [any EventLoop] = [], logger: Logger
     ) {
         eventLoop.preconditionInEventLoop()
@@ -169,7 +169,7 @@ extension ReplicationNode {
     ///
     /// - Throws: `NodeStartFailure.peers` when the peer address cannot be listened on, `.clusterUnknown` when the store
     ///   is damaged where it names the cluster.
-    public func start() throws(NodeStartFailure) {
+    package func start() throws(NodeStartFailure) {
         guard !isLost else { throw .clusterUnknown(directory: configuration.directory) }
         if let owner = shard.storeOwner, owner != configuration.node {
             throw .otherNode(directory: configuration.directory, owner: owner, configured: configuration.node)

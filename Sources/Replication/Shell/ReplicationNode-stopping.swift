@@ -1,5 +1,5 @@
 import LogStore
-public import NIOCore
+package import NIOCore
 import NIOPosix
 import PeerLink
 import Primitives
@@ -12,7 +12,7 @@ extension ReplicationNode {
     private static let handOverRepeat = Interval.milliseconds(250)
 
     /// Hands every leadership over; done when this node leads nothing, after two seconds, or at `revive`.
-    public func handOver() -> EventLoopFuture<Void> {
+    package func handOver() -> EventLoopFuture<Void> {
         let promise = eventLoop.makePromise(of: Void.self)
         let began = Instant.now
         offerLeaderships()
@@ -40,19 +40,19 @@ extension ReplicationNode {
     }
 
     /// Takes leaderships again after `handOver`, or in the middle of it.
-    public func revive() {
+    package func revive() {
         shard.revive(now: .now)
         setNeedsFlush()
     }
 
     /// Asks the others for the leaderships that this node should have; they come back as after a restart.
-    public func reclaimLeaderships() {
+    package func reclaimLeaderships() {
         shard.reclaimLeaderships(now: .now)
         setNeedsFlush()
     }
 
     /// Closes the links; then `closeStore` may be called.
-    public func stop() -> EventLoopFuture<Void> {
+    package func stop() -> EventLoopFuture<Void> {
         flush()
         stopTimers()
         // The next start may be the only witness of how far another node had come.
@@ -61,7 +61,7 @@ extension ReplicationNode {
     }
 
     /// What closes the store with the mark of an orderly stop. Blocks; to be run off the loop, after `stop`.
-    public var storeCloser: @Sendable () -> Void {
+    package var storeCloser: @Sendable () -> Void {
         let writer = self.writer
         let reader = self.reader
         let snapshotThread = self.snapshotThread

@@ -1,15 +1,15 @@
-public import LogStore
+package import LogStore
 import Logging
-public import NIOCore
+package import NIOCore
 import NIOPosix
-public import PeerLink
-public import Primitives
-public import QueueClient
-public import QuorumQueue
+package import PeerLink
+package import Primitives
+package import QueueClient
+package import QuorumQueue
 import Topology
 
 /// What the owner of a `ReplicationNode` is told; every call is made on the node's event loop.
-public protocol ReplicationNodeDelegate: AnyObject {
+package protocol ReplicationNodeDelegate: AnyObject {
     /// The end of a tick: hand over what was collected, by calls of the node.
     func flush(now: Instant)
     /// The tick is over, and everything was told that it brought.
@@ -25,15 +25,15 @@ public protocol ReplicationNodeDelegate: AnyObject {
 ///
 /// Confined to its event loop. All inputs of one turn of the loop share a tick: the shard's work is collected and done
 /// once at its end.
-public final class ReplicationNode {
+package final class ReplicationNode {
     /// What the node was told at start.
-    public let configuration: NodeConfiguration
+    package let configuration: NodeConfiguration
     /// All replicas of the node.
-    public let shard: Shard
+    package let shard: Shard
     /// What opening the store found, and how long it took.
-    public let opening: StoreOpening
+    package let opening: StoreOpening
     /// Where all calls are made.
-    public let eventLoop: any EventLoop
+    package let eventLoop: any EventLoop
     /// The node's event loops besides; the peers hear of it when one of them hangs.
     let otherLoops: [any EventLoop]
     let logger: Logger
@@ -50,7 +50,7 @@ public final class ReplicationNode {
     /// The store once held something, and no longer knows the cluster that it belongs to.
     let isLost: Bool
     /// Its owner; to be set before `start`.
-    public weak var delegate: (any ReplicationNodeDelegate)?
+    package weak var delegate: (any ReplicationNodeDelegate)?
 
     /// When nodes last asked to join the cluster.
     var applications: [NodeID: Instant] = [:]
@@ -60,7 +60,7 @@ public final class ReplicationNode {
     var imageQuestions: [UInt64: (QueueImageAnswer) -> Void] = [:]
 
     /// When this start of the node began.
-    public let startedAt = Instant.now
+    package let startedAt = Instant.now
     private var isWaitingTold = false
     private var areJoinersTold = false
     /// As the data directory has them.
@@ -110,7 +110,7 @@ public final class ReplicationNode {
     // MARK: Ticks
 
     /// Asks for the end of the tick after the events that the loop has at hand.
-    public func setNeedsFlush() {
+    package func setNeedsFlush() {
         needsFlush = true
         guard !isFlushScheduled, !isFlushing else { return }
         isFlushScheduled = true
@@ -351,7 +351,7 @@ public final class ReplicationNode {
     // MARK: Calls of the owner
 
     /// Sends a queue client's message to the node that leads the group.
-    public func send(_ message: ClientMessage, group: GroupID, to node: NodeID) {
+    package func send(_ message: ClientMessage, group: GroupID, to node: NodeID) {
         if node == shard.node {
             shard.receive(message, group: group, now: .now)
         } else {
@@ -367,25 +367,25 @@ public final class ReplicationNode {
     }
 
     /// Sends bytes to the broker of another node's event loop; lost with the link.
-    public func sendToGateway(_ gateway: GatewayID, _ payload: Bytes) {
+    package func sendToGateway(_ gateway: GatewayID, _ payload: Bytes) {
         shard.sendToGateway(gateway, payload)
         setNeedsFlush()
     }
 
     /// Who leads a group, as far as this node knows, and in which term.
-    public func leader(of group: GroupID) -> (node: NodeID?, term: Term) { shard.leader(of: group) }
+    package func leader(of group: GroupID) -> (node: NodeID?, term: Term) { shard.leader(of: group) }
 
     /// How long writes of the node log with their syncs took, and the bytes written.
-    public var logTotals: (syncs: BucketHistogram, bytes: UInt64) { writer.totals }
+    package var logTotals: (syncs: BucketHistogram, bytes: UInt64) { writer.totals }
 
     /// What the scrub of the node log has done so far.
-    public var scrubTotals: ScrubTotals { writer.scrubTotals }
+    package var scrubTotals: ScrubTotals { writer.scrubTotals }
 
     /// Whether a node is heard; true for this one.
-    public func isUp(_ node: NodeID) -> Bool { shard.isUp(node) }
+    package func isUp(_ node: NodeID) -> Bool { shard.isUp(node) }
 
     /// The links to the other nodes, ascending by node.
-    public var peerStatus: [PeerStatus] { links?.snapshot() ?? [] }
+    package var peerStatus: [PeerStatus] { links?.snapshot() ?? [] }
 }
 
 /// A loop-confined reference that a closure carries back to its loop.
