@@ -10,6 +10,7 @@ extension AMQPError {
         case .locked: self.init(.resourceLocked, refusal.text, method: method)
         case .invalid, .conflict, .needed: self.init(.preconditionFailed, refusal.text, method: method)
         case .notAllowed: self.init(.notAllowed, refusal.text, method: method)
+        case .unsupported: self.init(.notImplemented, refusal.text, method: method)
         case .malformed: self.init(.frameError, refusal.text, method: MethodID(classID: method.classID, methodID: 0))
         // The client may try again on another channel.
         case .unavailable: self.init(.internalError, refusal.text, method: method, scope: .channel)

@@ -145,7 +145,7 @@ extension ClientChannel {
     // MARK: Consuming
 
     func basicConsume(_ consume: BasicConsume) throws(AMQPError) {
-        if consume.queue == ReplyAddress.queue { return try consumeReplies(consume) }
+        if gateway.access.plain(queue: consume.queue) == ReplyAddress.queue { return try consumeReplies(consume) }
         let name = try expand(consume.queue, method: BasicConsume.id)
         ask(BasicConsume.id) { operations, answer in
             operations.withQueue(name, .read, answer) { [self] record, ifGone throws(Refusal) in

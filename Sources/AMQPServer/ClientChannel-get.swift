@@ -1,16 +1,9 @@
 import AMQP
 import Gateway
 import Primitives
-import Topology
 
 extension ClientChannel {
     func basicGet(_ get: BasicGet) throws(AMQPError) {
-        if get.queue.hasPrefix(ReplyAddress.queue) {
-            throw AMQPError(
-                .notImplemented,
-                "basic.get not supported by volatile \(TopologyResource.queue(get.queue, vhost: vhost))",
-                method: BasicGet.id)
-        }
         let name = try expand(get.queue, method: BasicGet.id)
         ask(BasicGet.id) {
             $0.get(from: name, autoAck: get.noAck, $1)

@@ -17,6 +17,8 @@ package enum Refusal: Error, Hashable, Sendable {
     case needed(TopologyResource, objection: String)
     /// A limit is reached, or there is no way into the virtual host: the connection ends.
     case notAllowed(String)
+    /// No client can have it: the connection ends.
+    case unsupported(String)
     /// A message's properties cannot be read: the connection ends.
     case malformed(String)
     /// The cluster cannot do it now; it may have happened.
@@ -37,7 +39,8 @@ package enum Refusal: Error, Hashable, Sendable {
     package var text: String {
         switch self {
         case .forbidden(let text), .reserved(let text), .notFound(let text), .locked(let text), .invalid(let text),
-            .conflict(let text), .notAllowed(let text), .malformed(let text), .unavailable(let text):
+            .conflict(let text), .notAllowed(let text), .unsupported(let text), .malformed(let text),
+            .unavailable(let text):
             text
         case .needed(let resource, let objection): "\(resource) \(objection)"
         }

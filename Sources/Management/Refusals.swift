@@ -79,6 +79,7 @@ extension HTTPError {
             case .locked: (.badRequest, "RESOURCE_LOCKED")
             case .invalid, .conflict, .needed: (.badRequest, "PRECONDITION_FAILED")
             case .notAllowed: (.badRequest, "NOT_ALLOWED")
+            case .unsupported: (.badRequest, "NOT_IMPLEMENTED")
             case .malformed: (.badRequest, "FRAME_ERROR")
             case .unavailable: (.serviceUnavailable, "INTERNAL_ERROR")
             }
@@ -97,7 +98,7 @@ extension Refusal {
         case .conflict: HTTPError(.badRequest, message: text)
         case .needed(_, let objection): HTTPError(.badRequest, message: "the queue is \(objection)")
         case .unavailable: HTTPError(.serviceUnavailable, message: text)
-        case .locked, .invalid, .notAllowed, .malformed: HTTPError(self)
+        case .locked, .invalid, .notAllowed, .unsupported, .malformed: HTTPError(self)
         }
     }
 }

@@ -20,6 +20,12 @@ import Testing
         return client
     }
 
+    @Test func theNameMayHaveALineEnd() {
+        let client = TestClient.open(FakeCluster())
+        client.send(.basicConsume(BasicConsume(queue: DirectReplyTests.queue + "\n", consumerTag: "r", noAck: true)))
+        #expect(client.hear() == ["consume-ok r"])
+    }
+
     /// The name that the requester's messages carry: it asks itself.
     private func name(_ client: TestClient) -> String {
         client.send(.queueDeclare(QueueDeclare(exclusive: true)))

@@ -121,6 +121,19 @@ import Topology
         #expect(cluster.queue("q")?.machine.isSealed == false)
     }
 
+    /// A client on a channel would wait: it counts on the lease being renewed.
+    @Test func findsASilentQueueWithALease() throws {
+        let cluster = FakeCluster(nodes: 3)
+        let wish = QueueWish("q", durable: true, arguments: ["x-expires": 60_000])
+        var answers: [Bool?] = []
+        operations(cluster[2]).declare(wish) { answers.append(try? $0.get().isNew) }
+        cluster.run()
+        cluster.depose(try #require(cluster.group("q")))
+        operations(cluster[2]).declare(wish) { answers.append(try? $0.get().isNew) }
+        cluster.tick(3_000)
+        #expect(answers == [true, false])
+    }
+
     @Test func tellsWhenTheQueueIsGone() throws {
         let cluster = FakeCluster(nodes: 3)
         let (_, queue) = try start(cluster)

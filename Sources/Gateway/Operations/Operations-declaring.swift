@@ -75,7 +75,9 @@ extension Operations {
         let owner = wish.exclusive ? access.connection : nil
         owner?.ownsExclusiveQueues = true
         let declaration = broker.declaration(wish, arguments, vhost: vhost, user: access.user, connection: owner?.id)
-        broker.node.propose(.declareQueue(declaration)) { result in
+        let command = TopologyCommand.declareQueue(declaration)
+        if let problem = command.problem { return answer(.failure(.conflict(problem))) }
+        broker.node.propose(command) { result in
             guard isAwaited() else { return }
             switch result {
             case .success(.inequivalent(let difference))
@@ -132,14 +134,14 @@ extension Operations {
     }
 
     /// The queue may have been deleted unknown to this node, and what the client publishes next would be confirmed as
-    /// unrouted; a lease is renewed by the queue's leader alone.
+    /// unrouted; a lease is renewed by the queue's leader alone, and a client on a channel counts on that.
     private func describeSilent(
         _ record: QueueRecord, _ answer: @escaping Answer<DeclaredQueue>, ifGone: @escaping () -> Void
     ) {
         broker.confirmMetadata { isKnown in
             guard isAwaited() else { return }
             guard isKnown, let queue = topology.queue(group: record.group),
-                topology.effectiveArguments(of: queue)["expires"] == nil
+                channel == nil || topology.effectiveArguments(of: queue)["expires"] == nil
             else { return describe(record, answer, ifGone: ifGone) }
             tell(record, .empty, isNew: false, answer)
         }

@@ -40,6 +40,10 @@ extension Operations {
     /// Takes the next message of a queue; nil when there is none. The door keeps track of it and settles it at its
     /// session, also with `autoAck`.
     package func get(from name: String, autoAck: Bool, _ answer: @escaping Answer<GotMessage?>) {
+        guard !access.plain(queue: name).hasPrefix(ReplyAddress.queue) else {
+            let queue = TopologyResource.queue(name, vhost: vhost)
+            return answer(.failure(.unsupported("basic.get not supported by volatile \(queue)")))
+        }
         withQueue(name, .read, answer) { record, ifGone throws(Refusal) in
             guard let channel else { throw .invalid("messages are taken on a channel") }
             guard channel.connection.isOperators || record.hasClassicRules || !broker.isOrdered(record) else {

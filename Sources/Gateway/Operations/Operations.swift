@@ -93,6 +93,7 @@ package struct Operations {
 
     /// Asks the metadata for a change; `done` is called when it is made, `answer` when it is not.
     func propose<Value>(_ command: TopologyCommand, _ answer: @escaping Answer<Value>, done: @escaping () -> Void) {
+        if let problem = command.problem { return answer(.failure(.conflict(problem))) }
         broker.node.propose(command) { result in
             guard isAwaited() else { return }
             guard case .success(let outcome) = result else { return answer(.failure(.noMetadata)) }

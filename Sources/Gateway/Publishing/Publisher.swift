@@ -88,6 +88,12 @@ package final class Publisher {
                 }
             }
             try checkSize(UInt64(body.count))
+            // What fills the largest frame that the node offers, but for class, weight and the body's size.
+            let room = Int(broker.configuration.frameMax) - 12
+            guard properties.count <= room else {
+                throw .invalid(
+                    "properties of \(properties.count) bytes are more than frame_max lets a client read (\(room))")
+            }
             try properties.withUnsafeBytes { raw throws(Refusal) in
                 try describe(try PropertyScan(checking: raw), raw, bodySize: body.count)
             }
