@@ -13,6 +13,7 @@ public struct DeliveryFrames {
     @usableFromInline let properties: UnsafeRawBufferPointer
     @usableFromInline let body: UnsafeRawBufferPointer
     @usableFromInline let content: ContentLayout
+    @usableFromInline let methodSize: Int
 
     /// - Parameters:
     ///   - properties: flags and list, as `ContentHeader.properties`.
@@ -32,9 +33,8 @@ public struct DeliveryFrames {
         self.properties = properties
         self.body = body
         self.content = ContentLayout(propertiesLength: properties.count, bodyLength: body.count, frameMax: frameMax)
+        self.methodSize = 4 + 1 + consumerTag.count + 9 + 1 + exchange.count + 1 + routingKey.count
     }
-
-    @inlinable var methodSize: Int { 4 + 1 + consumerTag.count + 9 + 1 + exchange.count + 1 + routingKey.count }
 
     /// Octets of all frames.
     @inlinable public var byteCount: Int { methodSize + FrameFormat.overhead + content.byteCount }
@@ -135,9 +135,10 @@ public enum AcknowledgementFrame {
 extension ByteWriter {
     /// Appends a delivery.
     @inlinable public mutating func write(_ delivery: DeliveryFrames) {
-        append(maximum: delivery.byteCount) { base in
+        let count = delivery.byteCount
+        append(maximum: count) { base in
             delivery.write(to: base)
-            return delivery.byteCount
+            return count
         }
     }
 

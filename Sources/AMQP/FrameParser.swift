@@ -59,7 +59,7 @@ public struct FrameParser: Hashable, Sendable {
     /// incomplete.
     ///
     /// - Throws: 501 for an unknown type, a size beyond the limit, a wrong end octet, a heartbeat that is not empty.
-    @inlinable public func next(
+    @inlinable @inline(__always) public func next(
         _ buffer: UnsafeRawBufferPointer, at offset: inout Int
     ) throws(AMQPError) -> Frame? {
         let available = buffer.count - offset
@@ -70,25 +70,32 @@ public struct FrameParser: Hashable, Sendable {
         let type = try FrameParser.type(buffer[offset])
         let channel = UInt16(bigEndian: buffer.loadUnaligned(fromByteOffset: offset + 1, as: UInt16.self))
         let size = UInt32(bigEndian: buffer.loadUnaligned(fromByteOffset: offset + 3, as: UInt32.self))
-        guard size <= maximumFrameSize else {
-            throw .frame("frame of \(UInt64(size) + 8) octets, frame_max is \(maximumFrameSize)")
-        }
+        guard size <= maximumFrameSize else { throw tooLarge(size) }
         guard available >= Int(size) + FrameFormat.overhead else { return nil }
         let start = offset + FrameFormat.headerLength
         let end = start + Int(size)
-        guard buffer[end] == FrameFormat.endOctet else {
-            throw .frame(
-                "type \(type.rawValue), \(size) octets: it ends with \(buffer[end]), not \(FrameFormat.endOctet)")
-        }
-        if type == .heartbeat && (size != 0 || channel != 0) {
-            throw .frame("heartbeat with channel \(channel) and \(size) octets")
+        guard buffer[end] == FrameFormat.endOctet, type != .heartbeat || (size == 0 && channel == 0) else {
+            throw FrameParser.malformed(type, channel: channel, size: size, end: buffer[end])
         }
         offset = end + 1
         return Frame(type: type, channel: channel, payload: start..<end)
     }
 
     @inlinable static func type(_ octet: UInt8) throws(AMQPError) -> FrameType {
-        guard let type = FrameType(rawValue: octet) else { throw .frame("frame of unknown type \(octet)") }
+        guard let type = FrameType(rawValue: octet) else { throw unknown(octet) }
         return type
+    }
+
+    // Texts are made elsewhere, so that the rest is small enough to be inlined.
+
+    @usableFromInline static func unknown(_ type: UInt8) -> AMQPError { .frame("frame of unknown type \(type)") }
+
+    @usableFromInline func tooLarge(_ size: UInt32) -> AMQPError {
+        .frame("frame of \(UInt64(size) + 8) octets, frame_max is \(maximumFrameSize)")
+    }
+
+    @usableFromInline static func malformed(_ type: FrameType, channel: UInt16, size: UInt32, end: UInt8) -> AMQPError {
+        guard end != FrameFormat.endOctet else { return .frame("heartbeat with channel \(channel) and \(size) octets") }
+        return .frame("type \(type.rawValue), \(size) octets: it ends with \(end), not \(FrameFormat.endOctet)")
     }
 }

@@ -87,30 +87,32 @@ final class DeliverySource: QueueConsumer {
 
     func deliver(firstNumber: UInt64, _ history: MessageHistory, _ bodies: MessageBodies) {
         let history = isClassic ? history.uncounted : history
-        var number = firstNumber
-        for body in bodies {
-            deliver(number: number, history, body)
-            number += 1
+        bodies.bytes.withUnsafeBytes { all in
+            var start = 0
+            for index in 0..<bodies.endIndex {
+                let end = start + bodies.length(of: index)
+                deliver(
+                    number: firstNumber + UInt64(index), history, UnsafeRawBufferPointer(rebasing: all[start..<end]))
+                start = end
+            }
         }
     }
 
-    private func deliver(number: UInt64, _ history: MessageHistory, _ message: Bytes) {
+    private func deliver(number: UInt64, _ history: MessageHistory, _ message: UnsafeRawBufferPointer) {
         switch state {
         case .active: break
         case .attaching: activate()
         case .cancelled, .getting: return giveBack(number...number, .unused)
         }
         if (channel.connection.isBackedUp || flow != .full) && isTooMuch(number) { return }
-        message.withUnsafeBytes { buffer in
-            guard let envelope = readable(buffer, number) else { return }
-            let room = channel.gateway.connection.propertiesRoom
-            if history.acquiredCount == 0 && envelope.properties.count <= room {
-                write(envelope, envelope.properties, number, history)
-            } else if let properties = envelope.properties(history, room: room) {
-                properties.withUnsafeBytes { write(envelope, $0, number, history) }
-            } else {
-                leave(number, .tooLarge(envelope.properties.count))
-            }
+        guard let envelope = readable(message, number) else { return }
+        let room = channel.gateway.connection.propertiesRoom
+        if history.acquiredCount == 0 && envelope.properties.count <= room {
+            write(envelope, envelope.properties, number, history)
+        } else if let properties = envelope.properties(history, room: room) {
+            properties.withUnsafeBytes { write(envelope, $0, number, history) }
+        } else {
+            leave(number, .tooLarge(envelope.properties.count))
         }
     }
 

@@ -21,8 +21,9 @@ package struct Envelope {
     package let deaths: Int
     /// `furtherKeys` as they are stored: an envelope holds no memory of its own.
     private let encodedKeys: UnsafeRawBufferPointer
-    /// Exchange and routing key as two short strings, ready to be copied into a `basic.deliver`.
-    package let address: UnsafeRawBufferPointer
+    /// At most 255 bytes each.
+    package let exchange: UnsafeRawBufferPointer
+    package let routingKey: UnsafeRawBufferPointer
     /// Property flags and property list, as in a content header frame.
     package let properties: UnsafeRawBufferPointer
     package let body: UnsafeRawBufferPointer
@@ -39,10 +40,8 @@ package struct Envelope {
         }
         guard origin >= Envelope.published else { throw .invalid("envelope origin") }
         deaths = Int(origin - Envelope.published)
-        let start = reader.offset
-        try reader.skip(Int(try reader.read(UInt8.self)))
-        try reader.skip(Int(try reader.read(UInt8.self)))
-        address = UnsafeRawBufferPointer(rebasing: buffer[start..<reader.offset])
+        exchange = try reader.readBytes(Int(try reader.read(UInt8.self)))
+        routingKey = try reader.readBytes(Int(try reader.read(UInt8.self)))
         let length = Int(try reader.read(UInt32.self))
         properties = try reader.readBytes(length)
         body = try reader.readBytes(reader.remaining)
@@ -53,16 +52,6 @@ package struct Envelope {
         guard !encodedKeys.isEmpty else { return nil }
         var reader = ByteReader(encodedKeys)
         return try? FurtherKeys(decoding: &reader)
-    }
-
-    package var exchange: UnsafeRawBufferPointer {
-        let length = Int(address[0])
-        return UnsafeRawBufferPointer(rebasing: address[1..<1 + length])
-    }
-
-    package var routingKey: UnsafeRawBufferPointer {
-        let start = Int(address[0]) + 2
-        return UnsafeRawBufferPointer(rebasing: address[start..<address.count])
     }
 }
 
@@ -95,10 +84,17 @@ package struct EnvelopeHead: ~Copyable {
             writer.write(keys)
         }
         addressStart = writer.count
-        writer.write(UInt8(exchange.count))
-        writer.write(exchange)
-        writer.write(UInt8(routingKey.count))
-        writer.write(routingKey)
+        let length = 2 + exchange.count + routingKey.count
+        writer.append(maximum: length) { base in
+            base.storeBytes(of: UInt8(truncatingIfNeeded: exchange.count), as: UInt8.self)
+            if let name = exchange.baseAddress, !exchange.isEmpty {
+                (base + 1).copyMemory(from: name, byteCount: exchange.count)
+            }
+            let key = base + 1 + exchange.count
+            key.storeBytes(of: UInt8(truncatingIfNeeded: routingKey.count), as: UInt8.self)
+            if let name = routingKey.baseAddress { (key + 1).copyMemory(from: name, byteCount: routingKey.count) }
+            return length
+        }
         addressEnd = writer.count
     }
 
@@ -107,7 +103,9 @@ package struct EnvelopeHead: ~Copyable {
         writer.removeAll()
         writer.write(head)
         self.addressEnd = addressEnd
-        addressStart = head.withUnsafeBytes { (try? Envelope($0)).map { addressEnd - $0.address.count } ?? 1 }
+        addressStart = head.withUnsafeBytes {
+            (try? Envelope($0)).map { addressEnd - 2 - $0.exchange.count - $0.routingKey.count } ?? 1
+        }
     }
 
     /// Adds the property flags and list, as received.

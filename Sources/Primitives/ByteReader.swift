@@ -61,10 +61,11 @@ public struct ByteReader {
     }
 
     /// The next `count` bytes in place.
-    @inlinable public mutating func readBytes(_ count: Int) throws(DecodingFailure) -> UnsafeRawBufferPointer {
+    @inlinable @inline(__always)
+    public mutating func readBytes(_ count: Int) throws(DecodingFailure) -> UnsafeRawBufferPointer {
         guard count >= 0 && remaining >= count else { throw .truncated }
-        let slice = UnsafeRawBufferPointer(rebasing: buffer[position..<position + count])
-        position += count
+        let slice = UnsafeRawBufferPointer(start: buffer.baseAddress?.advanced(by: position), count: count)
+        position &+= count
         return slice
     }
 

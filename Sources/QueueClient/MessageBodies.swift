@@ -54,7 +54,7 @@ public struct MessageBodies: RandomAccessCollection, Sendable {
     }
 
     /// The length of one body, in bytes.
-    func length(of index: Int) -> Int {
+    public func length(of index: Int) -> Int {
         ends.isEmpty ? bytes.count : Int(ends[index]) - (index == 0 ? 0 : Int(ends[index - 1]))
     }
 

@@ -69,6 +69,7 @@ public struct CommandEncoder: ~Copyable, Sendable {
         append(checksum: checksum, length: length, wishes)
     }
 
+    @inline(__always)
     private mutating func append(checksum: UInt32, length: Int, _ wishes: MessageWishes) {
         if let open = run, open.length == length, open.wishes == wishes, wishes.publishingID == nil,
             open.count < UInt16(EntryHeader.commandLimit)

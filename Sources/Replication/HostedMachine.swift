@@ -41,8 +41,8 @@ final class HostedQueue: HostedMachine {
     init(_ machine: QueueMachine) { self.machine = machine }
 
     var state: any GroupState { machine }
-    var refersToNothing: Bool { machine.isEmpty }
-    var nextTimeout: WallTime? { machine.nextTimeout }
+    var refersToNothing: Bool { inPlace(&machine) { $0.isEmpty } }
+    var nextTimeout: WallTime? { inPlace(&machine) { $0.nextTimeout } }
 
     var sample: QueueSample {
         QueueSample(

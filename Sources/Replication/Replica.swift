@@ -145,6 +145,8 @@ final class Replica {
         return peers.reduce(raft.lastIndex) { min($0, match(of: $1)) }
     }
     /// Leader only: the last index known to be durable at a follower.
+    /// Nil for an index that the log does not have.
+    func term(at index: LogIndex) -> Term? { inPlace(&raft) { $0.term(at: index) } }
     func match(of node: NodeID) -> LogIndex { raft.progress(of: node)?.match ?? .zero }
 
     func entry(at index: LogIndex, for purpose: ReadPurpose) -> Entry? {

@@ -129,7 +129,7 @@ extension Shard {
 
     private func apply(_ entry: Entry, to replica: Replica) {
         precondition(entry.index == replica.applied.next)
-        precondition(entry.term == replica.raft.term(at: entry.index), "not the entry that was committed")
+        precondition(entry.term == replica.term(at: entry.index), "not the entry that was committed")
         replica.groupTime.adjust(to: entry.header.timestamp, at: now)
         replica.applied = entry.index
         replica.machine?.apply(entry, of: replica, in: self)

@@ -52,7 +52,7 @@ extension Shard {
             return
         }
         var answers: [(GatewayID, LeaderMessage)] = []
-        let action = leadership.port.receive(message, machine: queue.machine, into: &answers)
+        let action = inPlace(&queue.machine) { leadership.port.receive(message, machine: $0, into: &answers) }
         if case .propose(let batch) = action { leadership.pending.append(batch) }
         deliver(answers, group: group)
         proposeOwnCommands(replica, queue)
@@ -206,7 +206,7 @@ extension Shard {
 
     private func proposeOwnCommands(_ replica: Replica, _ queue: HostedQueue) {
         var encoder = CommandEncoder()
-        replica.leadership?.port.ownCommands(machine: queue.machine, into: &encoder)
+        inPlace(&queue.machine) { replica.leadership?.port.ownCommands(machine: $0, into: &encoder) }
         if !encoder.isEmpty { submit(encoder.take(), to: replica) }
     }
 

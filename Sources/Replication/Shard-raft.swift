@@ -29,7 +29,7 @@ extension Shard {
         }
         if let from = ready.truncateFrom { truncate(replica, from: from) }
         if let range = ready.persist { takeConfigurations(in: incoming, range, replica) }
-        if replica.isNoteStale || replica.configurationIndex != replica.raft.configurationIndex {
+        if replica.isNoteStale || replica.configurationIndex != inPlace(&replica.raft, { $0.configurationIndex }) {
             if replica.isNoteStale { writeNote(replica) }
             configurationChanged(replica)
         }
@@ -48,7 +48,7 @@ extension Shard {
             }
             barriers.add(
                 .entries(
-                    replica.group, term: replica.raft.term(at: range.upperBound) ?? replica.raft.term,
+                    replica.group, term: replica.term(at: range.upperBound) ?? replica.raft.term,
                     through: range.upperBound))
             activate(replica)
         }
@@ -212,9 +212,11 @@ extension Shard {
     /// Clients' commands come first in a tick: where they and appends are more than it takes, every other one is left
     /// to the appends.
     func takeTurns() {
-        for peer in peerNodes where !(peers[peer]?.isBackedUp ?? false) {
-            let isTurn = peers[peer]?.isAppendsTurn ?? false
-            peers[peer]?.isAppendsTurn = !isTurn && agenda.postponedAppends.contains { $0.to == peer }
+        for peer in peerNodes {
+            guard let state = peers[peer], !state.isBackedUp else { continue }
+            let isNext = !state.isAppendsTurn && agenda.postponedAppends.contains { $0.to == peer }
+            // Mostly nothing waits, and writing costs more than looking.
+            if isNext != state.isAppendsTurn { peers[peer]?.isAppendsTurn = isNext }
         }
     }
 
@@ -326,7 +328,7 @@ extension Shard {
         guard let replica = replicas[location.group] else { return release(location) }
         if replica.incomingSnapshot?.append(location) ?? false { return }
         if replica.damaged.arrived(location) { return repaired(location, replica) }
-        guard replica.raft.term(at: location.index) == location.term else { return release(location) }
+        guard replica.term(at: location.index) == location.term else { return release(location) }
         if replica.locations.append(location) { return }
         // A second copy: the first may stand before a truncation that drops it at the next start.
         if let old = replica.locations[location.index], replica.move(old, to: location) {

@@ -59,7 +59,7 @@ extension Shard {
                 nanoseconds: min(due.milliseconds - min(present, due.milliseconds), 1 << 40) * 1_000_000)
             deadline = now + max(rest, Shard.leastTimeout)
         }
-        if replica.queue?.machine.lacksDeadLetterConsumer ?? false {
+        if let queue = replica.queue, inPlace(&queue.machine, { $0.lacksDeadLetterConsumer }) {
             // Their way is in the metadata.
             if isMetadataCurrent, replica.queue?.lastDeadLetterCall.map({ now - $0 >= Shard.deadLetterCall }) ?? true {
                 replica.queue?.lastDeadLetterCall = now

@@ -236,8 +236,8 @@ package final class Publisher {
             if mode == .confirming { tellDoor() }
             return
         }
-        for target in targets {
-            switch target {
+        for index in targets.indices {
+            switch targets[index] {
             case .queue(let session): session.publish(self, body, tag: tag)
             case .requester(let address):
                 reply(head.message(body: body), to: address)

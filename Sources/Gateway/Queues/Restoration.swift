@@ -49,7 +49,10 @@ extension RestoredMessage {
             guard let envelope = try? Envelope(buffer) else { return self }
             var writer = ByteWriter(capacity: message.count)
             writer.write(Envelope.published + UInt8(knowsDeaths ? envelope.deaths : 0))
-            writer.write(envelope.address)
+            for name in [envelope.exchange, envelope.routingKey] {
+                writer.write(UInt8(name.count))
+                writer.write(name)
+            }
             writer.write(UInt32(envelope.properties.count))
             writer.write(envelope.properties)
             var wishes = wishes
