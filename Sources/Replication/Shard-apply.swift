@@ -48,7 +48,7 @@ extension Shard {
     }
 
     private func proposeEntry(_ replica: Replica, _ leadership: Leadership) -> Bool {
-        let wasIdle = !replica.raft.hasUncommitted
+        let wasIdle = !inPlace(&replica.raft) { $0.hasUncommitted }
         replica.raft.recipients = recipients(replica)
         ready.removeAll()
         let waiting = leadership.pending.batchCount

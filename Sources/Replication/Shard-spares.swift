@@ -14,7 +14,7 @@ extension Shard {
 
     /// Notes a new entry, which followers that the quorum does without do not have yet.
     func noteSpares(_ replica: Replica, _ entry: Entry) {
-        guard replica.raft.hasSpareBacklog else { return }
+        guard inPlace(&replica.raft, { $0.hasSpareBacklog }) else { return }
         if replica.thrift.heldSince == nil { awaitSpares(of: replica) }
         replica.thrift.hold(bytes: entry.bytes.count, at: now)
         guard replica.thrift.heldBytes >= configuration.spareBytesLimit else { return }
