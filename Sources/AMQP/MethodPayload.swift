@@ -45,7 +45,23 @@ public protocol MethodPayload: Hashable, Sendable {
     func encodeArguments(into writer: inout ByteWriter)
 }
 
+/// A method without arguments.
+public protocol EmptyMethodPayload: MethodPayload {
+    /// The only value.
+    init()
+}
+
+extension EmptyMethodPayload {
+    /// Reads nothing.
+    @inlinable public init(decoding reader: inout ByteReader) throws(DecodingFailure) { self.init() }
+    /// Appends nothing.
+    @inlinable public func encodeArguments(into writer: inout ByteWriter) {}
+}
+
 extension MethodPayload {
+    /// Only the methods that carry a message say otherwise.
+    @inlinable public static var hasContent: Bool { false }
+
     /// Decodes the whole payload of a method frame that is known (by `MethodID.peek`) to be of this method.
     ///
     /// - Throws: 501 for arguments that do not parse or do not fill the payload, 503 for another method.
@@ -69,6 +85,16 @@ extension MethodPayload {
 }
 
 extension Method {
+    /// The class and method numbers.
+    public var id: MethodID { type(of: payload).id }
+    /// As written in the specification: `basic.publish`.
+    public var name: String { type(of: payload).name }
+    /// A content header and body follow.
+    public var hasContent: Bool { type(of: payload).hasContent }
+
+    /// Appends the arguments, without the method's id.
+    public func encodeArguments(into writer: inout ByteWriter) { payload.encodeArguments(into: &writer) }
+
     /// Decodes the payload of a method frame.
     ///
     /// - Throws: 501 for arguments that do not parse or do not fill the payload, 503 for a method that does not exist.
@@ -92,8 +118,6 @@ extension Method {
 
     /// Appends one whole method frame.
     public func encodeFrame(channel: UInt16, into writer: inout ByteWriter) {
-        let start = writer.beginMethodFrame(channel: channel, id: id)
-        encodeArguments(into: &writer)
-        writer.endFrame(startedAt: start)
+        payload.encodeFrame(channel: channel, into: &writer)
     }
 }

@@ -7,7 +7,6 @@ public import Primitives
 public struct AccessRequest: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 30, methodID: 10) }
     @inlinable public static var name: String { "access.request" }
-    @inlinable public static var hasContent: Bool { false }
     /// `realm`, shortstr.
     public var realm: String
     /// `exclusive`, bit.
@@ -59,7 +58,6 @@ public struct AccessRequest: MethodPayload {
 public struct AccessRequestOk: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 30, methodID: 11) }
     @inlinable public static var name: String { "access.request-ok" }
-    @inlinable public static var hasContent: Bool { false }
     /// Left over from AMQP 0-8, ignored.
     public var ticket: UInt16
 

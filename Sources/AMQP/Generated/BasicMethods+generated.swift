@@ -7,7 +7,6 @@ public import Primitives
 public struct BasicQos: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 60, methodID: 10) }
     @inlinable public static var name: String { "basic.qos" }
-    @inlinable public static var hasContent: Bool { false }
     /// `prefetch-size`, long.
     public var prefetchSize: UInt32
     /// `prefetch-count`, short.
@@ -37,24 +36,18 @@ public struct BasicQos: MethodPayload {
 }
 
 /// `basic.qos-ok`, method 11 of class 60.
-public struct BasicQosOk: MethodPayload {
+public struct BasicQosOk: EmptyMethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 60, methodID: 11) }
     @inlinable public static var name: String { "basic.qos-ok" }
-    @inlinable public static var hasContent: Bool { false }
 
     /// No arguments.
     public init() {}
-
-    @inlinable public init(decoding reader: inout ByteReader) throws(DecodingFailure) {}
-
-    @inlinable public func encodeArguments(into writer: inout ByteWriter) {}
 }
 
 /// `basic.consume`, method 20 of class 60.
 public struct BasicConsume: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 60, methodID: 20) }
     @inlinable public static var name: String { "basic.consume" }
-    @inlinable public static var hasContent: Bool { false }
     /// Left over from AMQP 0-8, ignored.
     public var ticket: UInt16
     /// `queue`, shortstr.
@@ -118,7 +111,6 @@ public struct BasicConsume: MethodPayload {
 public struct BasicConsumeOk: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 60, methodID: 21) }
     @inlinable public static var name: String { "basic.consume-ok" }
-    @inlinable public static var hasContent: Bool { false }
     /// `consumer-tag`, shortstr.
     public var consumerTag: String
 
@@ -140,7 +132,6 @@ public struct BasicConsumeOk: MethodPayload {
 public struct BasicCancel: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 60, methodID: 30) }
     @inlinable public static var name: String { "basic.cancel" }
-    @inlinable public static var hasContent: Bool { false }
     /// `consumer-tag`, shortstr.
     public var consumerTag: String
     /// `nowait`, bit.
@@ -168,7 +159,6 @@ public struct BasicCancel: MethodPayload {
 public struct BasicCancelOk: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 60, methodID: 31) }
     @inlinable public static var name: String { "basic.cancel-ok" }
-    @inlinable public static var hasContent: Bool { false }
     /// `consumer-tag`, shortstr.
     public var consumerTag: String
 
@@ -324,7 +314,6 @@ public struct BasicDeliver: MethodPayload {
 public struct BasicGet: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 60, methodID: 70) }
     @inlinable public static var name: String { "basic.get" }
-    @inlinable public static var hasContent: Bool { false }
     /// Left over from AMQP 0-8, ignored.
     public var ticket: UInt16
     /// `queue`, shortstr.
@@ -406,7 +395,6 @@ public struct BasicGetOk: MethodPayload {
 public struct BasicGetEmpty: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 60, methodID: 72) }
     @inlinable public static var name: String { "basic.get-empty" }
-    @inlinable public static var hasContent: Bool { false }
     /// `cluster-id`, shortstr.
     public var clusterId: String
 
@@ -428,7 +416,6 @@ public struct BasicGetEmpty: MethodPayload {
 public struct BasicAck: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 60, methodID: 80) }
     @inlinable public static var name: String { "basic.ack" }
-    @inlinable public static var hasContent: Bool { false }
     /// `delivery-tag`, longlong.
     public var deliveryTag: UInt64
     /// `multiple`, bit.
@@ -456,7 +443,6 @@ public struct BasicAck: MethodPayload {
 public struct BasicReject: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 60, methodID: 90) }
     @inlinable public static var name: String { "basic.reject" }
-    @inlinable public static var hasContent: Bool { false }
     /// `delivery-tag`, longlong.
     public var deliveryTag: UInt64
     /// `requeue`, bit.
@@ -484,7 +470,6 @@ public struct BasicReject: MethodPayload {
 public struct BasicRecoverAsync: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 60, methodID: 100) }
     @inlinable public static var name: String { "basic.recover-async" }
-    @inlinable public static var hasContent: Bool { false }
     /// `requeue`, bit.
     public var requeue: Bool
 
@@ -507,7 +492,6 @@ public struct BasicRecoverAsync: MethodPayload {
 public struct BasicRecover: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 60, methodID: 110) }
     @inlinable public static var name: String { "basic.recover" }
-    @inlinable public static var hasContent: Bool { false }
     /// `requeue`, bit.
     public var requeue: Bool
 
@@ -527,24 +511,18 @@ public struct BasicRecover: MethodPayload {
 }
 
 /// `basic.recover-ok`, method 111 of class 60.
-public struct BasicRecoverOk: MethodPayload {
+public struct BasicRecoverOk: EmptyMethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 60, methodID: 111) }
     @inlinable public static var name: String { "basic.recover-ok" }
-    @inlinable public static var hasContent: Bool { false }
 
     /// No arguments.
     public init() {}
-
-    @inlinable public init(decoding reader: inout ByteReader) throws(DecodingFailure) {}
-
-    @inlinable public func encodeArguments(into writer: inout ByteWriter) {}
 }
 
 /// `basic.nack`, method 120 of class 60.
 public struct BasicNack: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 60, methodID: 120) }
     @inlinable public static var name: String { "basic.nack" }
-    @inlinable public static var hasContent: Bool { false }
     /// `delivery-tag`, longlong.
     public var deliveryTag: UInt64
     /// `multiple`, bit.

@@ -7,7 +7,6 @@ public import Primitives
 public struct ChannelOpen: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 20, methodID: 10) }
     @inlinable public static var name: String { "channel.open" }
-    @inlinable public static var hasContent: Bool { false }
     /// `out-of-band`, shortstr.
     public var outOfBand: String
 
@@ -29,7 +28,6 @@ public struct ChannelOpen: MethodPayload {
 public struct ChannelOpenOk: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 20, methodID: 11) }
     @inlinable public static var name: String { "channel.open-ok" }
-    @inlinable public static var hasContent: Bool { false }
     /// `channel-id`, longstr.
     public var channelID: Bytes
 
@@ -51,7 +49,6 @@ public struct ChannelOpenOk: MethodPayload {
 public struct ChannelFlow: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 20, methodID: 20) }
     @inlinable public static var name: String { "channel.flow" }
-    @inlinable public static var hasContent: Bool { false }
     /// `active`, bit.
     public var active: Bool
 
@@ -74,7 +71,6 @@ public struct ChannelFlow: MethodPayload {
 public struct ChannelFlowOk: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 20, methodID: 21) }
     @inlinable public static var name: String { "channel.flow-ok" }
-    @inlinable public static var hasContent: Bool { false }
     /// `active`, bit.
     public var active: Bool
 
@@ -97,7 +93,6 @@ public struct ChannelFlowOk: MethodPayload {
 public struct ChannelClose: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 20, methodID: 40) }
     @inlinable public static var name: String { "channel.close" }
-    @inlinable public static var hasContent: Bool { false }
     /// `reply-code`, short.
     public var replyCode: UInt16
     /// `reply-text`, shortstr.
@@ -131,15 +126,10 @@ public struct ChannelClose: MethodPayload {
 }
 
 /// `channel.close-ok`, method 41 of class 20.
-public struct ChannelCloseOk: MethodPayload {
+public struct ChannelCloseOk: EmptyMethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 20, methodID: 41) }
     @inlinable public static var name: String { "channel.close-ok" }
-    @inlinable public static var hasContent: Bool { false }
 
     /// No arguments.
     public init() {}
-
-    @inlinable public init(decoding reader: inout ByteReader) throws(DecodingFailure) {}
-
-    @inlinable public func encodeArguments(into writer: inout ByteWriter) {}
 }

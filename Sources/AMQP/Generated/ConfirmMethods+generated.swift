@@ -7,7 +7,6 @@ public import Primitives
 public struct ConfirmSelect: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 85, methodID: 10) }
     @inlinable public static var name: String { "confirm.select" }
-    @inlinable public static var hasContent: Bool { false }
     /// `nowait`, bit.
     public var noWait: Bool
 
@@ -27,15 +26,10 @@ public struct ConfirmSelect: MethodPayload {
 }
 
 /// `confirm.select-ok`, method 11 of class 85.
-public struct ConfirmSelectOk: MethodPayload {
+public struct ConfirmSelectOk: EmptyMethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 85, methodID: 11) }
     @inlinable public static var name: String { "confirm.select-ok" }
-    @inlinable public static var hasContent: Bool { false }
 
     /// No arguments.
     public init() {}
-
-    @inlinable public init(decoding reader: inout ByteReader) throws(DecodingFailure) {}
-
-    @inlinable public func encodeArguments(into writer: inout ByteWriter) {}
 }

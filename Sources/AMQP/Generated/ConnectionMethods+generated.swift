@@ -7,7 +7,6 @@ public import Primitives
 public struct ConnectionStart: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 10, methodID: 10) }
     @inlinable public static var name: String { "connection.start" }
-    @inlinable public static var hasContent: Bool { false }
     /// `version-major`, octet.
     public var versionMajor: UInt8
     /// `version-minor`, octet.
@@ -55,7 +54,6 @@ public struct ConnectionStart: MethodPayload {
 public struct ConnectionStartOk: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 10, methodID: 11) }
     @inlinable public static var name: String { "connection.start-ok" }
-    @inlinable public static var hasContent: Bool { false }
     /// `client-properties`, table.
     public var clientProperties: FieldTable
     /// `mechanism`, shortstr.
@@ -92,7 +90,6 @@ public struct ConnectionStartOk: MethodPayload {
 public struct ConnectionSecure: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 10, methodID: 20) }
     @inlinable public static var name: String { "connection.secure" }
-    @inlinable public static var hasContent: Bool { false }
     /// `challenge`, longstr.
     public var challenge: Bytes
 
@@ -114,7 +111,6 @@ public struct ConnectionSecure: MethodPayload {
 public struct ConnectionSecureOk: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 10, methodID: 21) }
     @inlinable public static var name: String { "connection.secure-ok" }
-    @inlinable public static var hasContent: Bool { false }
     /// `response`, longstr.
     public var response: Bytes
 
@@ -136,7 +132,6 @@ public struct ConnectionSecureOk: MethodPayload {
 public struct ConnectionTune: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 10, methodID: 30) }
     @inlinable public static var name: String { "connection.tune" }
-    @inlinable public static var hasContent: Bool { false }
     /// `channel-max`, short.
     public var channelMax: UInt16
     /// `frame-max`, long.
@@ -168,7 +163,6 @@ public struct ConnectionTune: MethodPayload {
 public struct ConnectionTuneOk: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 10, methodID: 31) }
     @inlinable public static var name: String { "connection.tune-ok" }
-    @inlinable public static var hasContent: Bool { false }
     /// `channel-max`, short.
     public var channelMax: UInt16
     /// `frame-max`, long.
@@ -200,7 +194,6 @@ public struct ConnectionTuneOk: MethodPayload {
 public struct ConnectionOpen: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 10, methodID: 40) }
     @inlinable public static var name: String { "connection.open" }
-    @inlinable public static var hasContent: Bool { false }
     /// `virtual-host`, shortstr.
     public var virtualHost: String
     /// `capabilities`, shortstr.
@@ -233,7 +226,6 @@ public struct ConnectionOpen: MethodPayload {
 public struct ConnectionOpenOk: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 10, methodID: 41) }
     @inlinable public static var name: String { "connection.open-ok" }
-    @inlinable public static var hasContent: Bool { false }
     /// `known-hosts`, shortstr.
     public var knownHosts: String
 
@@ -255,7 +247,6 @@ public struct ConnectionOpenOk: MethodPayload {
 public struct ConnectionClose: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 10, methodID: 50) }
     @inlinable public static var name: String { "connection.close" }
-    @inlinable public static var hasContent: Bool { false }
     /// `reply-code`, short.
     public var replyCode: UInt16
     /// `reply-text`, shortstr.
@@ -289,24 +280,18 @@ public struct ConnectionClose: MethodPayload {
 }
 
 /// `connection.close-ok`, method 51 of class 10.
-public struct ConnectionCloseOk: MethodPayload {
+public struct ConnectionCloseOk: EmptyMethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 10, methodID: 51) }
     @inlinable public static var name: String { "connection.close-ok" }
-    @inlinable public static var hasContent: Bool { false }
 
     /// No arguments.
     public init() {}
-
-    @inlinable public init(decoding reader: inout ByteReader) throws(DecodingFailure) {}
-
-    @inlinable public func encodeArguments(into writer: inout ByteWriter) {}
 }
 
 /// `connection.blocked`, method 60 of class 10.
 public struct ConnectionBlocked: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 10, methodID: 60) }
     @inlinable public static var name: String { "connection.blocked" }
-    @inlinable public static var hasContent: Bool { false }
     /// `reason`, shortstr.
     public var reason: String
 
@@ -325,24 +310,18 @@ public struct ConnectionBlocked: MethodPayload {
 }
 
 /// `connection.unblocked`, method 61 of class 10.
-public struct ConnectionUnblocked: MethodPayload {
+public struct ConnectionUnblocked: EmptyMethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 10, methodID: 61) }
     @inlinable public static var name: String { "connection.unblocked" }
-    @inlinable public static var hasContent: Bool { false }
 
     /// No arguments.
     public init() {}
-
-    @inlinable public init(decoding reader: inout ByteReader) throws(DecodingFailure) {}
-
-    @inlinable public func encodeArguments(into writer: inout ByteWriter) {}
 }
 
 /// `connection.update-secret`, method 70 of class 10.
 public struct ConnectionUpdateSecret: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 10, methodID: 70) }
     @inlinable public static var name: String { "connection.update-secret" }
-    @inlinable public static var hasContent: Bool { false }
     /// `new-secret`, longstr.
     public var newSecret: Bytes
     /// `reason`, shortstr.
@@ -366,15 +345,10 @@ public struct ConnectionUpdateSecret: MethodPayload {
 }
 
 /// `connection.update-secret-ok`, method 71 of class 10.
-public struct ConnectionUpdateSecretOk: MethodPayload {
+public struct ConnectionUpdateSecretOk: EmptyMethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 10, methodID: 71) }
     @inlinable public static var name: String { "connection.update-secret-ok" }
-    @inlinable public static var hasContent: Bool { false }
 
     /// No arguments.
     public init() {}
-
-    @inlinable public init(decoding reader: inout ByteReader) throws(DecodingFailure) {}
-
-    @inlinable public func encodeArguments(into writer: inout ByteWriter) {}
 }

@@ -7,7 +7,6 @@ public import Primitives
 public struct ExchangeDeclare: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 40, methodID: 10) }
     @inlinable public static var name: String { "exchange.declare" }
-    @inlinable public static var hasContent: Bool { false }
     /// Left over from AMQP 0-8, ignored.
     public var ticket: UInt16
     /// `exchange`, shortstr.
@@ -76,24 +75,18 @@ public struct ExchangeDeclare: MethodPayload {
 }
 
 /// `exchange.declare-ok`, method 11 of class 40.
-public struct ExchangeDeclareOk: MethodPayload {
+public struct ExchangeDeclareOk: EmptyMethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 40, methodID: 11) }
     @inlinable public static var name: String { "exchange.declare-ok" }
-    @inlinable public static var hasContent: Bool { false }
 
     /// No arguments.
     public init() {}
-
-    @inlinable public init(decoding reader: inout ByteReader) throws(DecodingFailure) {}
-
-    @inlinable public func encodeArguments(into writer: inout ByteWriter) {}
 }
 
 /// `exchange.delete`, method 20 of class 40.
 public struct ExchangeDelete: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 40, methodID: 20) }
     @inlinable public static var name: String { "exchange.delete" }
-    @inlinable public static var hasContent: Bool { false }
     /// Left over from AMQP 0-8, ignored.
     public var ticket: UInt16
     /// `exchange`, shortstr.
@@ -127,24 +120,18 @@ public struct ExchangeDelete: MethodPayload {
 }
 
 /// `exchange.delete-ok`, method 21 of class 40.
-public struct ExchangeDeleteOk: MethodPayload {
+public struct ExchangeDeleteOk: EmptyMethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 40, methodID: 21) }
     @inlinable public static var name: String { "exchange.delete-ok" }
-    @inlinable public static var hasContent: Bool { false }
 
     /// No arguments.
     public init() {}
-
-    @inlinable public init(decoding reader: inout ByteReader) throws(DecodingFailure) {}
-
-    @inlinable public func encodeArguments(into writer: inout ByteWriter) {}
 }
 
 /// `exchange.bind`, method 30 of class 40.
 public struct ExchangeBind: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 40, methodID: 30) }
     @inlinable public static var name: String { "exchange.bind" }
-    @inlinable public static var hasContent: Bool { false }
     /// Left over from AMQP 0-8, ignored.
     public var ticket: UInt16
     /// `destination`, shortstr.
@@ -196,24 +183,18 @@ public struct ExchangeBind: MethodPayload {
 }
 
 /// `exchange.bind-ok`, method 31 of class 40.
-public struct ExchangeBindOk: MethodPayload {
+public struct ExchangeBindOk: EmptyMethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 40, methodID: 31) }
     @inlinable public static var name: String { "exchange.bind-ok" }
-    @inlinable public static var hasContent: Bool { false }
 
     /// No arguments.
     public init() {}
-
-    @inlinable public init(decoding reader: inout ByteReader) throws(DecodingFailure) {}
-
-    @inlinable public func encodeArguments(into writer: inout ByteWriter) {}
 }
 
 /// `exchange.unbind`, method 40 of class 40.
 public struct ExchangeUnbind: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 40, methodID: 40) }
     @inlinable public static var name: String { "exchange.unbind" }
-    @inlinable public static var hasContent: Bool { false }
     /// Left over from AMQP 0-8, ignored.
     public var ticket: UInt16
     /// `destination`, shortstr.
@@ -265,15 +246,10 @@ public struct ExchangeUnbind: MethodPayload {
 }
 
 /// `exchange.unbind-ok`, method 51 of class 40.
-public struct ExchangeUnbindOk: MethodPayload {
+public struct ExchangeUnbindOk: EmptyMethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 40, methodID: 51) }
     @inlinable public static var name: String { "exchange.unbind-ok" }
-    @inlinable public static var hasContent: Bool { false }
 
     /// No arguments.
     public init() {}
-
-    @inlinable public init(decoding reader: inout ByteReader) throws(DecodingFailure) {}
-
-    @inlinable public func encodeArguments(into writer: inout ByteWriter) {}
 }

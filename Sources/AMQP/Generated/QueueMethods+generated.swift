@@ -7,7 +7,6 @@ public import Primitives
 public struct QueueDeclare: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 50, methodID: 10) }
     @inlinable public static var name: String { "queue.declare" }
-    @inlinable public static var hasContent: Bool { false }
     /// Left over from AMQP 0-8, ignored.
     public var ticket: UInt16
     /// `queue`, shortstr.
@@ -72,7 +71,6 @@ public struct QueueDeclare: MethodPayload {
 public struct QueueDeclareOk: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 50, methodID: 11) }
     @inlinable public static var name: String { "queue.declare-ok" }
-    @inlinable public static var hasContent: Bool { false }
     /// `queue`, shortstr.
     public var queue: String
     /// `message-count`, long.
@@ -104,7 +102,6 @@ public struct QueueDeclareOk: MethodPayload {
 public struct QueueBind: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 50, methodID: 20) }
     @inlinable public static var name: String { "queue.bind" }
-    @inlinable public static var hasContent: Bool { false }
     /// Left over from AMQP 0-8, ignored.
     public var ticket: UInt16
     /// `queue`, shortstr.
@@ -156,24 +153,18 @@ public struct QueueBind: MethodPayload {
 }
 
 /// `queue.bind-ok`, method 21 of class 50.
-public struct QueueBindOk: MethodPayload {
+public struct QueueBindOk: EmptyMethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 50, methodID: 21) }
     @inlinable public static var name: String { "queue.bind-ok" }
-    @inlinable public static var hasContent: Bool { false }
 
     /// No arguments.
     public init() {}
-
-    @inlinable public init(decoding reader: inout ByteReader) throws(DecodingFailure) {}
-
-    @inlinable public func encodeArguments(into writer: inout ByteWriter) {}
 }
 
 /// `queue.purge`, method 30 of class 50.
 public struct QueuePurge: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 50, methodID: 30) }
     @inlinable public static var name: String { "queue.purge" }
-    @inlinable public static var hasContent: Bool { false }
     /// Left over from AMQP 0-8, ignored.
     public var ticket: UInt16
     /// `queue`, shortstr.
@@ -206,7 +197,6 @@ public struct QueuePurge: MethodPayload {
 public struct QueuePurgeOk: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 50, methodID: 31) }
     @inlinable public static var name: String { "queue.purge-ok" }
-    @inlinable public static var hasContent: Bool { false }
     /// `message-count`, long.
     public var messageCount: UInt32
 
@@ -228,7 +218,6 @@ public struct QueuePurgeOk: MethodPayload {
 public struct QueueDelete: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 50, methodID: 40) }
     @inlinable public static var name: String { "queue.delete" }
-    @inlinable public static var hasContent: Bool { false }
     /// Left over from AMQP 0-8, ignored.
     public var ticket: UInt16
     /// `queue`, shortstr.
@@ -275,7 +264,6 @@ public struct QueueDelete: MethodPayload {
 public struct QueueDeleteOk: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 50, methodID: 41) }
     @inlinable public static var name: String { "queue.delete-ok" }
-    @inlinable public static var hasContent: Bool { false }
     /// `message-count`, long.
     public var messageCount: UInt32
 
@@ -297,7 +285,6 @@ public struct QueueDeleteOk: MethodPayload {
 public struct QueueUnbind: MethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 50, methodID: 50) }
     @inlinable public static var name: String { "queue.unbind" }
-    @inlinable public static var hasContent: Bool { false }
     /// Left over from AMQP 0-8, ignored.
     public var ticket: UInt16
     /// `queue`, shortstr.
@@ -342,15 +329,10 @@ public struct QueueUnbind: MethodPayload {
 }
 
 /// `queue.unbind-ok`, method 51 of class 50.
-public struct QueueUnbindOk: MethodPayload {
+public struct QueueUnbindOk: EmptyMethodPayload {
     @inlinable public static var id: MethodID { MethodID(classID: 50, methodID: 51) }
     @inlinable public static var name: String { "queue.unbind-ok" }
-    @inlinable public static var hasContent: Bool { false }
 
     /// No arguments.
     public init() {}
-
-    @inlinable public init(decoding reader: inout ByteReader) throws(DecodingFailure) {}
-
-    @inlinable public func encodeArguments(into writer: inout ByteWriter) {}
 }
