@@ -13,7 +13,7 @@ package enum EntryReadFailure: Error, Hashable, Sendable {
 ///
 /// Of a segment that was retired meanwhile nothing is read: its file is gone, or its descriptor, still open, gives
 /// bytes that are not the entry. The entry is at the place that its relocation named.
-package struct EntryReader<D: Disk>: Sendable {
+package struct EntryReader<D: ReadableDisk>: Sendable {
     private let disk: D
     /// Files held open, the least recently used first. Few: reads go forward through the log.
     private var open: [(segment: UInt32, file: D.File)] = []

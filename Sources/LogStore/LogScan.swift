@@ -5,7 +5,7 @@ import Primitives
 /// A frame is written only after the one before was synced. So whatever stands before an intact frame header was
 /// durable: if it is bad, it was damaged, and its identity is in its directory or in the copy in the next frame. Only
 /// the last frame can be torn: bad, and nothing behind it.
-struct LogScan<D: Disk> {
+struct LogScan<D: ReadableDisk> {
     let disk: D
     /// Reads the frames of sealed segments, too, and compares them with the footer: for inspection.
     let readsEverything: Bool
@@ -194,7 +194,7 @@ struct LogScan<D: Disk> {
     // MARK: Open segments
 
     private func looksUnused(_ window: inout ScanWindow<D>) -> Bool {
-        let count = min(SegmentPreparation<D>.clearedSize, window.fileLength) - SegmentHeader.size
+        let count = min(SegmentHeader.clearedSize, window.fileLength) - SegmentHeader.size
         guard count > 0 else { return true }
         return window.bytes(at: SegmentHeader.size, count: count)?.withUnsafeBytes { $0.isAllZero } ?? false
     }

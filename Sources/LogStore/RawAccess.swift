@@ -32,7 +32,7 @@ extension ByteWriter {
     }
 }
 
-extension Disk {
+extension ReadableDisk {
     /// The first `limit` bytes of a file, or all if it has fewer; a sector that the device does not give is zero.
     func readReadable(_ file: File, limit: Int) throws(DiskFailure) -> Bytes {
         let count = min(limit, try length(of: file))

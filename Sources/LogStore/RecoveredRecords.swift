@@ -78,7 +78,7 @@ extension RecoveredItem {
     }
 
     /// Compares the records' bytes with their checksums.
-    mutating func verify<D: Disk>(in window: inout ScanWindow<D>) {
+    mutating func verify<D: ReadableDisk>(in window: inout ScanWindow<D>) {
         guard offset != 0 else { return }
         var place = offset
         for (position, record) in item.records.enumerated() where record.length > 0 {

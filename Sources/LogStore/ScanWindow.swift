@@ -1,7 +1,7 @@
 import Primitives
 
 /// Reads a file forward through a window, so that a scan neither maps nor loads whole segments.
-struct ScanWindow<D: Disk> {
+struct ScanWindow<D: ReadableDisk> {
     let disk: D
     let file: D.File
     let fileLength: Int

@@ -9,7 +9,7 @@ package struct ScrubJob: Sendable {
     let storeID: StoreID
 
     /// Reads all of it, on any thread. Blocks for as long as the disk takes.
-    package func run<D: Disk>(on disk: D) -> ScrubOutcome {
+    package func run<D: ReadableDisk>(on disk: D) -> ScrubOutcome {
         var outcome = ScrubOutcome(segment: segment)
         do throws(LogStoreFailure) {
             try read(from: disk, into: &outcome)
@@ -20,7 +20,7 @@ package struct ScrubJob: Sendable {
         return outcome
     }
 
-    private func read<D: Disk>(from disk: D, into outcome: inout ScrubOutcome) throws(LogStoreFailure) {
+    private func read<D: ReadableDisk>(from disk: D, into outcome: inout ScrubOutcome) throws(LogStoreFailure) {
         let name = SegmentName.name(of: segment)
         let (file, length) = try disking { () throws(DiskFailure) in
             let file = try disk.open(name)
@@ -48,7 +48,7 @@ package struct ScrubJob: Sendable {
         take(scan, into: &outcome)
     }
 
-    private func take<D: Disk>(_ scan: LogScan<D>, into outcome: inout ScrubOutcome) {
+    private func take<D: ReadableDisk>(_ scan: LogScan<D>, into outcome: inout ScrubOutcome) {
         outcome.records = scan.items.flatMap(\.damagedRecords)
         for finding in scan.findings { outcome.add(finding.what, at: finding.offset) }
         if scan.chain.number < frames.upperBound {

@@ -29,7 +29,7 @@ struct SegmentContents: Sendable {
     }
 
     /// Reads the footer of a segment.
-    static func read<D: Disk>(_ segment: UInt32, from disk: D) throws(LogStoreFailure) -> SegmentContents? {
+    static func read<D: ReadableDisk>(_ segment: UInt32, from disk: D) throws(LogStoreFailure) -> SegmentContents? {
         let name = SegmentName.name(of: segment)
         let file = try disking { () throws(DiskFailure) in try disk.open(name) }
         defer { disk.close(file) }

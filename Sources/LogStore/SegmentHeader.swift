@@ -30,6 +30,8 @@ struct SegmentHeader: Hashable, Sendable {
 
     /// Bytes in front of the first frame.
     static let size = 8_192
+    /// Bytes at the beginning of a recycled file that are zero behind the header: an unused segment is known by them.
+    static var clearedSize: Int { 64 << 10 }
     static let alignment = 512
     /// What the kernel keeps in memory as one.
     static let pageSize = 4_096

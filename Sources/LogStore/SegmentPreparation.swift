@@ -43,8 +43,6 @@ package struct SegmentPreparation<D: Disk>: Sendable {
     package static var largestStep: Int { 1 << 20 }
     /// Bytes of the zeros that are written again and again.
     private static var zerosSize: Int { 128 << 10 }
-    /// Bytes at the beginning of a recycled file that are zero behind the header: an unused segment is known by them.
-    static var clearedSize: Int { 64 << 10 }
 
     init(disk: D, header: SegmentHeader, size: Int, spare: SpareSegment? = nil) {
         self.disk = disk
@@ -106,7 +104,7 @@ package struct SegmentPreparation<D: Disk>: Sendable {
         self.file = file
         try disk.rename(oldName, to: temporaryName)
         place = .temporary
-        let cleared = min(SegmentPreparation.clearedSize, size) - SegmentHeader.size
+        let cleared = min(SegmentHeader.clearedSize, size) - SegmentHeader.size
         try disk.write(file, at: 0, [header.encode(), zeros[0..<cleared]])
         try sync(file)
         return try finish(file)

@@ -143,7 +143,7 @@ struct StoreIdentity: Hashable, Sendable {
 
 extension StoreIdentity {
     /// Reads the file, which must exist.
-    static func read<D: Disk>(from disk: D) throws(LogStoreFailure) -> StoreIdentity {
+    static func read<D: ReadableDisk>(from disk: D) throws(LogStoreFailure) -> StoreIdentity {
         let bytes = try disking { () throws(DiskFailure) in
             let file = try disk.open(fileName)
             defer { disk.close(file) }

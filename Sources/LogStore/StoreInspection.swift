@@ -1,8 +1,8 @@
 package import Primitives
 
 /// Looks into a store that no node works on, and changes nothing: `NodeLog.open` makes a new incarnation and clears the
-/// torn tail, this only reads. Give it a disk that cannot write, as ``ReadOnlyDisk`` is.
-package struct StoreInspection<D: Disk>: Sendable {
+/// torn tail, this only reads.
+package struct StoreInspection<D: ReadableDisk>: Sendable {
     private let disk: D
     private let numbers: [UInt32]
 

@@ -27,32 +27,37 @@ extension DiskFailure: CustomStringConvertible {
     }
 }
 
-/// A directory of files, as the log store needs it. Production gives POSIX files, the simulator virtual ones that lose
-/// what was not synced. Calls block; they are made from the log writer or a reader thread, never from an event loop.
-public protocol Disk: Sendable {
+/// A directory of files, for whoever only reads. Calls block; they are made from the log writer or a reader thread,
+/// never from an event loop.
+public protocol ReadableDisk: Sendable {
     /// An open file.
     associatedtype File: Sendable
 
     /// Names of all files in the directory, sorted.
     func list() throws(DiskFailure) -> [String]
-    /// Opens an existing file for reading and writing.
+    /// Opens an existing file; that of a ``Disk`` for writing, too.
     func open(_ name: String) throws(DiskFailure) -> File
+    func length(of file: File) throws(DiskFailure) -> Int
+    /// Reads up to `buffer.count` bytes at `offset`; fewer only at the end of the file.
+    func read(_ file: File, at offset: Int, into buffer: UnsafeMutableRawBufferPointer) throws(DiskFailure) -> Int
+    func close(_ file: File)
+    /// Lets go of what memory keeps of that range, so that the next read comes from the device. It changes nothing
+    /// else.
+    func evict(_ file: File, at offset: Int, count: Int)
+}
+
+/// A directory of files, as the log store needs it. Production gives POSIX files, the simulator virtual ones that lose
+/// what was not synced.
+public protocol Disk: ReadableDisk {
     /// Creates an empty file; it must not exist.
     func create(_ name: String) throws(DiskFailure) -> File
     /// Takes space for the first `count` bytes of an empty file, so that its lack shows before anything is written.
     /// - Returns: whether the file has these bytes now, all zero; false where the file system can only fill it.
     func reserve(_ file: File, count: Int) throws(DiskFailure) -> Bool
-    func length(of file: File) throws(DiskFailure) -> Int
-    /// Reads up to `buffer.count` bytes at `offset`; fewer only at the end of the file.
-    func read(_ file: File, at offset: Int, into buffer: UnsafeMutableRawBufferPointer) throws(DiskFailure) -> Int
     /// Writes all of `parts`, one after the other, at `offset`.
     func write(_ file: File, at offset: Int, _ parts: [Bytes]) throws(DiskFailure)
     /// Makes the file's contents durable (fdatasync).
     func sync(_ file: File) throws(DiskFailure)
-    func close(_ file: File)
-    /// Lets go of what memory keeps of that range, so that the next read comes from the device. It changes nothing
-    /// else.
-    func evict(_ file: File, at offset: Int, count: Int)
     func rename(_ name: String, to newName: String) throws(DiskFailure)
     /// Gives each of two files the other's name, in one step. A file system that cannot renames `name` to `other`, and
     /// the file that was called so is gone.
@@ -65,6 +70,9 @@ public protocol Disk: Sendable {
 extension Disk {
     /// Takes nothing: for disks that find out when they write.
     public func reserve(_ file: File, count: Int) throws(DiskFailure) -> Bool { false }
+}
+
+extension ReadableDisk {
     /// A disk without a cache keeps nothing.
     public func evict(_ file: File, at offset: Int, count: Int) {}
 }

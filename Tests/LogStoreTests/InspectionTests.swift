@@ -192,7 +192,7 @@ import Testing
         let reader = try ReadOnlyDisk(path: path)
         let second = try ReadOnlyDisk(path: path)
         #expect(throws: DiskFailure.self) { _ = try FileDisk(path: path) }
-        #expect(throws: DiskFailure.self) { _ = try second.create("file") }
+        #expect(try second.list() == [FileDisk.lockName])
         #expect(try reader.list() == [FileDisk.lockName])
     }
 }

@@ -6,15 +6,16 @@ package import Primitives
 package struct FileDisk: Disk {
     /// An open file; `close(_:)` ends it.
     package struct File: Sendable {
-        fileprivate let descriptor: Int32
-        fileprivate let name: String
+        let descriptor: Int32
+        let name: String
     }
 
     /// The file that carries the lock.
     package static let lockName = "lock"
 
-    private final class Directory: Sendable {
+    final class Directory: Sendable {
         let descriptor: Int32
+        /// -1 for a reader where no node ever ran.
         let lock: Int32
 
         init(descriptor: Int32, lock: Int32) {
@@ -23,12 +24,12 @@ package struct FileDisk: Disk {
         }
 
         deinit {
-            Glibc.close(lock)
+            if lock >= 0 { Glibc.close(lock) }
             Glibc.close(descriptor)
         }
     }
 
-    private let directory: Directory
+    let directory: Directory
     /// Where the files are.
     package let path: String
 
@@ -47,6 +48,12 @@ package struct FileDisk: Disk {
             throw error
         }
         directory = Directory(descriptor: descriptor, lock: lock)
+    }
+
+    /// For ``ReadOnlyDisk``, which locks in its own way.
+    init(_ directory: Directory, path: String) {
+        self.directory = directory
+        self.path = path
     }
 
     /// Names in the directory, sorted, without those that start with a dot.

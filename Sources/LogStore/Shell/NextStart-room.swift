@@ -25,7 +25,7 @@ extension NextStart {
         let file = try disk.open(name)
         defer { disk.close(file) }
         // Frames follow each other from the beginning, and their place is cleared first.
-        var start = [UInt8](repeating: 0, count: SegmentPreparation<FileDisk>.clearedSize)
+        var start = [UInt8](repeating: 0, count: SegmentHeader.clearedSize)
         let count = (try? start.withUnsafeMutableBytes { try disk.read(file, at: 0, into: $0) }) ?? 0
         let isSpare = count == start.count && start[SegmentHeader.size...].allSatisfy { $0 == 0 }
         return isSpare ? 0 : try disk.length(of: file)

@@ -1,9 +1,8 @@
-import Glibc
 import Primitives
 
 /// Reads another disk slowly and past the page cache: what is seen is what the device has, and what others keep in
 /// memory is not pushed out by it.
-struct PacedDisk<D: Disk>: Disk {
+struct PacedDisk<D: ReadableDisk>: ReadableDisk {
     typealias File = D.File
 
     let disk: D
@@ -26,19 +25,5 @@ struct PacedDisk<D: Disk>: Disk {
         let time = Interval(nanoseconds: UInt64(count) * 1_000_000_000 / UInt64(max(rate, 1)))
         guard pause(began + time) else { throw .cancelled }
         return count
-    }
-
-    func create(_ name: String) throws(DiskFailure) -> File { throw PacedDisk.refusal("create", name) }
-    func write(_ file: File, at offset: Int, _ parts: [Bytes]) throws(DiskFailure) {
-        throw PacedDisk.refusal("write", "")
-    }
-    func sync(_ file: File) throws(DiskFailure) { throw PacedDisk.refusal("fdatasync", "") }
-    func rename(_ name: String, to newName: String) throws(DiskFailure) { throw PacedDisk.refusal("rename", name) }
-    func exchange(_ name: String, _ other: String) throws(DiskFailure) { throw PacedDisk.refusal("exchange", name) }
-    func remove(_ name: String) throws(DiskFailure) { throw PacedDisk.refusal("remove", name) }
-    func syncDirectory() throws(DiskFailure) { throw PacedDisk.refusal("fsync", "") }
-
-    private static func refusal(_ operation: String, _ file: String) -> DiskFailure {
-        .system(errno: EROFS, operation: operation, file: file)
     }
 }
