@@ -125,13 +125,9 @@ struct LogOpening<D: Disk> {
 
     private func find(_ number: UInt32) throws(LogStoreFailure) -> FoundSegment<D.File>? {
         let name = SegmentName.name(of: number)
-        let (file, length, head) = try disking { () throws(DiskFailure) in
-            let file = try disk.open(name)
-            return (file, try disk.length(of: file), try disk.readReadable(file, limit: SegmentHeader.size))
-        }
-        let header = try head.withUnsafeBytes { buffer throws(LogStoreFailure) in
-            try SegmentHeader(decoding: buffer, file: name)
-        }
+        let (file, length) = try disk.openMeasured(name)
+        let head = try disking { () throws(DiskFailure) in try disk.readReadable(file, limit: SegmentHeader.size) }
+        let header = try SegmentHeader(decoding: head, file: name)
         guard let header else {
             disk.close(file)
             return nil

@@ -33,6 +33,17 @@ extension ByteWriter {
 }
 
 extension ReadableDisk {
+    /// Opens a file and measures it; the caller closes it.
+    func openMeasured(_ name: String) throws(LogStoreFailure) -> (file: File, length: Int) {
+        let file = try disking { () throws(DiskFailure) in try open(name) }
+        do throws(DiskFailure) {
+            return (file, try length(of: file))
+        } catch {
+            close(file)
+            throw .disk(error)
+        }
+    }
+
     /// The first `limit` bytes of a file, or all if it has fewer; a sector that the device does not give is zero.
     func readReadable(_ file: File, limit: Int) throws(DiskFailure) -> Bytes {
         let count = min(limit, try length(of: file))

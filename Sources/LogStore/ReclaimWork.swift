@@ -74,10 +74,7 @@ package struct ReclaimWork<D: Disk>: Sendable {
     private func load(_ records: [PlacedRecord]) throws(LogStoreFailure) -> [RelocatedRecord] {
         guard let segment = records.first?.segment else { return [] }
         let name = SegmentName.name(of: segment)
-        let (file, length) = try disking { () throws(DiskFailure) in
-            let file = try disk.open(name)
-            return (file, try disk.length(of: file))
-        }
+        let (file, length) = try disk.openMeasured(name)
         defer { disk.close(file) }
         // One read for neighbours; the window is as long as a batch and more.
         var window = ScanWindow(disk: disk, file: file, fileLength: length)

@@ -22,16 +22,11 @@ package struct ScrubJob: Sendable {
 
     private func read<D: ReadableDisk>(from disk: D, into outcome: inout ScrubOutcome) throws(LogStoreFailure) {
         let name = SegmentName.name(of: segment)
-        let (file, length) = try disking { () throws(DiskFailure) in
-            let file = try disk.open(name)
-            return (file, try disk.length(of: file))
-        }
+        let (file, length) = try disk.openMeasured(name)
         defer { disk.close(file) }
         var window = ScanWindow(disk: disk, file: file, fileLength: length)
         guard let head = window.bytes(at: 0, count: SegmentHeader.size),
-            let header = try head.withUnsafeBytes({ buffer throws(LogStoreFailure) in
-                try SegmentHeader(decoding: buffer, file: name)
-            })
+            let header = try SegmentHeader(decoding: head, file: name)
         else {
             outcome.isUnread = window.readErrors > 0
             return outcome.add("no copy of the header is intact", at: 0)

@@ -31,15 +31,12 @@ struct SegmentContents: Sendable {
     /// Reads the footer of a segment.
     static func read<D: ReadableDisk>(_ segment: UInt32, from disk: D) throws(LogStoreFailure) -> SegmentContents? {
         let name = SegmentName.name(of: segment)
-        let file = try disking { () throws(DiskFailure) in try disk.open(name) }
+        let (file, length) = try disk.openMeasured(name)
         defer { disk.close(file) }
-        let length = try disking { () throws(DiskFailure) in try disk.length(of: file) }
         var window = ScanWindow(disk: disk, file: file, fileLength: length)
         guard length >= SegmentHeader.size + SegmentFooter.trailerSize,
             let head = window.bytes(at: 0, count: SegmentHeader.size),
-            let header = try head.withUnsafeBytes({ buffer throws(LogStoreFailure) in
-                try SegmentHeader(decoding: buffer, file: name)
-            }), header.segment == segment,
+            let header = try SegmentHeader(decoding: head, file: name), header.segment == segment,
             let trailer = window.bytes(at: length - SegmentFooter.trailerSize, count: SegmentFooter.trailerEncodedSize),
             let place = try trailer.withUnsafeBytes({ buffer throws(LogStoreFailure) in
                 try SegmentFooter.decodeTrailer(buffer, fileLength: length, of: header)

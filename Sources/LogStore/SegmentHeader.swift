@@ -81,10 +81,13 @@ struct SegmentHeader: Hashable, Sendable {
     }
 
     /// The first intact copy; nil when there is none.
-    init?(decoding buffer: UnsafeRawBufferPointer, file: String) throws(LogStoreFailure) {
-        for start in [0, SegmentHeader.copyStride] where buffer.count >= start + SegmentHeader.encodedSize {
-            let copy = UnsafeRawBufferPointer(rebasing: buffer[start..<start + SegmentHeader.encodedSize])
-            if let header = try SegmentHeader(decodingCopy: copy, file: file) {
+    init?(decoding head: Bytes, file: String) throws(LogStoreFailure) {
+        for start in [0, SegmentHeader.copyStride] where head.count >= start + SegmentHeader.encodedSize {
+            let copy = head[start..<start + SegmentHeader.encodedSize]
+            let header = try copy.withUnsafeBytes { buffer throws(LogStoreFailure) in
+                try SegmentHeader(decodingCopy: buffer, file: file)
+            }
+            if let header {
                 self = header
                 return
             }

@@ -176,13 +176,9 @@ package struct StoreInspection<D: ReadableDisk>: Sendable {
         _ number: UInt32, _ identity: StoreIdentity?, _ result: inout StoreVerification
     ) throws(LogStoreFailure) -> FoundSegment<D.File>? {
         let name = SegmentName.name(of: number)
-        let (file, length, head) = try disking { () throws(DiskFailure) in
-            let file = try disk.open(name)
-            return (file, try disk.length(of: file), try disk.readReadable(file, limit: SegmentHeader.size))
-        }
-        let header = try head.withUnsafeBytes { buffer throws(LogStoreFailure) in
-            try SegmentHeader(decoding: buffer, file: name)
-        }
+        let (file, length) = try disk.openMeasured(name)
+        let head = try disking { () throws(DiskFailure) in try disk.readReadable(file, limit: SegmentHeader.size) }
+        let header = try SegmentHeader(decoding: head, file: name)
         guard let header, header.segment == number, header.storeID == identity?.storeID ?? header.storeID else {
             disk.close(file)
             let what = header == nil ? "no copy of the header is intact" : "it belongs to another store or place"
