@@ -13,23 +13,17 @@ struct BindingChanges {
         let pair = group.group("bindings/:vhost/e/:source/:kind/:destination")
         pair.get { _, context in
             let ends = try Ends(context)
-            let visitor = context.visitor
-            return try await view.look { broker in
-                _ = try VirtualHosts.find(ends.vhost, visitor, broker)
-                return try ends.bindings(broker.topology)
-            }
+            let topology = try await view.virtualHost(context).topology
+            return try ends.bindings(topology)
         }
         pair.get(":key") { _, context in
             let ends = try Ends(context)
             let key = try context.part("key")
-            let visitor = context.visitor
-            return try await view.look { broker in
-                _ = try VirtualHosts.find(ends.vhost, visitor, broker)
-                guard let found = try ends.bindings(broker.topology).first(where: { $0.properties_key == key }) else {
-                    throw HTTPError(.notFound)
-                }
-                return found
+            let topology = try await view.virtualHost(context).topology
+            guard let found = try ends.bindings(topology).first(where: { $0.properties_key == key }) else {
+                throw HTTPError(.notFound)
             }
+            return found
         }
         pair.post { request, context in
             try await bind(try Ends(context), try await request.exactJSON(context), context)

@@ -16,18 +16,12 @@ struct Bindings {
                 .flatMap { Bindings.all(in: $0.name, topology) }
         }
         group.get("bindings/:vhost") { _, context in
-            let vhost = try context.part("vhost")
-            let visitor = context.visitor
-            let topology = try await view.look { $0.topology }
-            _ = try VirtualHosts.find(vhost, visitor, topology)
+            let (vhost, topology) = try await view.virtualHost(context)
             return Bindings.all(in: vhost, topology)
         }
         group.get("queues/:vhost/:name/bindings") { _, context in
-            let vhost = try context.part("vhost")
+            let (vhost, topology) = try await view.virtualHost(context)
             let name = try context.part("name")
-            let visitor = context.visitor
-            let topology = try await view.look { $0.topology }
-            _ = try VirtualHosts.find(vhost, visitor, topology)
             guard let queue = topology.queue(name, vhost: vhost) else { throw HTTPError(.notFound) }
             return [BindingView(implicit: queue)]
                 + topology.bindings(destination: .queue(name), vhost: vhost).map { BindingView($0) }
@@ -37,22 +31,16 @@ struct Bindings {
 
     private func addExchangeRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("exchanges/:vhost/:name/bindings/source") { _, context in
-            let vhost = try context.part("vhost")
+            let (vhost, topology) = try await view.virtualHost(context)
             let name = Exchanges.name(try context.part("name"))
-            let visitor = context.visitor
-            let topology = try await view.look { $0.topology }
-            _ = try VirtualHosts.find(vhost, visitor, topology)
             guard topology.exchange(name, vhost: vhost) != nil else { throw HTTPError(.notFound) }
             return name.isEmpty
                 ? topology.queues(vhost: vhost).map { BindingView(implicit: $0) }
                 : topology.bindings(source: name, vhost: vhost).map { BindingView($0) }
         }
         group.get("exchanges/:vhost/:name/bindings/destination") { _, context in
-            let vhost = try context.part("vhost")
+            let (vhost, topology) = try await view.virtualHost(context)
             let name = Exchanges.name(try context.part("name"))
-            let visitor = context.visitor
-            let topology = try await view.look { $0.topology }
-            _ = try VirtualHosts.find(vhost, visitor, topology)
             guard topology.exchange(name, vhost: vhost) != nil else { throw HTTPError(.notFound) }
             return topology.bindings(destination: .exchange(name), vhost: vhost).map { BindingView($0) }
         }

@@ -12,7 +12,7 @@ struct Clients {
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("connections") { _, context in try await connections(context.visitor) }
         group.get("vhosts/:vhost/connections") { _, context in
-            let vhost = try await vhost(context)
+            let vhost = try await view.virtualHost(context).name
             return try await connections(context.visitor).filter { $0.vhost.hasSameBytes(as: vhost) }
         }
         group.get("connections/username/:user") { _, context in
@@ -41,7 +41,7 @@ struct Clients {
         }
         group.get("channels") { _, context in try await channels(context.visitor) }
         group.get("vhosts/:vhost/channels") { _, context in
-            let vhost = try await vhost(context)
+            let vhost = try await view.virtualHost(context).name
             return try await channels(context.visitor).filter { $0.vhost.hasSameBytes(as: vhost) }
         }
         group.get("channels/:name") { _, context in
@@ -55,7 +55,7 @@ struct Clients {
             try await consumers(context.visitor)
         }
         group.get("consumers/:vhost") { _, context in
-            let vhost = try await vhost(context)
+            let vhost = try await view.virtualHost(context).name
             return try await consumers(context.visitor).filter { $0.queue.vhost.hasSameBytes(as: vhost) }
         }
     }
@@ -65,13 +65,6 @@ struct Clients {
         _ = try await view.askAll(
             ClosingQuestion(
                 connection: connection.name, node: connection.node, reason: reason ?? "Closed via management plugin"))
-    }
-
-    /// The virtual host that a path names, which the visitor may see.
-    private func vhost(_ context: ManagementContext) async throws -> String {
-        let name = try context.part("vhost")
-        let visitor = context.visitor
-        return try await view.look { try VirtualHosts.find(name, visitor, $0).name }
     }
 
     /// Who does not see everything sees his own.

@@ -17,20 +17,14 @@ struct Exchanges {
                 }
         }
         group.get("exchanges/:vhost") { _, context in
-            let vhost = try context.part("vhost")
-            let visitor = context.visitor
-            let topology = try await view.look { $0.topology }
-            _ = try VirtualHosts.find(vhost, visitor, topology)
+            let (vhost, topology) = try await view.virtualHost(context)
             return topology.exchanges(vhost: vhost).map {
                 ExchangeView($0, policy: topology.policy(.user, of: $0))
             }
         }
         group.get("exchanges/:vhost/:name") { _, context in
-            let vhost = try context.part("vhost")
+            let (vhost, topology) = try await view.virtualHost(context)
             let name = Exchanges.name(try context.part("name"))
-            let visitor = context.visitor
-            let topology = try await view.look { $0.topology }
-            _ = try VirtualHosts.find(vhost, visitor, topology)
             guard let record = topology.exchange(name, vhost: vhost) else { throw HTTPError(.notFound) }
             return ExchangeView(record, policy: topology.policy(.user, of: record))
         }

@@ -123,9 +123,7 @@ struct HealthChecks {
             return try await leaders { visitor.sees(vhost: $0.vhost, in: $1.topology) }
         }
         elected.get("vhost/:vhost") { _, context in
-            let vhost = try context.part("vhost")
-            let visitor = context.visitor
-            _ = try await view.look { try VirtualHosts.find(vhost, visitor, $0) }
+            let vhost = try await view.virtualHost(context).name
             return try await leaders { queue, _ in queue.vhost.hasSameBytes(as: vhost) }
         }
     }

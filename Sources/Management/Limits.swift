@@ -27,12 +27,8 @@ struct Limits {
             }
         }
         group.get("vhost-limits/:vhost") { _, context in
-            let vhost = try context.part("vhost")
-            let visitor = context.visitor
-            return try await view.look { broker in
-                _ = try VirtualHosts.find(vhost, visitor, broker)
-                return Limits.ofHosts([vhost], broker.topology)
-            }
+            let (vhost, topology) = try await view.virtualHost(context)
+            return Limits.ofHosts([vhost], topology)
         }
         group.put("vhost-limits/:vhost/:name") { request, context in
             try context.visitor.checkAdministrator()

@@ -19,20 +19,13 @@ struct Policies {
             }
         }
         policies.get(":vhost") { _, context in
-            let vhost = try context.part("vhost")
-            let visitor = context.visitor
-            return try await view.look { broker in
-                _ = try VirtualHosts.find(vhost, visitor, broker)
-                return broker.topology.policies(kind, vhost: vhost).map { PolicyView($0) }
-            }
+            let (vhost, topology) = try await view.virtualHost(context)
+            return topology.policies(kind, vhost: vhost).map { PolicyView($0) }
         }
         policies.get(":vhost/:name") { _, context in
             let place = try Place(context, kind)
-            let visitor = context.visitor
-            return try await view.look { broker in
-                _ = try VirtualHosts.find(place.vhost, visitor, broker)
-                return PolicyView(try place.find(broker.topology))
-            }
+            let topology = try await view.virtualHost(context).topology
+            return PolicyView(try place.find(topology))
         }
         policies.put(":vhost/:name") { request, context in
             let place = try Place(context, kind)

@@ -19,9 +19,7 @@ struct Queues {
             }
         }
         group.get("queues/:vhost") { request, context in
-            let vhost = try context.part("vhost")
-            let visitor = context.visitor
-            _ = try await view.look { try VirtualHosts.find(vhost, visitor, $0) }
+            let vhost = try await view.virtualHost(context).name
             return try await list(request) { queue, _ in queue.vhost.hasSameBytes(as: vhost) }
         }
         group.get("queues/:vhost/:name") { _, context in

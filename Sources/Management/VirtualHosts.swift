@@ -59,20 +59,16 @@ struct VirtualHosts {
         }
         for (method, isProtected) in [(HTTPRequest.Method.post, true), (.delete, false)] {
             group.on("vhosts/:vhost/deletion/protection", method: method) { _, context in
-                let name = try context.part("vhost")
                 try context.visitor.checkAdministrator()
-                let visitor = context.visitor
-                _ = try await view.look { try VirtualHosts.find(name, visitor, $0) }
+                let name = try await view.virtualHost(context).name
                 try await set(Topology.protectedVirtualHostsParameter, of: name, isProtected)
                 return Response.changed(isNew: false)
             }
         }
         // Every one runs on all nodes.
         group.post("vhosts/:vhost/start/:node") { _, context in
-            let name = try context.part("vhost")
             try context.visitor.checkAdministrator()
-            let visitor = context.visitor
-            _ = try await view.look { try VirtualHosts.find(name, visitor, $0) }
+            _ = try await view.virtualHost(context)
             return Response.changed(isNew: false)
         }
         group.delete("vhosts/:vhost") { _, context in
@@ -146,6 +142,18 @@ struct VirtualHosts {
             "protected_from_deletion": .bool(view.protected_from_deletion),
         ]
         return view
+    }
+}
+
+extension NodeView {
+    /// The virtual host that a path names, and the metadata that have it.
+    ///
+    /// - Throws: as `VirtualHosts.find`.
+    func virtualHost(_ context: ManagementContext) async throws -> (name: String, topology: Topology) {
+        let name = try context.part("vhost")
+        let topology = try await look { $0.topology }
+        _ = try VirtualHosts.find(name, context.visitor, topology)
+        return (name, topology)
     }
 }
 
