@@ -8,12 +8,12 @@ struct AccessRights {
     let view: NodeView
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
-        list(group, "permissions") { _ in Choice() }
-        list(group, "users/:user/permissions") { try Choice(user: $0.part("user")) }
-        list(group, "vhosts/:vhost/permissions") { try Choice(vhost: $0.part("vhost")) }
-        listTopics(group, "topic-permissions") { _ in Choice() }
-        listTopics(group, "users/:user/topic-permissions") { try Choice(user: $0.part("user")) }
-        listTopics(group, "vhosts/:vhost/topic-permissions") { try Choice(vhost: $0.part("vhost")) }
+        addLists("permissions", to: group) { topology, choice in
+            topology.permissions.filter { choice.isMeant($0.user, $0.vhost) }.map { PermissionView($0) }
+        }
+        addLists("topic-permissions", to: group) { topology, choice in
+            topology.topicPermissions.filter { choice.isMeant($0.user, $0.vhost) }.map { TopicPermissionView($0) }
+        }
         addChanges(to: group)
         addTopicChanges(to: group)
     }
@@ -34,31 +34,19 @@ struct AccessRights {
         }
     }
 
-    private func list(
-        _ group: RouterGroup<ManagementContext>, _ path: RouterPath,
-        _ choose: @escaping @Sendable (ManagementContext) throws -> Choice
+    /// All of a kind, those of a user, and those in a virtual host.
+    private func addLists<Item: ResponseEncodable & Sendable>(
+        _ kind: String, to group: RouterGroup<ManagementContext>,
+        _ list: @escaping @Sendable (Topology, Choice) -> [Item]
     ) {
-        group.get(path) { _, context in
-            try context.visitor.checkAdministrator()
-            let choice = try choose(context)
-            let topology = try await view.look { $0.topology }
-            try choice.check(topology)
-            return topology.permissions.filter { choice.isMeant($0.user, $0.vhost) }
-                .map { PermissionView($0) }
-        }
-    }
-
-    private func listTopics(
-        _ group: RouterGroup<ManagementContext>, _ path: RouterPath,
-        _ choose: @escaping @Sendable (ManagementContext) throws -> Choice
-    ) {
-        group.get(path) { _, context in
-            try context.visitor.checkAdministrator()
-            let choice = try choose(context)
-            let topology = try await view.look { $0.topology }
-            try choice.check(topology)
-            return topology.topicPermissions.filter { choice.isMeant($0.user, $0.vhost) }
-                .map { TopicPermissionView($0) }
+        for path in [kind, "users/:user/\(kind)", "vhosts/:vhost/\(kind)"] {
+            group.get(RouterPath(path)) { _, context -> [Item] in
+                try context.visitor.checkAdministrator()
+                let choice = Choice(user: try? context.part("user"), vhost: try? context.part("vhost"))
+                let topology = try await view.look { $0.topology }
+                try choice.check(topology)
+                return list(topology, choice)
+            }
         }
     }
 
