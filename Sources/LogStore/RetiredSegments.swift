@@ -26,18 +26,9 @@ struct RetiredRange: Hashable, Sendable {
         writer.write(lastChecksum)
         writer.write(next)
     }
+}
 
-    init(
-        first: UInt32, last: UInt32, firstFrame: UInt64, lastFrame: UInt64, lastChecksum: UInt32, next: UInt32
-    ) {
-        self.first = first
-        self.last = last
-        self.firstFrame = firstFrame
-        self.lastFrame = lastFrame
-        self.lastChecksum = lastChecksum
-        self.next = next
-    }
-
+extension RetiredRange {
     init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         first = try reader.read()
         last = try reader.read()

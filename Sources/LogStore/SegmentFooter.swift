@@ -144,15 +144,9 @@ struct FrameSummary: Sendable {
         writer.write(UInt32(holdsDamage ? 1 : 0))
         writer.write(directory)
     }
+}
 
-    init(number: UInt64, recordsOffset: Int, recordsLength: Int, holdsDamage: Bool, directory: Bytes) {
-        self.number = number
-        self.recordsOffset = recordsOffset
-        self.recordsLength = recordsLength
-        self.holdsDamage = holdsDamage
-        self.directory = directory
-    }
-
+extension FrameSummary {
     init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         number = try reader.read()
         recordsOffset = Int(try reader.read(UInt32.self))

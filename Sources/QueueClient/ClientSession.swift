@@ -79,13 +79,7 @@ struct ClientConsumer: Sendable {
     /// All deliveries up to this number were received.
     var received: UInt64 = 0
     /// Most unsettled messages; 0 leaves it to the queue.
-    var prefetch: UInt32
-
-    init(number: UInt32, attachSequence: UInt64, prefetch: UInt32 = 0) {
-        self.number = number
-        self.attachSequence = attachSequence
-        self.prefetch = prefetch
-    }
+    var prefetch: UInt32 = 0
 
     /// So many settled messages cannot wait: the consumer would run out of others.
     var settlementShare: UInt64 { UInt64(prefetch == 0 ? 1_024 : prefetch) / 16 }

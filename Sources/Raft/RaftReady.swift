@@ -35,12 +35,6 @@ public struct LeaderChange: Hashable, Sendable {
     public var leader: NodeID?
     /// The term it leads in, or in which the leader is unknown.
     public var term: Term
-
-    /// A leader, or none, in a term.
-    public init(leader: NodeID?, term: Term) {
-        self.leader = leader
-        self.term = term
-    }
 }
 
 /// A confirmed read: whatever was committed before `readIndex(context:)` is at or below `index`.

@@ -5,12 +5,6 @@ package struct QueueCounts: Hashable, Sendable {
     package var consumers: UInt64
 
     package static let empty = QueueCounts(ready: 0, unacknowledged: 0, consumers: 0)
-
-    package init(ready: UInt64, unacknowledged: UInt64, consumers: UInt64) {
-        self.ready = ready
-        self.unacknowledged = unacknowledged
-        self.consumers = consumers
-    }
 }
 
 /// What comes of asking a queue's leader for its counts.
