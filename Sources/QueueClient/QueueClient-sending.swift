@@ -105,14 +105,6 @@ extension QueueClient {
             && (!retained.isEmpty || !encoder.isEmpty || !statuses.isEmpty || phase == .resuming
                 || (leader == nil && disowner != nil && !sessions.isEmpty))
     }
-
-    /// When `tick` may have something to do; nil when nothing is outstanding. A deadline of `Instant.zero` asks for a
-    /// tick soon, to start the watch.
-    public var nextDeadline: Instant? {
-        guard needsTick else { return nil }
-        guard let watch, watch.progress == progress else { return .zero }
-        return watch.since + patience
-    }
 }
 
 extension QueueClient {

@@ -31,7 +31,6 @@ import Testing
         #expect(dialogue.say(.applied(session: 5, through: 2)) == ["applied s5 2"])
         #expect(dialogue.isIdle)
         #expect(!dialogue.needsTick)
-        #expect(dialogue.nextDeadline == nil)
     }
 
     @Test func sendsUnansweredBatchesAgainInOrderAndThenNewOnes() {
@@ -203,7 +202,6 @@ import Testing
         #expect(dialogue.leader == nil)
         #expect(dialogue.flush() == [])
         #expect(dialogue.tick(0) == [])
-        #expect(dialogue.nextDeadline == Instant(nanoseconds: 100_000_000))
         #expect(dialogue.tick(50) == [])
         #expect(dialogue.tick(100) == ["n3 resume [s5 1/1]"])
         dialogue.client.leaderChanged(to: NodeID(1), term: Term(3))
@@ -214,10 +212,9 @@ import Testing
         let (dialogue, session) = attached()
         #expect(!dialogue.needsTick)
         dialogue.publish(session, "a")
-        #expect(dialogue.nextDeadline == .zero)
+        #expect(dialogue.needsTick)
         _ = dialogue.flush()
         #expect(dialogue.tick(1_000) == [])
-        #expect(dialogue.nextDeadline == Instant(nanoseconds: 2_000_000_000))
         #expect(dialogue.tick(1_999) == [])
         #expect(dialogue.tick(2_000) == ["n2 resume [s5 1/2]", "n2 #1 b2 s5@2 enqueue×1"])
         // An answer, even without the confirm, starts the wait anew.
@@ -227,7 +224,7 @@ import Testing
         #expect(dialogue.tick(4_000) == ["n2 resume [s5 1/2]", "n2 #1 b2 s5@2 enqueue×1"])
         dialogue.resumed([5: 2])
         dialogue.say(.applied(session: 5, through: 2))
-        #expect(dialogue.nextDeadline == nil)
+        #expect(!dialogue.needsTick)
     }
 
     @Test func waitingForALeaderDoesNotSpin() {
@@ -235,7 +232,7 @@ import Testing
         _ = dialogue.client.openSession(number: 5)
         #expect(dialogue.tick(0) == [])
         #expect(dialogue.tick(1_000) == [])
-        #expect(dialogue.nextDeadline == Instant(nanoseconds: 2_000_000_000))
+        #expect(dialogue.needsTick)
     }
 }
 

@@ -82,7 +82,6 @@ final class Dialogue {
     var deferral: Deferral? { client.deferral }
     var openBatch: UInt64 { client.openBatch }
     var needsTick: Bool { client.needsTick }
-    var nextDeadline: Instant? { client.nextDeadline }
     var isIdle: Bool { client.isIdle }
     var isGone: Bool { client.isGone }
     var isBlocked: Bool { client.isBlocked }
