@@ -36,8 +36,7 @@ struct BindingCommand: AsyncParsableCommand {
         @Option(help: "Only this virtual host.")
         var vhost: String?
 
-        @Option(help: "table or json.")
-        var format = ListingFormat.table
+        @OptionGroup var format: FormatOption
 
         var path: [String] { ["bindings"] + (vhost.map { [$0] } ?? []) }
     }

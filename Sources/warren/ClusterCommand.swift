@@ -13,13 +13,11 @@ struct ClusterCommand: AsyncParsableCommand {
             commandName: "status", abstract: "Shows the nodes. Exit 0 only when every node is up.")
 
         @OptionGroup var connection: NodeOptions
-
-        @Option(help: "table or json.")
-        var format = ListingFormat.table
+        @OptionGroup var format: FormatOption
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
             let report = try await ClusterReport(client)
-            print(format == .json ? report.nodesJSON.description : report.nodeTable)
+            print(format.isJSON ? report.nodesJSON.description : report.nodeTable)
             return report.downNodes.isEmpty
         }
     }

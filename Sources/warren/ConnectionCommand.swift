@@ -12,9 +12,7 @@ struct ConnectionCommand: AsyncParsableCommand {
         static let members = ["name", "user", "vhost", "state", "channels", "ssl", "user_provided_name"]
 
         @OptionGroup var connection: NodeOptions
-
-        @Option(help: "table or json.")
-        var format = ListingFormat.table
+        @OptionGroup var format: FormatOption
 
         var path: [String] { ["connections"] }
     }
@@ -27,9 +25,7 @@ struct ConnectionCommand: AsyncParsableCommand {
         ]
 
         @OptionGroup var connection: NodeOptions
-
-        @Option(help: "table or json.")
-        var format = ListingFormat.table
+        @OptionGroup var format: FormatOption
 
         var path: [String] { ["channels"] }
     }
@@ -39,9 +35,7 @@ struct ConnectionCommand: AsyncParsableCommand {
         static let members = ["consumer_tag", "queue", "channel_details", "ack_required", "prefetch_count"]
 
         @OptionGroup var connection: NodeOptions
-
-        @Option(help: "table or json.")
-        var format = ListingFormat.table
+        @OptionGroup var format: FormatOption
 
         var path: [String] { ["consumers"] }
     }

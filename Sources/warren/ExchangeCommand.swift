@@ -29,8 +29,7 @@ struct ExchangeCommand: AsyncParsableCommand {
         @Option(help: "Only this virtual host.")
         var vhost: String?
 
-        @Option(help: "table or json.")
-        var format = ListingFormat.table
+        @OptionGroup var format: FormatOption
 
         var path: [String] { ["exchanges"] + (vhost.map { [$0] } ?? []) }
     }

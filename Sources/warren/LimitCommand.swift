@@ -35,9 +35,7 @@ struct LimitCommand: AsyncParsableCommand {
         var owner: Owner
 
         @OptionGroup var connection: NodeOptions
-
-        @Option(help: "table or json.")
-        var format = ListingFormat.table
+        @OptionGroup var format: FormatOption
 
         var path: [String] { [owner.part] }
     }

@@ -4,7 +4,7 @@ import ManagementFormat
 
 /// A command that prints what a path of the API holds: a row for each object, or JSON.
 protocol ListingCommand: NodeCommand {
-    var format: ListingFormat { get }
+    var format: FormatOption { get }
     var path: [String] { get }
     /// The members that the table shows, by their names in the API.
     static var members: [String] { get }
@@ -16,7 +16,7 @@ extension ListingCommand {
         let found = try await finding(path.dropFirst().joined(separator: " ")) { () throws(ManagementFailure) in
             try await client.list(path)
         }
-        print(format == .json ? JSON.array(found).description : ObjectListing.table(found, Self.members))
+        print(format.isJSON ? JSON.array(found).description : ObjectListing.table(found, Self.members))
         return true
     }
 }

@@ -3,8 +3,15 @@ import Foundation
 import ManagementClient
 
 /// How a listing is printed.
-enum ListingFormat: String, ExpressibleByArgument, CaseIterable {
-    case table, json
+struct FormatOption: ParsableArguments {
+    enum Format: String, ExpressibleByArgument, CaseIterable {
+        case table, json
+    }
+
+    @Option(help: "table or json.")
+    var format = Format.table
+
+    var isJSON: Bool { format == .json }
 }
 
 /// The options of every command that speaks to a node.

@@ -31,8 +31,7 @@ struct PermissionCommand: AsyncParsableCommand {
         @Option(help: "Only this virtual host.")
         var vhost: String?
 
-        @Option(help: "table or json.")
-        var format = ListingFormat.table
+        @OptionGroup var format: FormatOption
 
         var path: [String] { (vhost.map { ["vhosts", $0] } ?? []) + ["permissions"] }
     }
@@ -88,8 +87,7 @@ struct PermissionCommand: AsyncParsableCommand {
         @Option(help: "Only this virtual host.")
         var vhost: String?
 
-        @Option(help: "table or json.")
-        var format = ListingFormat.table
+        @OptionGroup var format: FormatOption
 
         var path: [String] { (vhost.map { ["vhosts", $0] } ?? []) + ["topic-permissions"] }
     }

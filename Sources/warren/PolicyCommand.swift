@@ -25,8 +25,7 @@ struct PolicyCommand: AsyncParsableCommand {
         @Option(help: "Only this virtual host.")
         var vhost: String?
 
-        @Option(help: "table or json.")
-        var format = ListingFormat.table
+        @OptionGroup var format: FormatOption
 
         var path: [String] { [kind.part] + (vhost.map { [$0] } ?? []) }
     }

@@ -22,8 +22,7 @@ extension QueueCommand {
         @Option(help: ArgumentHelp("At most this much of each body.", valueName: "bytes"))
         var truncate: Int?
 
-        @Option(help: "table or json.")
-        var format = ListingFormat.table
+        @OptionGroup var format: FormatOption
 
         private static let members = [
             "exchange", "routing_key", "redelivered", "properties", "payload_bytes", "payload",
@@ -37,7 +36,7 @@ extension QueueCommand {
             let found = try await finding(queue.description) { () throws(ManagementFailure) in
                 try await client.post(queue.path + ["get"], .object(wish))
             }
-            print(format == .json ? found.description : ObjectListing.table(found.array ?? [], Peek.members))
+            print(format.isJSON ? found.description : ObjectListing.table(found.array ?? [], Peek.members))
             return true
         }
     }

@@ -29,12 +29,11 @@ struct QueueCommand: AsyncParsableCommand {
         @Option(help: "Only this virtual host.")
         var vhost: String?
 
-        @Option(help: "table or json.")
-        var format = ListingFormat.table
+        @OptionGroup var format: FormatOption
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
             let queues = try await client.list(vhost.map { ["queues", $0] } ?? ["queues"])
-            print(format == .json ? JSON.array(queues).description : QueueListing.table(queues))
+            print(format.isJSON ? JSON.array(queues).description : QueueListing.table(queues))
             return true
         }
     }
@@ -49,22 +48,21 @@ struct QueueCommand: AsyncParsableCommand {
         @Option(help: "Prints the value of this field alone, such as leader or messages_ready.")
         var field: String?
 
-        @Option(help: "table or json.")
-        var format = ListingFormat.table
+        @OptionGroup var format: FormatOption
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
             let found = try await finding(queue.description) { () throws(ManagementFailure) in
                 try await client.get(queue.path)
             }
             guard let field else {
-                print(format == .json ? found.description : QueueListing.details(found))
+                print(format.isJSON ? found.description : QueueListing.details(found))
                 return true
             }
             guard let value = found[field], value != .null else {
                 complain("queue '\(queue.name)' has no \(field)")
                 return false
             }
-            print(format == .json ? value.description : value.text)
+            print(format.isJSON ? value.description : value.text)
             return true
         }
 

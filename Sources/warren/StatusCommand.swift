@@ -20,19 +20,18 @@ struct StatusCommand: NodeCommand {
             """)
     var recovery = false
 
-    @Option(help: "table or json.")
-    var format = ListingFormat.table
+    @OptionGroup var format: FormatOption
 
     var concernsOneNode: Bool { recovery }
 
     func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
         if recovery {
             let report = try await RecoveryListing(client)
-            print(format == .json ? report.json.description : report.text)
+            print(format.isJSON ? report.json.description : report.text)
             return report.isCaughtUp
         }
         let report = try await ClusterReport(client)
-        print(format == .json ? report.json.description : report.text)
+        print(format.isJSON ? report.json.description : report.text)
         return report.isHealthy
     }
 }

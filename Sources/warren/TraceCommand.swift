@@ -22,9 +22,7 @@ struct TraceCommand: NodeCommand {
     var every: Int64?
 
     @OptionGroup var connection: NodeOptions
-
-    @Option(help: "table or json.")
-    var format = ListingFormat.table
+    @OptionGroup var format: FormatOption
 
     private static let members = ["trace", "time", "step", "node", "queue", "index", "member", "connection"]
 
@@ -43,7 +41,7 @@ struct TraceCommand: NodeCommand {
             complain("\(node.text) does not answer: what it saw is missing")
         }
         let traces = answer["traces"]?.array ?? []
-        guard format == .table else {
+        guard !format.isJSON else {
             print(JSON.array(traces))
             return !traces.isEmpty
         }

@@ -37,9 +37,7 @@ struct UserCommand: AsyncParsableCommand {
         static let members = ["name", "tags", "limits"]
 
         @OptionGroup var connection: NodeOptions
-
-        @Option(help: "table or json.")
-        var format = ListingFormat.table
+        @OptionGroup var format: FormatOption
 
         var path: [String] { ["users"] }
     }

@@ -12,9 +12,7 @@ struct VirtualHostCommand: AsyncParsableCommand {
         static let members = ["name", "description", "default_queue_type", "messages_ready", "messages_unacknowledged"]
 
         @OptionGroup var connection: NodeOptions
-
-        @Option(help: "table or json.")
-        var format = ListingFormat.table
+        @OptionGroup var format: FormatOption
 
         var path: [String] { ["vhosts"] }
     }
