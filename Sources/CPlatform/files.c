@@ -88,20 +88,6 @@ int warren_pread(int fd, void *buffer, size_t count, uint64_t offset, size_t *do
     return 0;
 }
 
-int warren_pread_cached(int fd, void *buffer, size_t count, uint64_t offset, size_t *done) {
-    *done = 0;
-    while (*done < count) {
-        struct iovec part = {(char *)buffer + *done, count - *done};
-        ssize_t n = preadv2(fd, &part, 1, (off_t)(offset + *done), RWF_NOWAIT);
-        if (n < 0 && errno == EINTR) continue;
-        // A filesystem without the flag is as good as a cold cache: the caller takes the other way.
-        if (n < 0) return errno == EOPNOTSUPP ? EAGAIN : errno;
-        if (n == 0) break;
-        *done += (size_t)n;
-    }
-    return 0;
-}
-
 int warren_pwritev(int fd, struct iovec *parts, int count, uint64_t offset) {
     while (count > 0) {
         if (parts->iov_len == 0) {

@@ -95,11 +95,6 @@ private final class SharedHost: Sendable {
         for (index, result) in read.enumerated() {
             #expect(try result.get().bytes == entry(UInt64(index) + 1, size: 900).bytes)
         }
-        // Just written and read: the page cache has it, where the filesystem can tell.
-        if let cached = reader.readCached(entries[0]) { #expect(cached.bytes == entry(1, size: 900).bytes) }
-        var wrong = entries[0]
-        wrong.index = LogIndex(99)
-        #expect(reader.readCached(wrong) == nil)
         reader.shutdown()
     }
 
@@ -136,7 +131,10 @@ private final class SharedHost: Sendable {
             for index in 1...count { writer.submit(host.records { $0.append(1, size: 1_500) }, ticket: index + 1) }
             _ = await completions.wait(for: Int(count) + 1)
             let old = try #require(host.location(1))
-            #expect(reader.readCached(old) != nil || host.location(1) != nil)
+            // The reader has the segment open when it is retired.
+            let before = Inbox<Result<Entry, EntryReadFailure>>()
+            reader.submit([old]) { before.add($0) }
+            _ = await before.wait(for: 1)
             writer.submit(
                 host.records {
                     $0.snapshot(1, at: 890, bytes: [1, 2, 3], chunk: 2) { $0 > 100 && $0.isMultiple(of: 20) }
@@ -145,7 +143,7 @@ private final class SharedHost: Sendable {
             writer.release(host.takeReleases())
             // At least a dozen segments of 64 KiB are dead or sparse.
             let retired = await retirements.wait(for: 8)
-            #expect(retired.contains(old.segment) && reader.readCached(old) == nil)
+            #expect(retired.contains(old.segment))
             let results = Inbox<Result<Entry, EntryReadFailure>>()
             reader.submit([old]) { results.add($0) }
             let read = try #require(await results.wait(for: 1).first)

@@ -33,9 +33,6 @@ int warren_file_length(int fd, uint64_t *_Nonnull length);
 /// Reads `count` bytes at `offset`; `done` is less only at the end of the file.
 int warren_pread(int fd, void *_Nonnull buffer, size_t count, uint64_t offset, size_t *_Nonnull done);
 
-/// The same from the page cache alone (RWF_NOWAIT): EAGAIN when any of it would have to come from the device.
-int warren_pread_cached(int fd, void *_Nonnull buffer, size_t count, uint64_t offset, size_t *_Nonnull done);
-
 /// Writes all of the `count` parts, one after the other, at `offset`. The array is changed.
 int warren_pwritev(int fd, struct iovec *_Nonnull parts, int count, uint64_t offset);
 

@@ -101,19 +101,6 @@ package struct FileDisk: Disk {
         return done
     }
 
-    /// Reads like `read`, but only what the page cache holds.
-    /// - Returns: nil when any of it would have to come from the device.
-    package func readCached(
-        _ file: File, at offset: Int, into buffer: UnsafeMutableRawBufferPointer
-    ) throws(DiskFailure) -> Int? {
-        guard let base = buffer.baseAddress, buffer.count > 0 else { return 0 }
-        var done = 0
-        let result = warren_pread_cached(file.descriptor, base, buffer.count, UInt64(offset), &done)
-        if result == EAGAIN { return nil }
-        try FileDisk.check(result, "read", file.name)
-        return done
-    }
-
     /// Starts reading that range into the page cache.
     package func willNeed(_ file: File, at offset: Int, count: Int) {
         _ = warren_will_need(file.descriptor, UInt64(offset), UInt64(count))

@@ -1,8 +1,6 @@
 package import Primitives
-import Synchronization
 
-/// Reads entries: at once what the page cache holds, anything else on a thread of its own, so that no event loop waits
-/// for a device.
+/// Reads entries on a thread of its own, so that no event loop waits for a device.
 package final class LogReader: @unchecked Sendable {
     /// What a request became: one result for each location, in its order.
     package typealias Completion = @Sendable ([Result<Entry, EntryReadFailure>]) -> Void
@@ -14,22 +12,14 @@ package final class LogReader: @unchecked Sendable {
     private var retired: [UInt32] = []
     private var isStopping = false
     private var thread: WorkerThread?
-    private let cachedFiles = Mutex<[CachedFile]>([])
 
     private struct Request: Sendable {
         var locations: [EntryLocation]
         var completion: Completion
     }
 
-    private struct CachedFile: Sendable {
-        var segment: UInt32
-        var file: FileDisk.File
-    }
-
     /// Bytes behind the last entry of a request that the kernel is asked to read ahead.
     package static let readAhead = 256 << 10
-    /// Files held open for `readCached`.
-    private static let cachedFileLimit = 16
 
     /// Starts the thread.
     package init(disk: FileDisk) {
@@ -46,35 +36,9 @@ package final class LogReader: @unchecked Sendable {
         }
     }
 
-    /// Reads an entry without waiting for the device, from any thread.
-    /// - Returns: nil when the page cache does not hold all of it, or anything is wrong with it: `submit` it then.
-    package func readCached(_ location: EntryLocation) -> Entry? {
-        cachedFiles.withLock { files in
-            guard let file = cachedFile(of: location.segment, in: &files) else { return nil }
-            var writer = ByteWriter(capacity: Int(location.length))
-            writer.append(maximum: Int(location.length)) { pointer in
-                let buffer = UnsafeMutableRawBufferPointer(start: pointer, count: Int(location.length))
-                do throws(DiskFailure) {
-                    return try disk.readCached(file, at: Int(location.offset), into: buffer) ?? 0
-                } catch {
-                    return 0
-                }
-            }
-            do throws(EntryReadFailure) {
-                return try location.verify(writer.take())
-            } catch {
-                return nil
-            }
-        }
-    }
-
     /// Gives up the descriptors of segments that were retired, from any thread: they would keep the space of files that
     /// are gone, and of a recycled one they show another segment.
     package func forget(_ segments: [UInt32]) {
-        cachedFiles.withLock { files in
-            for cached in files where segments.contains(cached.segment) { disk.close(cached.file) }
-            files.removeAll { segments.contains($0.segment) }
-        }
         monitor.withLock {
             guard !isStopping else { return }
             retired += segments
@@ -91,26 +55,6 @@ package final class LogReader: @unchecked Sendable {
         }
         thread?.join()
         thread = nil
-        cachedFiles.withLock { files in
-            for cached in files { disk.close(cached.file) }
-            files = []
-        }
-    }
-
-    private func cachedFile(of segment: UInt32, in files: inout [CachedFile]) -> FileDisk.File? {
-        if let index = files.lastIndex(where: { $0.segment == segment }) {
-            let cached = files.remove(at: index)
-            files.append(cached)
-            return cached.file
-        }
-        do throws(DiskFailure) {
-            let file = try disk.open(SegmentName.name(of: segment))
-            if files.count == LogReader.cachedFileLimit { disk.close(files.removeFirst().file) }
-            files.append(CachedFile(segment: segment, file: file))
-            return file
-        } catch {
-            return nil
-        }
     }
 
     private func run() {
