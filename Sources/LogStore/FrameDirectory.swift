@@ -49,8 +49,6 @@ struct DirectoryEncoder: ~Copyable {
     private var runNextSequence: UInt64 = 0
     private var isRunRelocated = false
 
-    var isEmpty: Bool { writer.isEmpty }
-
     /// Adds an entry; `sequence` follows that of the record before.
     mutating func entry(_ entry: Entry, sequence: UInt64, checksum: UInt32) {
         self.entry(

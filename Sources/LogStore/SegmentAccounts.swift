@@ -20,13 +20,6 @@ package struct SegmentRelease: Hashable, Sendable {
     package init(_ location: EntryLocation) {
         self.init(segment: location.segment, bytes: Int(location.length), count: 1)
     }
-
-    /// Adds another entry of the same segment.
-    package mutating func add(_ location: EntryLocation) {
-        precondition(location.segment == segment, "an entry of another segment")
-        bytes += Int(location.length)
-        count += 1
-    }
 }
 
 /// What a segment holds of use.

@@ -58,7 +58,6 @@ struct SegmentReclaimer: Sendable {
     }
 
     var isIdle: Bool { if case .idle = phase { true } else { false } }
-    var isCopying: Bool { if case .copying = phase { true } else { false } }
 
     // MARK: Steps
 

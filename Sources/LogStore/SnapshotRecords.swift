@@ -116,9 +116,6 @@ package struct SnapshotMark: Sendable {
         }
         self.init(group: group, index: index, term: term, byteCount: byteCount, live: live)
     }
-
-    /// Whether the entry at `index` is still needed: all above the snapshot are.
-    func keeps(_ index: LogIndex) -> Bool { index > self.index || live.holds(index) }
 }
 
 extension [ClosedRange<LogIndex>] {

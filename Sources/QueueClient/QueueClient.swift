@@ -161,9 +161,6 @@ extension QueueClient {
     /// Whether the session is open or closing.
     public func isKnown(_ session: SessionID) -> Bool { place(of: session) != nil }
 
-    /// Sessions open or closing.
-    public var sessionCount: Int { sessions.count }
-
     /// Whether nothing is open or unanswered. Only such a client may be dropped (or one whose queue is gone).
     public var isIdle: Bool { sessions.isEmpty && retained.isEmpty && encoder.isEmpty && statuses.isEmpty }
 

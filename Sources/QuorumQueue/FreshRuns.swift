@@ -98,13 +98,6 @@ struct FreshRuns: Sendable {
         visit(run.first, run.entries, Int(run.count))
     }
 
-    /// Drops everything.
-    mutating func removeAll() {
-        runs.removeAll()
-        states.removeAll()
-        count = 0
-    }
-
     /// Visits the messages in order, a stretch of one entry at a time.
     func forEach(_ visit: (Position, Int) -> Void) {
         for number in 0..<runs.count {

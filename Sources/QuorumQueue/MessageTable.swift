@@ -76,17 +76,4 @@ public struct MessageTable: Sendable {
             offset: run.offset + place * run.run.length, length: run.run.length, checksum: checksum,
             wishes: run.run.wishes)
     }
-
-    /// Appends the bodies of a run of messages, as slices of `bodies`, the entry's; false, with nothing appended, when
-    /// the run is not all in the entry.
-    @discardableResult
-    public func append(_ ordinals: Range<Int>, of bodies: Bytes, to result: inout [Bytes]) -> Bool {
-        guard ordinals.lowerBound >= 0 && ordinals.upperBound <= count else { return false }
-        result.reserveCapacity(result.count + ordinals.count)
-        for ordinal in ordinals {
-            guard let location = self[ordinal], location.range.upperBound <= bodies.count else { return false }
-            result.append(bodies[location.range])
-        }
-        return true
-    }
 }

@@ -83,12 +83,6 @@ struct ReturnedRuns: Sendable {
     /// Runs of messages.
     var runCount: Int { runs.count }
 
-    /// Drops everything.
-    mutating func removeAll() {
-        runs = []
-        count = 0
-    }
-
     /// Visits the runs in order.
     func forEach(_ visit: (MessageRun) -> Void) {
         for run in runs.reversed() { visit(run) }

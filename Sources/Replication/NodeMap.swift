@@ -23,7 +23,4 @@ struct NodeMap<Value> {
             }
         }
     }
-
-    /// Forgets all values.
-    mutating func removeAll() { slots.removeAll() }
 }

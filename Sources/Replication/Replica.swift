@@ -108,11 +108,6 @@ final class Replica {
     /// What the configuration entry at `index` says, but for members that are lost for good.
     func descriptor(at index: LogIndex) -> GroupDescriptor { (descriptors[index] ?? founding).after(losses) }
 
-    /// The members that are in force once the log is applied up to `index`, which is not below its base.
-    func descriptor(appliedThrough index: LogIndex) -> GroupDescriptor {
-        descriptor(at: raft.configuration(at: index).index)
-    }
-
     /// The core's view of a descriptor.
     func configuration(of descriptor: GroupDescriptor) -> RaftConfiguration {
         descriptor.after(losses).configuration(for: identity)

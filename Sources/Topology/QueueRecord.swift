@@ -84,8 +84,6 @@ package struct QueueRecord: Hashable, Sendable {
     package var arguments: TopologyArguments { declaration.arguments }
     /// Where it lived first.
     package var placement: QueuePlacement { declaration.placement }
-    /// The user that declared it.
-    package var user: String { declaration.user }
 
     /// Its Raft group: what the message path addresses.
     package var group: GroupID { GroupID(id) }

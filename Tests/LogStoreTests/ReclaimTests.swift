@@ -71,8 +71,8 @@ import Testing
     @Test func releasesAreCountedOnceAndUnknownSegmentsIgnored() throws {
         var hosted = try filled(entries: 5)
         let before = hosted.log.segmentAccounts[0]
-        var release = SegmentRelease(try #require(hosted.host.locations.values.first))
-        release.add(try #require(hosted.host.locations.values.first))
+        let first = try #require(hosted.host.locations.values.first)
+        let release = SegmentRelease(segment: first.segment, bytes: 2 * Int(first.length), count: 2)
         hosted.log.release([SegmentRelease(segment: 999, bytes: 1, count: 1), release])
         let after = hosted.log.segmentAccounts[0]
         #expect(after.liveRecords == before.liveRecords - 2)

@@ -118,11 +118,8 @@ struct CommandTests {
         #expect(table.count == 6)
         #expect((0..<6).map { table[$0]?.range } == [0..<2, 2..<4, 4..<6, 6..<13, 13..<15, 15..<17])
         #expect(table[6] == nil && table[-1] == nil)
-        var bodies: [Bytes] = []
-        #expect(table.append(2..<4, of: both.bodies, to: &bodies))
-        #expect(bodies.map { $0.toArray() } == [[2, 2], [0, 0, 0, 0, 0, 0, 0]])
-        #expect(!table.append(5..<7, of: both.bodies, to: &bodies))
-        #expect(bodies.count == 2)
+        let bodies: [[UInt8]] = (2..<4).compactMap { table[$0] }.map { both.bodies[$0.range].toArray() }
+        #expect(bodies == [[2, 2], [0, 0, 0, 0, 0, 0, 0]])
     }
 
     @Test func whatMayNotBeProposedIsRefused() throws {
