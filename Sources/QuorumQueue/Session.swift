@@ -29,11 +29,6 @@ struct Session: Sendable {
     var touchedBy = LogIndex.zero
     var touchedPlace = 0
 
-    init(id: SessionID, lastApplied: UInt64) {
-        self.id = id
-        self.lastApplied = lastApplied
-    }
-
     /// The place of the consumer `number`, or where it belongs.
     private func place(of number: UInt32) -> Int {
         var low = 0

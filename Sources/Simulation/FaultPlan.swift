@@ -274,16 +274,9 @@ struct DiskFaults: Equatable {
 
     /// Whether nothing else may be wrong with a disk.
     var needsOthersWhole: Bool { losesAnother || renewal != nil || majority != nil }
+}
 
-    init(
-        away: Interval? = nil, losesAnother: Bool = false, copies: Interval? = nil, majority: Interval? = nil
-    ) {
-        self.away = away
-        self.losesAnother = losesAnother
-        self.copies = copies
-        self.majority = majority
-    }
-
+extension DiskFaults {
     init(_ random: inout SeededRandom) {
         let choice = random.next(below: 10)
         let mean = Interval.milliseconds(500 + random.next(below: random.oneIn(2) ? 2_000 : 10_000))

@@ -30,13 +30,9 @@ struct MessageStamp: Hashable {
                 of: UInt8(truncatingIfNeeded: message &+ UInt64(place)), toByteOffset: place, as: UInt8.self)
         }
     }
+}
 
-    init(message: UInt64, publisher: UInt64, number: UInt64) {
-        self.message = message
-        self.publisher = publisher
-        self.number = number
-    }
-
+extension MessageStamp {
     /// Nil when the body is not one that `write` made.
     init?(_ body: UnsafeRawBufferPointer) {
         guard body.count >= MessageStamp.size else { return nil }

@@ -10,12 +10,6 @@ package struct StoreTenure: Hashable, Sendable {
 
     /// The node was taken out of the cluster, and none of its directories counts.
     package var isGone: Bool { store == .gone }
-
-    /// A directory from a moment on.
-    package init(store: StoreID, since: UInt64) {
-        self.store = store
-        self.since = since
-    }
 }
 
 extension StoreID {

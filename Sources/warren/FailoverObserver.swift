@@ -6,15 +6,9 @@ import ManagementFormat
 /// Looks into a cluster through its management API.
 struct FailoverObserver: ClusterObserver {
     /// In the order of the nodes' numbers.
-    private let addresses: [NodeAddress]
-    private let user: String
-    private let password: String
-
-    init(addresses: [NodeAddress], user: String, password: String) {
-        self.addresses = addresses
-        self.user = user
-        self.password = password
-    }
+    let addresses: [NodeAddress]
+    let user: String
+    let password: String
 
     private func client(_ address: NodeAddress) -> ManagementClient {
         ManagementClient(nodes: [address], user: user, password: password, silenceLimit: .seconds(5))

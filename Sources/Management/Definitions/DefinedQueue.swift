@@ -7,25 +7,12 @@ package import Topology
 package struct DefinedQueue: Hashable, Sendable {
     package var vhost: String
     package var name: String
-    package var durable: Bool
-    package var autoDelete: Bool
+    package var durable = true
+    package var autoDelete = false
     /// As RabbitMQ writes it beside the arguments, which need not have it; nil where it does not say.
     package var type: QueueType?
-    package var arguments: FieldTable
-    package var user: String
-
-    package init(
-        vhost: String, name: String, durable: Bool = true, autoDelete: Bool = false, type: QueueType? = nil,
-        arguments: FieldTable = FieldTable(), user: String = ""
-    ) {
-        self.type = type
-        self.vhost = vhost
-        self.name = name
-        self.durable = durable
-        self.autoDelete = autoDelete
-        self.arguments = arguments
-        self.user = user
-    }
+    package var arguments = FieldTable()
+    package var user = ""
 }
 
 extension DefinedQueue {
