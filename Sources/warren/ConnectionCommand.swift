@@ -50,10 +50,7 @@ struct ConnectionCommand: AsyncParsableCommand {
         @OptionGroup var connection: NodeOptions
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            try await finding("connection '\(name)'") { () throws(ManagementFailure) in
-                try await client.delete(["connections", name])
-            }
-            return true
+            try await delete("connection '\(name)'", at: ["connections", name], by: client)
         }
     }
 }

@@ -22,6 +22,14 @@ extension ListingCommand {
 }
 
 extension NodeCommand {
+    /// Deletes what a path names, and names the thing when it is not there.
+    func delete(
+        _ thing: String, at path: [String], by client: ManagementClient
+    ) async throws(ManagementFailure) -> Bool {
+        try await finding(thing) { () throws(ManagementFailure) in try await client.delete(path) }
+        return true
+    }
+
     /// Runs `work`, and names the thing when the node says that it is not there.
     func finding<Value: Sendable>(
         _ thing: String, _ work: () async throws(ManagementFailure) -> Value

@@ -70,10 +70,7 @@ struct PermissionCommand: AsyncParsableCommand {
         @OptionGroup var connection: NodeOptions
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            try await finding(place.description) { () throws(ManagementFailure) in
-                try await client.delete(["permissions"] + place.path)
-            }
-            return true
+            try await delete(place.description, at: ["permissions"] + place.path, by: client)
         }
     }
 
@@ -129,10 +126,9 @@ struct PermissionCommand: AsyncParsableCommand {
         var exchange: String?
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            try await finding("topic \(place.description)") { () throws(ManagementFailure) in
-                try await client.delete(["topic-permissions"] + place.path + (exchange.map { [$0] } ?? []))
-            }
-            return true
+            try await delete(
+                "topic \(place.description)", at: ["topic-permissions"] + place.path + (exchange.map { [$0] } ?? []),
+                by: client)
         }
     }
 }

@@ -76,10 +76,8 @@ struct PolicyCommand: AsyncParsableCommand {
         @OptionGroup var connection: NodeOptions
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            try await finding("policy '\(name)' in virtual host '\(vhost.name)'") { () throws(ManagementFailure) in
-                try await client.delete([kind.part, vhost.name, name])
-            }
-            return true
+            try await delete(
+                "policy '\(name)' in virtual host '\(vhost.name)'", at: [kind.part, vhost.name, name], by: client)
         }
     }
 }

@@ -107,10 +107,7 @@ struct QueueCommand: AsyncParsableCommand {
         @OptionGroup var connection: NodeOptions
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            try await finding(queue.description) { () throws(ManagementFailure) in
-                try await client.delete(queue.path)
-            }
-            return true
+            try await delete(queue.description, at: queue.path, by: client)
         }
     }
 
@@ -126,10 +123,7 @@ struct QueueCommand: AsyncParsableCommand {
         @OptionGroup var connection: NodeOptions
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            try await finding(queue.description) { () throws(ManagementFailure) in
-                try await client.delete(queue.path + ["contents"])
-            }
-            return true
+            try await delete(queue.description, at: queue.path + ["contents"], by: client)
         }
     }
 }

@@ -129,10 +129,7 @@ struct UserCommand: AsyncParsableCommand {
         @OptionGroup var connection: NodeOptions
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            try await finding(subject.description) { () throws(ManagementFailure) in
-                try await client.delete(subject.path)
-            }
-            return true
+            try await delete(subject.description, at: subject.path, by: client)
         }
     }
 }

@@ -53,10 +53,7 @@ struct VirtualHostCommand: AsyncParsableCommand {
         @OptionGroup var connection: NodeOptions
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            try await finding("virtual host '\(name)'") { () throws(ManagementFailure) in
-                try await client.delete(["vhosts", name])
-            }
-            return true
+            try await delete("virtual host '\(name)'", at: ["vhosts", name], by: client)
         }
     }
 }
