@@ -216,7 +216,7 @@ extension Shard {
     func performEffects(_ replica: Replica, _ queue: HostedQueue) {
         guard let leadership = replica.leadership else { return }
         leadership.port.perform(effects)
-        if replica.isServing, queue.machine.traffic.ended != leadership.counted.ended { noteEndings(replica) }
+        if queue.machine.traffic.ended != leadership.counted.ended { noteEndings(replica) }
         proposeOwnCommands(replica, queue)
         if leadership.lease != nil || queue.machine.isSealed { noteUse(replica) }
     }

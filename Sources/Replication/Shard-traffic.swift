@@ -6,7 +6,12 @@ extension Shard {
     /// Adds what has left a queue since it was looked at last.
     func noteEndings(_ replica: Replica) {
         guard let traffic = replica.queue?.machine.traffic, let leadership = replica.leadership else { return }
-        count(replica) { $0.add(traffic.endings, since: leadership.counted.endings) }
+        if replica.isServing {
+            count(replica) { $0.add(traffic.endings, since: leadership.counted.endings) }
+        } else if !replica.isCatchingUp {
+            return
+        }
+        // What a start replays was counted when it happened.
         leadership.counted = traffic
     }
 

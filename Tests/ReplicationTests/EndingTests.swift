@@ -43,6 +43,20 @@ import Topology
         #expect(nodes.shards.map(\.departures.quorum.purged) == [1, 0, 0])
     }
 
+    @Test func aStartDoesNotCountAgainWhatItReplays() throws {
+        let nodes = founded()
+        let queue = try #require(nodes.declareQueue())
+        let client = ToyClient(queue, nodes)
+        client.publish("a")
+        client.purge()
+        nodes.advance(milliseconds: 100)
+        nodes.restart()
+        nodes.readAll()
+        nodes.advance(milliseconds: 1_000)
+        #expect(nodes.shards.contains { $0.replicaState(of: queue.group)?.isServing ?? false })
+        #expect(nodes.shards.map(\.departures.quorum.purged) == [0, 0, 0])
+    }
+
     /// Somebody sets the clocks of all nodes back.
     @Test func messagesExpireInTimeWhateverClocksSay() throws {
         let nodes = founded()
