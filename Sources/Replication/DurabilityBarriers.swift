@@ -19,6 +19,15 @@ package struct DurabilityBarriers {
         case installation(GroupID)
         /// Live entries of a snapshot at `index` that is being sent here, up to `through`.
         case snapshotPart(GroupID, index: LogIndex, through: LogIndex)
+
+        fileprivate var group: GroupID? {
+            switch self {
+            case .entries(let group, _, _), .hardState(let group, _), .snapshot(let group), .installation(let group),
+                .snapshotPart(let group, _, _):
+                group
+            case .unneeded: nil
+            }
+        }
     }
 
     private struct Barrier {
@@ -55,6 +64,18 @@ package struct DurabilityBarriers {
         guard messageCount < DurabilityBarriers.messageLimit else { return }
         messageCount += 1
         current.messages.append((group, node, message))
+    }
+
+    /// A copy is given up: what it was to learn and to say is not true of the next copy of its group here.
+    package mutating func forget(_ group: GroupID) {
+        func forget(in barrier: inout Barrier) -> Int {
+            let count = barrier.messages.count
+            barrier.facts.removeAll { $0.group == group }
+            barrier.messages.removeAll { $0.group == group }
+            return count - barrier.messages.count
+        }
+        messageCount -= forget(in: &current)
+        for place in 0..<waiting.count { messageCount -= forget(in: &waiting[place]) }
     }
 
     /// Nothing is being written and nothing waits to be: a message may go at once.

@@ -190,6 +190,7 @@ extension Shard {
         guard let replica = replicas[record.group], replica.identity.since <= record.membershipRevision,
             !record.isTransient, record.copy(on: node)?.since != replica.identity.since
         else { return }
+        barriers.forget(record.group)
         removeReplica(record.group, at: index)
         // Its clients here go on elsewhere.
         if let distant = elections.distantLeaders[record.group] {

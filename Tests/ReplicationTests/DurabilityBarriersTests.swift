@@ -142,4 +142,20 @@ import Testing
         #expect(said == Array(1..<next))
         #expect(barriers.isClear)
     }
+
+    @Test func aCopyThatIsGivenUpLeavesNothingForTheNext() {
+        var barriers = DurabilityBarriers()
+        for isClosed in [true, false] {
+            for number: UInt64 in [1, 2] {
+                say(number, in: &barriers)
+                barriers.add(.entries(GroupID(number), term: Term(1), through: LogIndex(5)))
+            }
+            if isClosed { _ = tick(&barriers, hasRecords: true) }
+        }
+        barriers.forget(GroupID(1))
+        let due = barriers.complete(through: tick(&barriers, hasRecords: true).ticket)
+        #expect(due.messages.map(\.group.rawValue) == [2, 2])
+        let told: [GroupID?] = due.facts.map { if case .entries(let group, _, _) = $0 { group } else { nil } }
+        #expect(told == [GroupID(2), GroupID(2)])
+    }
 }
