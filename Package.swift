@@ -99,6 +99,7 @@ let package = Package(
         module("AMQPClient", ["AMQP", "Primitives", nioCore, nioPosix, nioSSL]),
         module("Bench", ["AMQP", "AMQPClient", "Primitives", nioCore, nioPosix, histogram]),
         module("Settings", ["Gateway", "PeerLink", "Primitives", "QuorumQueue", "Replication", "Topology"]),
+        module("History", ["Primitives"]),
         module("ManagementFormat", ["Primitives"]),
         module(
             "ManagementClient",
@@ -107,7 +108,7 @@ let package = Package(
         module(
             "Management",
             [
-                "AMQP", "ConsoleFiles", "CPlatform", "Gateway", "LogStore", "ManagementFormat", "PeerLink",
+                "AMQP", "ConsoleFiles", "CPlatform", "Gateway", "History", "LogStore", "ManagementFormat", "PeerLink",
                 "Primitives", "QuorumQueue", "Replication", "Topology", hummingbird, hummingbirdCore, nioCore, nioHTTP1,
                 nioPosix, nioSSL, logging,
             ]),
@@ -149,12 +150,13 @@ let package = Package(
             ]),
         tests("SettingsTests", ["Settings", "Gateway", "Primitives", "Replication", "Topology"]),
         tests("FuzzTests", ["FuzzTargets"], exclude: ["Corpus"]),
+        tests("HistoryTests", ["History", "Primitives"]),
         tests("LogStoreTests", ["LogStore", "Primitives"], optimized),
         tests(
             "ManagementTests",
             [
-                "AMQP", "Gateway", "LogStore", "Management", "ManagementClient", "ManagementFormat", "PeerLink",
-                "Primitives", "Replication", "Topology", nioCore, nioHTTP1, nioPosix,
+                "AMQP", "Gateway", "History", "LogStore", "Management", "ManagementClient", "ManagementFormat",
+                "PeerLink", "Primitives", "Replication", "Topology", nioCore, nioHTTP1, nioPosix,
             ]),
         tests("PeerLinkTests", ["PeerLink", "Primitives", nioCore, nioPosix, nioEmbedded, logging]),
         tests("PrimitivesTests", ["Primitives"]),

@@ -4,8 +4,8 @@ enum Arrows {
     static let order = [
         "CCrypto", "CLZ4", "CPCRE2", "CPlatform", "CRelease", "Primitives", "AMQP", "Raft", "QuorumQueue",
         "QueueClient", "Topology", "LogStore", "PeerLink", "Replication", "Gateway", "AMQPServer", "Settings",
-        "ConsoleFiles", "ManagementFormat", "Management", "ManagementClient", "Simulation", "AMQPClient", "Bench",
-        "warren",
+        "History", "ConsoleFiles", "ManagementFormat", "Management", "ManagementClient", "Simulation", "AMQPClient",
+        "Bench", "warren",
     ]
 
     /// Targets that see a broker from outside only, and what of ours they may import.
@@ -17,7 +17,7 @@ enum Arrows {
 
     /// No clock, no randomness, no I/O, no threads, no event loop: time and entropy come in as arguments.
     static let pure: Set = [
-        "Primitives", "AMQP", "Raft", "QuorumQueue", "QueueClient", "Topology", "AMQPServer", "Settings",
+        "Primitives", "AMQP", "Raft", "QuorumQueue", "QueueClient", "Topology", "AMQPServer", "Settings", "History",
     ]
     /// Pure but for the files in their `Shell` folder.
     static let pureCore: Set = ["LogStore", "PeerLink", "Replication", "Gateway"]

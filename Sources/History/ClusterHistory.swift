@@ -1,0 +1,177 @@
+import Primitives
+
+/// A day of a cluster's numbers, within a limit of memory. Times are seconds since 1970.
+///
+/// The owner passes on the reports of all nodes (`take`), and ends each interval (`close`) when they should be there.
+/// One that is late counts for the next.
+package struct ClusterHistory: Sendable {
+    /// From one point to the next, in seconds.
+    package static let interval = 5
+    /// How far it goes back, in seconds.
+    package static let span = 86_400
+    private static let markLimit = 2_000
+    /// Marks of the same thing that are no further apart, in seconds, are one that several nodes have seen.
+    private static let markTolerance = 10
+    /// Bytes for the points of one series: more than a day takes, and what a few points take.
+    private static let allowances = 128...16_384
+
+    /// Most bytes that the series take.
+    package let limit: Int
+    /// Bytes that they take.
+    package private(set) var size = 0
+    /// The times that it knows of; nil before the first interval has ended.
+    package private(set) var times: ClosedRange<Int>?
+    /// Oldest first.
+    package private(set) var marks: [Mark] = []
+
+    private var series: [Subject: Series] = [:]
+    /// Of the interval that has not ended.
+    private var open: [Subject: Report.Entry] = [:]
+    /// The sums of the queues' last levels. They wrap, and are right again when the cause is gone.
+    private var held = (ready: UInt64(0), unacknowledged: UInt64(0))
+    /// Shrinks while memory is short: all series then lose resolution alike.
+    private var allowance = allowances.upperBound
+
+    package init(limit: Int) { self.limit = limit }
+
+    /// Empty for a subject of which there was nothing to tell.
+    package subscript(subject: Subject) -> Series { series[subject] ?? Series() }
+
+    package var subjects: some Collection<Subject> { series.keys }
+
+    // MARK: Growing
+
+    package mutating func take(_ report: Report) {
+        for entry in report.entries {
+            var sum = open[entry.subject] ?? Report.Entry(entry.subject, Readings())
+            sum.readings.follow(by: entry.readings)
+            sum.lostKey = entry.lostKey ?? sum.lostKey
+            open[entry.subject] = sum
+        }
+        for mark in report.marks { note(mark) }
+    }
+
+    /// Ends the interval at `time`, a multiple of `interval`. When the clocks were set back by more than a minute, the
+    /// history begins anew.
+    package mutating func close(at time: Int) {
+        guard ClusterHistory.interval...Series.lastTime ~= time else { return }
+        if let times, time <= times.upperBound {
+            guard time < times.upperBound - 60 else { return }
+            self = ClusterHistory(limit: limit)
+        }
+        times = min(times?.lowerBound ?? time, time - ClusterHistory.interval)...time
+        var cluster = open.removeValue(forKey: .cluster) ?? Report.Entry(.cluster, Readings())
+        for entry in open.values { append(entry, at: time) }
+        open = [:]
+        (cluster.readings[.ready], cluster.readings[.unacknowledged]) = held
+        append(cluster, at: time)
+        marks.removeAll { $0.time < time - ClusterHistory.span }
+        keepWithinLimit()
+    }
+
+    private mutating func append(_ entry: Report.Entry, at time: Int) {
+        let known = series[entry.subject].map { (end: $0.end, readings: $0.last) }
+        guard known != nil || size < limit, time > known?.end ?? 0 else { return }
+        // A node without a point was not there.
+        let isNode = if case .node = entry.subject { true } else { false }
+        guard isNode || entry.readings.hasCounts || !entry.readings.hasSameLevels(as: known?.readings ?? Readings())
+        else { return }
+        change(entry.subject) { [allowance] series in
+            series.append(Point(start: time - ClusterHistory.interval, end: time, entry.readings), allowance: allowance)
+            series.lostKey = entry.lostKey ?? series.lostKey
+        }
+    }
+
+    private mutating func change(_ subject: Subject, _ change: (inout Series) -> Void) {
+        var one = remove(subject) ?? Series()
+        change(&one)
+        size += one.size
+        if case .queue = subject {
+            let last = one.last
+            held = (held.ready &+ last[.ready], held.unacknowledged &+ last[.unacknowledged])
+        }
+        series[subject] = one
+    }
+
+    @discardableResult
+    private mutating func remove(_ subject: Subject) -> Series? {
+        guard let one = series.removeValue(forKey: subject) else { return nil }
+        size -= one.size
+        if case .queue = subject {
+            let last = one.last
+            held = (held.ready &- last[.ready], held.unacknowledged &- last[.unacknowledged])
+        }
+        return one
+    }
+
+    private mutating func keepWithinLimit() {
+        if size < limit * 3 / 4 { allowance = min(allowance * 9 / 8, ClusterHistory.allowances.upperBound) }
+        while size > limit && allowance > ClusterHistory.allowances.lowerBound {
+            allowance = max(allowance * 3 / 4, ClusterHistory.allowances.lowerBound)
+            for subject in series.keys.filter({ series[$0]?.exceeds(allowance) ?? false }) {
+                change(subject) { [allowance] in $0.merge(allowance: allowance) }
+            }
+        }
+    }
+
+    private mutating func note(_ mark: Mark) {
+        let place = marks.lastIndex { $0.time <= mark.time }.map { $0 + 1 } ?? 0
+        let isNear = { (other: Mark) in abs(other.time - mark.time) <= ClusterHistory.markTolerance }
+        let before = marks[..<place].reversed().prefix(while: isNear).first { $0.concernsSame(as: mark) }
+        let after = marks[place...].prefix(while: isNear).first { $0.concernsSame(as: mark) }
+        guard before?.kind != mark.kind, after?.kind != mark.kind else { return }
+        marks.insert(mark, at: place)
+        if marks.count > ClusterHistory.markLimit { marks.removeFirst() }
+    }
+
+    /// Forgets subjects that are gone.
+    package mutating func forget(where isGone: (Subject) -> Bool) {
+        for subject in series.keys.filter(isGone) { remove(subject) }
+    }
+
+    // MARK: Other nodes
+
+    /// The series of these subjects.
+    package func extract(_ subjects: [Subject]) -> Extract {
+        var extract = Extract()
+        for subject in subjects { extract.series[subject] = series[subject] }
+        return extract
+    }
+
+    /// One of `parts` parts, from 0, of all that is not this node's alone.
+    package func extract(part: Int, of parts: Int) -> Extract {
+        var extract = extract(
+            series.keys.filter { subject in
+                switch subject {
+                case .connection: false
+                case .queue(let group): group.rawValue % UInt64(max(parts, 1)) == part
+                case .exchange(_, let name):
+                    Int(name.toArray().reduce(0) { $0 &* 31 &+ UInt16($1) }) % max(parts, 1) == part
+                case .cluster, .node: part == 0
+                }
+            })
+        if part == 0 { extract.marks = marks }
+        return extract
+    }
+
+    /// Takes what a node has that has been there for longer; own points that are later stay.
+    package mutating func adopt(_ extract: Extract) {
+        for (subject, theirs) in extract.series where series[subject] != nil || size < limit {
+            change(subject) { [allowance] own in
+                let (later, key) = (own.points.filter { $0.end > theirs.end }, own.lostKey)
+                own = theirs
+                own.lostKey = key
+                for point in later { own.append(point, allowance: allowance) }
+                if own.exceeds(allowance) { own.merge(allowance: allowance) }
+            }
+        }
+        for mark in extract.marks { note(mark) }
+        keepWithinLimit()
+    }
+
+    /// All parts of a history that began at `time` are adopted.
+    package mutating func reach(backTo time: Int) {
+        guard let times, 0..<times.lowerBound ~= time else { return }
+        self.times = time...times.upperBound
+    }
+}

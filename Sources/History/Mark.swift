@@ -1,0 +1,53 @@
+package import Primitives
+
+/// Something that happened, to be shown beside the numbers.
+package struct Mark: Hashable, Sendable {
+    /// The raw values travel between nodes.
+    package enum Kind: UInt8, Sendable {
+        case started, lost
+        case alarmRaised, alarmCleared
+        case policySet, policyCleared
+    }
+
+    /// Seconds since 1970.
+    package var time: Int
+    package var kind: Kind
+    /// The node that it happened to.
+    package var node: NodeID?
+    /// Of a policy.
+    package var vhost: String
+    /// A policy's name, or what a node lacks: `memory` or `disk`.
+    package var name: String
+
+    package init(_ kind: Kind, at time: Int, node: NodeID? = nil, vhost: String = "", name: String = "") {
+        self.time = time
+        self.kind = kind
+        self.node = node
+        self.vhost = vhost
+        self.name = name
+    }
+
+    /// Whether both are of the same matter: a node's life, one of its alarms, or a policy.
+    func concernsSame(as other: Mark) -> Bool {
+        kind.rawValue / 2 == other.kind.rawValue / 2 && node == other.node && vhost == other.vhost
+            && name == other.name
+    }
+
+    func encode(into writer: inout ByteWriter) {
+        writer.write(kind.rawValue)
+        writer.writeVarint(UInt64(clamping: time))
+        writer.writeVarint(node.map { UInt64($0.rawValue) + 1 } ?? 0)
+        writer.writeLengthPrefixed(vhost)
+        writer.writeLengthPrefixed(name)
+    }
+
+    /// Nil for a kind of a later release.
+    init?(decoding reader: inout ByteReader) throws(DecodingFailure) {
+        let (kind, time, node) = (try reader.read(UInt8.self), try reader.readVarint(), try reader.readVarint())
+        let (vhost, name) = (try reader.readString(), try reader.readString())
+        guard time <= Series.lastTime, node <= UInt64(UInt16.max) + 1 else { throw .invalid("a mark of a history") }
+        guard let kind = Kind(rawValue: kind) else { return nil }
+        self.init(
+            kind, at: Int(time), node: node == 0 ? nil : NodeID(rawValue: UInt16(node - 1)), vhost: vhost, name: name)
+    }
+}

@@ -1,0 +1,65 @@
+package import Primitives
+
+/// What a node has seen since its last report: of itself, of its clients' exchanges and of the queues that it leads.
+/// What has not changed is left out.
+package struct Report: Sendable {
+    package struct Entry: Hashable, Sendable {
+        package var subject: Subject
+        package var readings: Readings
+        /// See ``Series/lostKey``.
+        package var lostKey: String?
+
+        package init(_ subject: Subject, _ readings: Readings, lostKey: String? = nil) {
+            self.subject = subject
+            self.readings = readings
+            self.lostKey = lostKey
+        }
+    }
+
+    package var entries: [Entry]
+    package var marks: [Mark]
+
+    package init(_ entries: [Entry] = [], marks: [Mark] = []) {
+        self.entries = entries
+        self.marks = marks
+    }
+
+    package var encoded: [UInt8] {
+        var writer = ByteWriter()
+        marks.encode(into: &writer)
+        for entry in entries {
+            entry.subject.encode(into: &writer)
+            entry.readings.encode(into: &writer)
+            writer.write(UInt8(entry.lostKey == nil ? 0 : 1))
+            if let key = entry.lostKey { writer.writeLengthPrefixed(key) }
+        }
+        return writer.withUnsafeBytes { [UInt8]($0) }
+    }
+
+    package init(decoding bytes: Bytes) throws(DecodingFailure) {
+        self = try bytes.withUnsafeBytes { bytes throws(DecodingFailure) in
+            var reader = ByteReader(bytes)
+            var report = Report(marks: try [Mark](decoding: &reader))
+            while !reader.isAtEnd {
+                var entry = Entry(try Subject(decoding: &reader), try Readings(decoding: &reader))
+                if try reader.read(UInt8.self) != 0 { entry.lostKey = try reader.readString(limit: 1_024) }
+                report.entries.append(entry)
+            }
+            return report
+        }
+    }
+}
+
+extension [Mark] {
+    func encode(into writer: inout ByteWriter) {
+        writer.writeVarint(UInt64(count))
+        for mark in self { mark.encode(into: &writer) }
+    }
+
+    init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+        self.init()
+        for _ in 0..<(try reader.readVarint()) {
+            if let mark = try Mark(decoding: &reader) { append(mark) }
+        }
+    }
+}

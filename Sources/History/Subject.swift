@@ -1,0 +1,43 @@
+package import Primitives
+
+/// What has a history.
+package enum Subject: Hashable, Sendable {
+    case cluster
+    case node(NodeID)
+    case queue(GroupID)
+    case exchange(vhost: Bytes, name: Bytes)
+    /// By its name. Only its own node has this history, as both end together.
+    case connection(String)
+
+    func encode(into writer: inout ByteWriter) {
+        switch self {
+        case .cluster: writer.writeVarint(0)
+        case .node(let node):
+            writer.writeVarint(1)
+            writer.write(node.rawValue)
+        case .queue(let group):
+            writer.writeVarint(2)
+            writer.writeVarint(group.rawValue)
+        case .exchange(let vhost, let name):
+            writer.writeVarint(3)
+            writer.writeLengthPrefixed(vhost)
+            writer.writeLengthPrefixed(name)
+        case .connection(let name):
+            writer.writeVarint(4)
+            writer.writeLengthPrefixed(name)
+        }
+    }
+
+    init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+        switch try reader.readVarint() {
+        case 0: self = .cluster
+        case 1: self = .node(NodeID(rawValue: try reader.read(UInt16.self)))
+        case 2: self = .queue(GroupID(rawValue: try reader.readVarint()))
+        case 3:
+            let vhost = Bytes(copying: try reader.readLengthPrefixed(limit: 1 << 16))
+            self = .exchange(vhost: vhost, name: Bytes(copying: try reader.readLengthPrefixed(limit: 1 << 16)))
+        case 4: self = .connection(try reader.readString())
+        case let kind: throw .invalid("subject \(kind) of a history")
+        }
+    }
+}
