@@ -34,6 +34,10 @@ extension DeliverySource {
         if isClassic { traffic.classic += own } else { traffic.quorum += own }
     }
 
+    func notePace(at now: Instant) {
+        pace.look(at: now, delivered: deliveredCount, acknowledged: acknowledgedCount, held: outstanding)
+    }
+
     var snapshot: ConsumerSnapshot {
         let (endpoints, access) = (channel.connection.endpoints, channel.gateway.access)
         var snapshot = ConsumerSnapshot(
@@ -41,6 +45,8 @@ extension DeliverySource {
             user: access.user, ackRequired: !noAck, isExclusive: isExclusive, prefetch: prefetch)
         snapshot.arguments = arguments
         snapshot.timeout = timeout
+        snapshot.unacknowledged = outstanding
+        snapshot.pace = pace
         snapshot.peerHost = endpoints.peerHost
         snapshot.peerPort = endpoints.peerPort
         return snapshot

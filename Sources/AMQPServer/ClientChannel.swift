@@ -324,6 +324,7 @@ final class ClientChannel {
         if !isClosing && !hasEnded {
             expireDeliveries()
             returnLeftDeliveries(now: now)
+            for consumer in consumers.values { consumer.notePace(at: now) }
         }
         // Whoever stops a consumer while its queue has no leader is not to wait for one.
         if let endCancel, now - operationSince > ClientChannel.cancelPatience { endCancel() }

@@ -55,6 +55,7 @@ final class DeliverySource: QueueConsumer {
     private(set) var deliveredCount: UInt64 = 0
     private(set) var redeliveredCount: UInt64 = 0
     var acknowledgedCount: UInt64 = 0
+    var pace = ConsumerPace()
     /// Auto-acknowledged deliveries that are in the output and not settled.
     private var written: ClosedRange<UInt64>?
 

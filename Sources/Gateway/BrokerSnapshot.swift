@@ -71,6 +71,13 @@ package struct ConnectionSnapshot: Sendable {
     }
 }
 
+/// What went through a connection so far.
+package struct ConnectionBytes: Sendable {
+    package var endpoints: ConnectionEndpoints
+    package var received: UInt64
+    package var sent: UInt64
+}
+
 /// A channel, for management.
 package struct ChannelSnapshot: Sendable {
     /// The id of the connection it belongs to.
@@ -145,6 +152,11 @@ package struct ConsumerSnapshot: Sendable {
     package var arguments = FieldTable()
     /// Milliseconds that it has to acknowledge a delivery; nil for ever.
     package var timeout: UInt64?
+    /// Deliveries that it has not answered.
+    package var unacknowledged = 0
+    package var pace = ConsumerPace()
+    /// What its client calls the connection.
+    package var connectionTitle: String?
     /// The client's address.
     package var peerHost = ""
     /// The client's port.
@@ -212,6 +224,18 @@ extension BrokerLoop {
         connections.values.sorted { $0.id < $1.id }.map(\.snapshot)
     }
 
+    /// The bytes of all connections so far.
+    package func connectionBytes() -> [ConnectionBytes] {
+        // Names and properties are not needed, so one snapshot serves all.
+        guard var snapshot = connections.values.first?.snapshot else { return [] }
+        return connections.values.map { connection in
+            (snapshot.receivedBytes, snapshot.sentBytes) = (0, 0)
+            connection.door?.describe(&snapshot)
+            return ConnectionBytes(
+                endpoints: connection.endpoints, received: snapshot.receivedBytes, sent: snapshot.sentBytes)
+        }
+    }
+
     private var channelsInOrder: [GatewayChannel] { channels.values.sorted { $0.serial < $1.serial } }
 
     /// All channels, in the order in which they were opened.
@@ -219,7 +243,13 @@ extension BrokerLoop {
 
     /// All consumers of the connections here.
     package func consumerSnapshots() -> [ConsumerSnapshot] {
-        channelsInOrder.flatMap { $0.door?.consumerSnapshots ?? [] }
+        channelsInOrder.flatMap { channel in
+            var consumers = channel.door?.consumerSnapshots ?? []
+            if !consumers.isEmpty, case .string(let title)? = channel.connection.clientProperties["connection_name"] {
+                for place in consumers.indices { consumers[place].connectionTitle = title }
+            }
+            return consumers
+        }
     }
 }
 

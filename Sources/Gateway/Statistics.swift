@@ -8,6 +8,7 @@ package struct Statistics {
     fileprivate var samples = (older: TrafficSample(), newer: TrafficSample())
     /// Of channels that have ended.
     var endedTraffic = MessageTraffic()
+    var exchanges = ExchangeTallies()
     /// Bytes of the bodies that clients published, as RabbitMQ groups them.
     package var messageSizes = BucketHistogram(
         bounds: [100, 1_000, 10_000, 100_000, 1_000_000, 10_000_000, 50_000_000, 100_000_000])
@@ -30,6 +31,9 @@ extension BrokerLoop {
 
     /// What was counted until now.
     package var sample: TrafficSample { TrafficSample(traffic: traffic, churn: statistics.churn, at: now) }
+
+    /// What clients have published since the last call, by exchange.
+    package func takeExchangeTallies() -> [ExchangeTally] { statistics.exchanges.take() }
 
     func takeSample() {
         guard now - statistics.samples.newer.at >= BrokerLoop.sampleInterval else { return }

@@ -8,7 +8,7 @@ extension Shard {
 
     /// Whether the metadata here are those of this start of the node at least: at first they are replayed, and what
     /// they say was taken back long ago.
-    var isMetadataCurrent: Bool { topology.incarnation(of: node) == incarnation }
+    package var isMetadataCurrent: Bool { topology.incarnation(of: node) == incarnation }
 
     /// Has the machine behave as the newest version that all nodes know.
     func upgrade(_ replica: Replica) {

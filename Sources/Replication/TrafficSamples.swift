@@ -51,7 +51,7 @@ package struct TrafficSamples {
 
     private var older = (queue: QueueSample(), at: Instant.zero)
     private var newer = (queue: QueueSample(), at: Instant.zero)
-    private var lastActivity = Instant.zero
+    private(set) var lastActivity = Instant.zero
 
     package init() {}
 
@@ -64,6 +64,9 @@ package struct TrafficSamples {
         older = wasAtRest ? sample : newer
         newer = sample
     }
+
+    /// What it had had when it last came out of its rest, or five to ten seconds ago if it has been busy for longer.
+    var earlier: QueueSample { older.queue }
 
     private func isAtRest(at now: Instant) -> Bool { now - lastActivity >= TrafficSamples.interval }
 

@@ -65,8 +65,11 @@ extension Publisher {
         if isRouted { for group in buffer.histories { broker.notices.store(head, body, in: group) } }
         var targets = groups.map { RouteTarget.queue(channel.session(for: $0)) }
         if names.isEmpty, let requester = requester() { targets.append(requester) }
+        let generation = broker.topologyGeneration
+        publish.tally = broker.statistics.exchanges.place(
+            of: exchange, named: names, vhost: vhost, in: topology, generation: generation)
         if isCacheable {
-            routes.insert(Route(address: address, targets: targets), generation: broker.topologyGeneration)
+            routes.insert(Route(address: address, targets: targets, tally: publish.tally), generation: generation)
         }
         return targets
     }

@@ -29,6 +29,11 @@ extension Publisher {
         }
     }
 
+    func countUnroutable() {
+        broker.statistics.exchanges.countUnroutable(
+            at: publish.tally, key: head.withParts { _, key, _ in String(decoding: key, as: UTF8.self) })
+    }
+
     /// Nobody knows where the message belongs.
     private func refuse(_ body: UnsafeRawBufferPointer) throws(Refusal) {
         switch mode {

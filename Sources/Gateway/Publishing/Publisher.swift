@@ -15,6 +15,8 @@ struct PublishState {
     var trace: String?
     /// `MetadataCertainty.openedWays` when it was routed.
     var ways: UInt64 = 0
+    /// Its exchange's place in `ExchangeTallies`, once it is routed.
+    var tally = 0
 }
 
 /// A channel's way for messages into queues: checks, marks, routes, confirms and back-pressure.
@@ -200,6 +202,7 @@ package final class Publisher {
         let targets: [RouteTarget]
         if let known, !publish.hasHeaders || !hasExtraKeys() {
             targets = routes[known].targets
+            publish.tally = routes[known].tally
         } else {
             do throws(Refusal) {
                 targets = try resolve(body, isLast: !mustConfirmNowhere(age))
@@ -217,6 +220,8 @@ package final class Publisher {
     @inline(__always)
     func take(_ targets: [RouteTarget], _ body: UnsafeRawBufferPointer) throws(Refusal) {
         publish.ways = broker.certainty.openedWays
+        broker.statistics.exchanges.count(copies: targets.count, at: publish.tally)
+        if targets.isEmpty { countUnroutable() }
         if publish.trace != nil || broker.tracing.isCopying { channel.noteReceived(targets, body) }
         if mode == .transactional { try hold(targets, body) } else { store(targets, body) }
     }

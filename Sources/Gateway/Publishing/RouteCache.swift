@@ -13,6 +13,8 @@ struct Route {
     /// Version, exchange and key as in an envelope: what the route is found by.
     var address: [UInt8]
     var targets: [RouteTarget]
+    /// The exchange's place in `ExchangeTallies`.
+    var tally: Int
 }
 
 /// The routes a channel used last, found by comparing bytes: no string and no hash per publish. They hold for one state

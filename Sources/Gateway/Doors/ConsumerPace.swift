@@ -1,0 +1,30 @@
+package import Primitives
+
+/// How a consumer keeps up, from a look at its counts now and then: no message pays for it.
+package struct ConsumerPace: Sendable {
+    private static let interval = Interval.seconds(5)
+
+    private var older = (acknowledged: UInt64(0), at: Instant.zero)
+    private var newer = (acknowledged: UInt64(0), at: Instant.zero)
+    private var answered: UInt64 = 0
+    /// Acknowledgements a second, over the last five to ten seconds.
+    package private(set) var rate = 0.0
+    /// Since when it holds messages and has answered none; nil when it holds none.
+    package private(set) var quietSince: Instant?
+
+    package init() {}
+
+    /// To be called about twice a second, with the consumer's messages so far and those that it holds.
+    package mutating func look(at now: Instant, delivered: UInt64, acknowledged: UInt64, held: Int) {
+        let answered = delivered &- UInt64(truncatingIfNeeded: held)
+        if held == 0 { quietSince = nil } else if quietSince == nil || answered != self.answered { quietSince = now }
+        self.answered = answered
+        if newer.at == .zero {
+            (older, newer) = ((acknowledged, now), (acknowledged, now))
+        } else if now - newer.at >= ConsumerPace.interval {
+            (older, newer) = (newer, (acknowledged, now))
+        }
+        let time = max(now - older.at, .seconds(1))
+        rate = Double(acknowledged &- older.acknowledged) * 1e9 / Double(time.nanoseconds)
+    }
+}

@@ -1,0 +1,46 @@
+package import Primitives
+package import QuorumQueue
+
+/// A copy of a queue at one moment, for whoever keeps its history.
+package struct QueueActivity: Sendable {
+    package enum Role: Sendable {
+        case follower
+        /// It was elected within the time that was asked for.
+        case newLeader
+        case leader
+    }
+
+    package var group: GroupID
+    package var role: Role
+    /// Counted since this node started, with what the start has replayed.
+    package var traffic: QueueTraffic
+    /// The same before the queue last became busy, or five to ten seconds ago; nil if it has rested since the start.
+    package var earlierTraffic: QueueTraffic?
+    package var ready: Int
+    package var unacknowledged: Int
+    package var consumers: Int
+}
+
+extension Shard {
+    /// The groups that have a copy here, ascending.
+    package var hostedGroups: [GroupID] { groups }
+
+    /// Of a queue in which something has happened since `moment`, or that this node has come to lead since.
+    ///
+    /// - Parameter isWantedAtRest: also of one that this node leads, and in which nothing has.
+    package func activity(of group: GroupID, since moment: Instant, isWantedAtRest: Bool) -> QueueActivity? {
+        guard let replica = replicas[group], let queue = replica.queue, !replica.isCatchingUp else { return nil }
+        let elected = replica.isServing ? replica.leadership?.since : nil
+        let role: QueueActivity.Role = elected.map { $0 >= moment ? .newLeader : .leader } ?? .follower
+        guard queue.samples.lastActivity >= moment || role == .newLeader || (role == .leader && isWantedAtRest)
+        else { return nil }
+        let earlier = queue.samples.lastActivity == .zero ? nil : queue.samples.earlier.traffic
+        return inPlace(&queue.machine) { machine in
+            QueueActivity(
+                group: group, role: role, traffic: machine.traffic, earlierTraffic: earlier,
+                ready: machine.messagesReady,
+                unacknowledged: machine.messagesUnacknowledged - machine.messagesBeingBuried,
+                consumers: machine.consumerCount)
+        }
+    }
+}
