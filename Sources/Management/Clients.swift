@@ -10,10 +10,14 @@ struct Clients {
     let view: NodeView
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
-        group.get("connections") { _, context in try await connections(context.visitor) }
-        group.get("vhosts/:vhost/connections") { _, context in
+        group.get("connections") { request, context in
+            try await view.sampled(.connection, for: request) { _ in try await connections(context.visitor) }
+        }
+        group.get("vhosts/:vhost/connections") { request, context in
             let vhost = try await view.virtualHost(context).name
-            return try await connections(context.visitor).filter { $0.vhost.hasSameBytes(as: vhost) }
+            return try await view.sampled(.connection, for: request) { _ in
+                try await connections(context.visitor).filter { $0.vhost.hasSameBytes(as: vhost) }
+            }
         }
         group.get("connections/username/:user") { _, context in
             let user = try context.part("user")
@@ -27,7 +31,9 @@ struct Clients {
             }
             return Response(status: .noContent)
         }
-        group.get("connections/:name") { _, context in try await connection(context) }
+        group.get("connections/:name") { request, context in
+            try await view.sampled(.connection, for: request) { _ in try await connection(context) }
+        }
         group.get("connections/:name/channels") { _, context in
             let connection = try await connection(context)
             return try await channels(context.visitor).filter { $0.connection_details.name == connection.name }
@@ -139,7 +145,12 @@ struct ConsumersQuestion: PeerQuestion {
             loop.consumerSnapshots().filter { queue == nil || queue == ConsumerView.Queue($0) }
         }) { broker, consumers in
             let node = Nodes.name(of: broker.nodeID, in: broker.topology)
-            return consumers.map { ConsumerView($0, node: node) }
+            let clock = WallClock()
+            return consumers.map { consumer in
+                var view = ConsumerView(consumer, node: node)
+                view.quiet_since = consumer.pace.quietSince.map { clock.microseconds(at: $0) / 1_000 }
+                return view
+            }
         }
     }
 }
@@ -280,6 +291,8 @@ package struct ConsumerView: ResponseCodable, Sendable {
         /// The client's address; nil from an older release.
         package var peer_host: String?
         package var peer_port: Int?
+        /// What the client calls its connection.
+        package var user_provided_name: String?
     }
 
     package var consumer_tag: String
@@ -294,6 +307,12 @@ package struct ConsumerView: ResponseCodable, Sendable {
     package var arguments: JSON?
     /// Milliseconds that it has to acknowledge a delivery, 0 for ever; nil from an older release.
     package var consumer_timeout: UInt64?
+    /// Nil from an older release, as the next.
+    package var messages_unacknowledged: Int?
+    /// Acknowledgements a second.
+    package var ack_rate: Double?
+    /// Since when it holds messages and has answered none, in milliseconds since 1970.
+    package var quiet_since: UInt64?
 
     package init(_ snapshot: ConsumerSnapshot, node: String) {
         consumer_tag = snapshot.tag
@@ -301,7 +320,9 @@ package struct ConsumerView: ResponseCodable, Sendable {
         channel_details = Channel(
             name: "\(snapshot.connectionName) (\(snapshot.channel))", number: Int(snapshot.channel),
             connection_name: snapshot.connectionName, node: node, user: snapshot.user, peer_host: snapshot.peerHost,
-            peer_port: snapshot.peerPort)
+            peer_port: snapshot.peerPort, user_provided_name: snapshot.connectionTitle)
+        messages_unacknowledged = snapshot.unacknowledged
+        ack_rate = (snapshot.pace.rate * 10).rounded() / 10
         ack_required = snapshot.ackRequired
         exclusive = snapshot.isExclusive
         prefetch_count = Int(snapshot.prefetch)

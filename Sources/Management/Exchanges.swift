@@ -1,6 +1,8 @@
 import Gateway
+import History
 import Hummingbird
 package import ManagementFormat
+import Primitives
 package import Topology
 
 /// `/api/exchanges`.
@@ -8,25 +10,40 @@ struct Exchanges {
     let view: NodeView
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
-        group.get("exchanges") { _, context in
+        group.get("exchanges") { request, context in
             let visitor = context.visitor
             let topology = try await view.look { $0.topology }
-            return topology.virtualHosts.filter { visitor.sees(vhost: $0.name, in: topology) }
-                .flatMap { topology.exchanges(vhost: $0.name) }.map {
-                    ExchangeView($0, policy: topology.policy(.user, of: $0))
-                }
+            let records = topology.virtualHosts.filter { visitor.sees(vhost: $0.name, in: topology) }
+                .flatMap { topology.exchanges(vhost: $0.name) }
+            return try await view.sampled(.exchange, for: request) { _ in await describe(records, topology) }
         }
-        group.get("exchanges/:vhost") { _, context in
+        group.get("exchanges/:vhost") { request, context in
             let (vhost, topology) = try await view.virtualHost(context)
-            return topology.exchanges(vhost: vhost).map {
-                ExchangeView($0, policy: topology.policy(.user, of: $0))
+            return try await view.sampled(.exchange, for: request) { _ in
+                await describe(topology.exchanges(vhost: vhost), topology)
             }
         }
-        group.get("exchanges/:vhost/:name") { _, context in
+        group.get("exchanges/:vhost/:name") { request, context in
             let (vhost, topology) = try await view.virtualHost(context)
             let name = Exchanges.name(try context.part("name"))
             guard let record = topology.exchange(name, vhost: vhost) else { throw HTTPError(.notFound) }
-            return ExchangeView(record, policy: topology.policy(.user, of: record))
+            return try await view.sampled(.exchange, for: request) { _ in await describe([record], topology)[0] }
+        }
+    }
+
+    private func describe(_ records: [ExchangeRecord], _ topology: Topology) async -> [ExchangeView] {
+        let history = await view.keeper.history
+        let end = history.times?.upperBound ?? 0
+        return records.map { record in
+            var exchange = ExchangeView(record, policy: topology.policy(.user, of: record))
+            let points = history[.exchange(vhost: Bytes(record.vhost), name: Bytes(record.name))].points
+            guard !points.isEmpty else { return exchange }
+            exchange.message_stats = JSON(
+                statistics: SampledFigure.Owner.exchange.figures.map { figure in
+                    let measure = figure.measures[0]
+                    return (figure.name, points.count(of: measure, from: 0, to: end), points.rate(of: measure, at: end))
+                })
+            return exchange
         }
     }
 
@@ -46,6 +63,8 @@ package struct ExchangeView: ResponseEncodable, Sendable {
     /// Left out where none applies.
     package var policy: String?
     package var user_who_performed_action: String
+    /// What clients have published to it, by the history; left out where that knows of nothing.
+    package var message_stats: JSON?
 
     package init(_ record: ExchangeRecord, policy: PolicyRecord? = nil) {
         self.policy = policy?.name

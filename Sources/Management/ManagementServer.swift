@@ -40,6 +40,8 @@ package struct ManagementServer: Sendable {
         Nodes(view: view).addRoutes(to: restricted)
         Recovery(view: view).addRoutes(to: restricted)
         Events(view: view).addRoutes(to: restricted)
+        Leaders(view: view).addRoutes(to: restricted)
+        Marks(view: view).addRoutes(to: restricted)
         Traces(view: view).addRoutes(to: restricted)
         Formalities(view: view).addRoutes(to: restricted)
         VirtualHosts(view: view).addRoutes(to: restricted)
@@ -56,6 +58,7 @@ package struct ManagementServer: Sendable {
         Backups(view: view).addRoutes(to: restricted)
         FeatureFlags(view: view).addRoutes(to: restricted)
         Queues(view: view).addRoutes(to: restricted)
+        QueueDiagnoses(view: view).addRoutes(to: restricted)
         Messages(view: view).addRoutes(to: restricted)
         MessageMoves(view: view).addRoutes(to: restricted)
         ExchangeChanges(view: view).addRoutes(to: restricted)
@@ -81,6 +84,8 @@ package struct ManagementServer: Sendable {
     /// - Throws: `Failure` for the first address that cannot be served; the others end with it.
     package func run() async throws {
         try await view.answerPeers()
+        let history = Task { [view] in try await view.keeper.run(view) }
+        defer { history.cancel() }
         try await withThrowingTaskGroup(of: Void.self) { tasks in
             for (listener, application) in applications {
                 tasks.addTask {

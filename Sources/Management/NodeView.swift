@@ -11,9 +11,12 @@ package struct NodeView: Sendable {
     private let broker: NIOLoopBound<NodeBroker>
     private let eventLoop: any EventLoop
     let changeOrder = ChangeOrder()
+    let keeper: HistoryKeeper
 
     /// Called on the node's main event loop.
-    package init(_ broker: NodeBroker, eventLoop: any EventLoop) {
+    /// - Parameter historyMemory: most bytes of the cluster's history; 0 for none.
+    package init(_ broker: NodeBroker, eventLoop: any EventLoop, historyMemory: Int) {
+        keeper = HistoryKeeper(limit: historyMemory)
         self.broker = NIOLoopBound(broker, eventLoop: eventLoop)
         self.eventLoop = eventLoop
     }

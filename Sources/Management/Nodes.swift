@@ -12,11 +12,13 @@ struct Nodes {
     let view: NodeView
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
-        group.get("nodes") { _, context in
+        group.get("nodes") { request, context in
             try context.visitor.checkMonitor()
-            return try await list()
+            return try await view.sampled(.node, for: request) { _ in try await list() }
         }
-        group.get("nodes/:name") { _, context in try await node(context) }
+        group.get("nodes/:name") { request, context in
+            try await view.sampled(.node, for: request) { _ in try await node(context) }
+        }
         group.get("nodes/:name/memory") { _, context in
             let total: JSON = ["rss": .integer(Int64(clamping: try await node(context).mem_used ?? 0))]
             return JSONAnswer(value: ["memory": ["strategy": "rss", "total": total]])
@@ -165,7 +167,7 @@ struct NodeQuestion: PeerQuestion {
 }
 
 /// A node in RabbitMQ's JSON. What a node that cannot be reached has of memory and disk is left out, as RabbitMQ does.
-package struct NodeStatus: ResponseEncodable {
+package struct NodeStatus: ResponseEncodable, Sendable {
     package var name: String
     /// The configured number.
     package var id: UInt16?

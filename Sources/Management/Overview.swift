@@ -62,8 +62,10 @@ struct Overview {
     }
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
-        group.get("overview") { _, context in
-            context.visitor.seesEverything ? try await totals() : try await totals(of: context.visitor)
+        group.get("overview") { request, context -> SampledAnswer<Totals> in
+            // The history is that of the whole cluster.
+            guard context.visitor.seesEverything else { return .plain(try await totals(of: context.visitor)) }
+            return try await view.sampled(.cluster, for: request) { _ in try await totals() }
         }
     }
 
@@ -167,13 +169,7 @@ struct RatedCount: Codable, Sendable {
     static func ofQueue(_ statistics: JSON) -> [RatedCount] {
         ["publish", "deliver_get", "redeliver", "ack"].map { name in
             let count = UInt64(clamping: statistics[name]?.integer ?? 0)
-            let rate: Double
-            switch statistics[name + "_details"]?["rate"] {
-            case .number(let value): rate = value
-            case .integer(let value): rate = Double(value)
-            default: rate = 0
-            }
-            return RatedCount(name: name, count: count, rate: rate)
+            return RatedCount(name: name, count: count, rate: statistics[name + "_details"]?.rate ?? 0)
         }
     }
 }

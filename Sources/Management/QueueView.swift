@@ -71,6 +71,15 @@ extension JSON {
 
     /// What something grows by in a second, as RabbitMQ writes it.
     init(rate: Double) { self = ["rate": .number((rate * 10).rounded() / 10)] }
+
+    /// The same read again; 0 where there is none.
+    var rate: Double {
+        switch self["rate"] {
+        case .number(let value): value
+        case .integer(let value): Double(value)
+        default: 0
+        }
+    }
 }
 
 /// Asks a node for the queues that it leads of these.
@@ -197,6 +206,23 @@ extension NodeView {
     /// - Parameter isMeant: whether a queue belongs to the answer.
     func queues(_ isMeant: @escaping @Sendable (QueueRecord, NodeBroker) -> Bool) async throws -> [QueueView] {
         try await describe(try await lookAtQueues { queue, broker in isMeant(queue, broker) ? queue : nil })
+    }
+
+    /// The queue that a path names.
+    ///
+    /// - Throws: 404, and 401 for a virtual host that the visitor does not see.
+    func queue(_ context: ManagementContext) async throws -> QueueRecord {
+        let (vhost, topology) = try await virtualHost(context)
+        guard let record = topology.queue(try context.part("name"), vhost: vhost) else { throw HTTPError(.notFound) }
+        return record
+    }
+
+    /// With the consumers of all users.
+    func describeWithConsumers(_ record: QueueRecord) async throws -> QueueView {
+        var queue = try await describe([record])[0]
+        let own = ConsumerView.Queue(name: record.name, vhost: record.vhost)
+        queue.consumer_details = try await askAll(ConsumersQuestion(queue: own)).joined().filter { $0.queue == own }
+        return queue
     }
 
     func describe(_ queues: [QueueRecord]) async throws -> [QueueView] {

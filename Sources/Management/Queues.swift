@@ -22,18 +22,13 @@ struct Queues {
             let vhost = try await view.virtualHost(context).name
             return try await list(request) { queue, _ in queue.vhost.hasSameBytes(as: vhost) }
         }
-        group.get("queues/:vhost/:name") { _, context in
-            let place = try Place(context)
+        group.get("queues/:vhost/:name") { request, context in
             let visitor = context.visitor
-            let record = try await view.look { broker in
-                _ = try VirtualHosts.find(place.vhost, visitor, broker)
-                return try place.find(broker)
+            return try await view.sampled(.queue, for: request) { _ in
+                var queue = try await view.describeWithConsumers(try await view.queue(context))
+                queue.consumer_details?.removeAll { !visitor.sees($0) }
+                return queue
             }
-            var queue = try await view.describe([record])[0]
-            let own = ConsumerView.Queue(name: place.name, vhost: place.vhost)
-            queue.consumer_details = try await view.askAll(ConsumersQuestion(queue: own)).joined()
-                .filter { $0.queue == own && visitor.sees($0) }
-            return queue
         }
         group.put("queues/:vhost/:name") { request, context in
             try await declare(try Place(context), try await request.json(context), context.visitor)
@@ -63,18 +58,18 @@ struct Queues {
             vhost = try context.part("vhost")
             name = try context.part("name")
         }
+    }
 
-        func find(_ broker: NodeBroker) throws -> QueueRecord {
-            guard let record = broker.topology.queue(name, vhost: vhost) else { throw HTTPError(.notFound) }
-            return record
-        }
+    private func list(
+        _ request: Request, _ isMeant: @escaping @Sendable (QueueRecord, NodeBroker) -> Bool
+    ) async throws -> SampledAnswer<QueueList> {
+        try await view.sampled(.queue, for: request) { try await list(by: $0, isMeant) }
     }
 
     /// A page is made of its queues alone, however many there are; in the order of names nobody looks at the others.
     private func list(
-        _ request: Request, _ isMeant: @escaping @Sendable (QueueRecord, NodeBroker) -> Bool
+        by query: ListQuery, _ isMeant: @escaping @Sendable (QueueRecord, NodeBroker) -> Bool
     ) async throws -> QueueList {
-        let query = try ListQuery(request)
         guard let page = query.page else { return .all(try await view.queues(isMeant)) }
         guard query.isInOrderOfNames else {
             return .chosen(

@@ -34,7 +34,7 @@ extension ServerConfiguration {
     /// Whether RabbitMQ has no such key, so that its files cannot say what a value means.
     private static func isOwn(_ key: String) -> Bool {
         ["node.name", "data_dir", "event_loops", "log.level", "management.trusted_origins"].contains(key)
-            || ["cluster.", "scrub_", "test."].contains { key.hasPrefix($0) }
+            || ["cluster.", "management.history_", "scrub_", "test."].contains { key.hasPrefix($0) }
     }
 
     /// - Throws: for an unknown key, a bad value, and for what cannot be taken over.

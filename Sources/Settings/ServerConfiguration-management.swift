@@ -35,7 +35,13 @@ extension ServerConfiguration {
                     && !parts[2].isEmpty
             }
             guard !origins.isEmpty, areOrigins else { return "origins such as https://console.example.com" }
-            configuration.trustedOrigins = origins
+            configuration.managementOptions.trustedOrigins = origins
+            return nil
+        },
+        "management.history_memory": { configuration, value in
+            guard case .absolute(let bytes) = ResourceLimit.absolute(value), bytes == 0 || 1 << 20...1 << 40 ~= bytes
+            else { return "bytes, 1MiB at least, or 0 for no history" }
+            configuration.managementOptions.historyMemory = Int(bytes)
             return nil
         },
     ]

@@ -21,8 +21,8 @@ package struct ServerConfiguration: Sendable {
     package var management = ListenAddress(host: ListenAddress.everywhere, port: 15_672)
     /// `management.ssl.ip` and `management.ssl.port`; nil for no HTTPS.
     package var secureManagement: ListenAddress?
-    /// `management.trusted_origins`: whose pages may ask for changes besides the node's own.
-    package var trustedOrigins: [String] = []
+    /// What the management port allows and keeps.
+    package var managementOptions = ManagementOptions()
     /// `management.ssl`; what is not said there is as in `ssl_options`.
     package var managementTLS = TLSOptions(section: managementTLSSection)
     /// Sorted by number; a single node when nothing is configured.

@@ -55,10 +55,12 @@ struct Server: Service {
                     definitions: definitions, loops: group, main: loop, logger: logger, onEnd: { end.yield($0) }
                 ), eventLoop: loop)
         }.get()
-        let view = try await loop.submit { NodeView(node.value.broker, eventLoop: loop) }.get()
+        let historyMemory = configuration.managementOptions.historyMemory
+        let view = try await loop.submit { NodeView(node.value.broker, eventLoop: loop, historyMemory: historyMemory) }
+            .get()
         let management = ManagementServer(
             view: view, listeners: certificates.managementListeners(configuration),
-            certificates: certificates.all, trustedOrigins: configuration.trustedOrigins,
+            certificates: certificates.all, trustedOrigins: configuration.managementOptions.trustedOrigins,
             connectionLimit: managementLimit, logger: logger)
         try await withThrowingTaskGroup(of: Void.self) { tasks in
             tasks.addTask {

@@ -153,11 +153,12 @@ import Topology
         (consumer.peerHost, consumer.peerPort) = ("10.0.0.1", 4)
         consumer.arguments = ["x-priority": .int32(5)]
         try expect(
-            ConsumerView(consumer, node: "n"), #""ack_required":true"#, #""active":true"#,
+            ConsumerView(consumer, node: "n"), #""ack_rate":0"#, #""ack_required":true"#, #""active":true"#,
             #""activity_status":"up""#, #""arguments":{"x-priority":5}"#,
             #""channel_details":{"connection_name":"c","name":"c (3)","node":"n","number":3,"#
                 + #""peer_host":"10.0.0.1","peer_port":4,"user":"guest"}"#,
-            #""consumer_tag":"t""#, #""consumer_timeout":0"#, #""exclusive":false"#, #""prefetch_count":10"#,
+            #""consumer_tag":"t""#, #""consumer_timeout":0"#, #""exclusive":false"#,
+            #""messages_unacknowledged":0"#, #""prefetch_count":10"#,
             #""queue":{"name":"q","vhost":"/"}"#)
     }
 
@@ -240,10 +241,17 @@ import Topology
         }
         try expect(.stoodStill(.seconds(1)), #""duration_microseconds":1000000"#, #""event":"stood_still""#)
         for (event, word) in [
-            (JournalEvent.campaigned(GroupID(9), Term(4)), "campaigned"), (.elected(GroupID(9), Term(4)), "elected"),
+            (JournalEvent.campaigned(GroupID(9), Term(4)), "campaigned"),
+            (.elected(GroupID(9), Term(4), after: nil), "elected"),
             (.committed(GroupID(9), Term(4)), "committed"), (.steppedDown(GroupID(9), Term(4)), "stepped_down"),
         ] {
             try expect(event, #""event":"\#(word)""#, #""group":9"#, #""term":4"#)
+        }
+        for (isUp, word) in [(false, "lost"), (true, "stepped_down")] {
+            try expect(
+                .elected(GroupID(9), Term(4), after: LostLeader(node: NodeID(1), isUp: isUp, gap: .milliseconds(58))),
+                #""event":"elected""#, #""gap_microseconds":58000"#, #""group":9"#, #""node":"warren-1""#,
+                #""reason":"\#(word)""#, #""term":4"#)
         }
         try expect(
             .allLed(groups: 12, after: .milliseconds(40)), #""duration_microseconds":40000"#, #""event":"all_led""#,

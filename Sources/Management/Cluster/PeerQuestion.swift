@@ -30,7 +30,8 @@ private struct QuestionName: Decodable {
     private static let known: [any PeerQuestion.Type] = [
         ConnectionsQuestion.self, ChannelsQuestion.self, ConsumersQuestion.self, ClosingQuestion.self,
         NodeQuestion.self, QueuesQuestion.self, EventsQuestion.self, MembersQuestion.self, TotalsQuestion.self,
-        TracesQuestion.self, HeldMessagesQuestion.self,
+        TracesQuestion.self, HeldMessagesQuestion.self, ReportQuestion.self, HistoryPartQuestion.self,
+        ConnectionHistoryQuestion.self,
     ]
 
     /// The kind of question that this is; nil for one of another release.
@@ -84,7 +85,7 @@ extension NodeView {
     }
 
     /// Another node's answer; nil when it does not come in time.
-    private func ask<Question: PeerQuestion>(
+    func ask<Question: PeerQuestion>(
         _ node: NodeID, _ question: Question, within patience: Interval
     ) async throws -> Question.Answer? {
         let text = Bytes([UInt8](try JSONEncoder().encode(NamedQuestion(question: question))))

@@ -1,0 +1,67 @@
+import Gateway
+import History
+import Hummingbird
+import Primitives
+import Topology
+
+/// `/api/warren/marks`: elections, alarms, restarts and changes of policies within the last `age` seconds, oldest
+/// first. With `vhost` and `queue`, the elections and policies are that queue's.
+struct Marks {
+    let view: NodeView
+
+    private struct MarkView: ResponseEncodable {
+        /// Milliseconds since 1970.
+        var timestamp: Int
+        var kind: String
+        var text: String
+        var node: String?
+    }
+
+    func addRoutes(to group: RouterGroup<ManagementContext>) {
+        group.get("warren/marks") { request, context in
+            let (visitor, topology) = (context.visitor, try await view.look { $0.topology })
+            let queue = try request.query["queue"].map { name in
+                let vhost = String(request.query["vhost"] ?? "/")
+                _ = try VirtualHosts.find(vhost, visitor, topology)
+                guard let record = topology.queue(String(name), vhost: vhost) else { throw HTTPError(.notFound) }
+                return record
+            }
+            let history = await view.keeper.history
+            let age = min(max(request.query.get("age", as: Int.self) ?? ClusterHistory.span, 0), ClusterHistory.span)
+            let first = (history.times?.upperBound ?? 0) - age
+            let marks = history.marks.filter { mark in
+                guard mark.node == nil else { return visitor.seesEverything }
+                return (queue?.vhost.hasSameBytes(as: mark.vhost) ?? true)
+                    && (visitor.seesEverything || visitor.makesPolicies(vhost: mark.vhost, in: topology))
+            }
+            let subject = queue.map { Subject.queue($0.group) } ?? (visitor.seesEverything ? .cluster : nil)
+            return
+                (marks.map { Marks.view(of: $0, topology) } + Marks.elections(subject.map { history[$0].points } ?? []))
+                .filter { $0.timestamp >= first * 1_000 }.sorted { $0.timestamp < $1.timestamp }
+        }
+    }
+
+    private static func elections(_ points: [Point]) -> [MarkView] {
+        points.filter { $0.readings[.elections] > 0 }.map { point in
+            let count = point.readings[.elections]
+            return MarkView(
+                timestamp: (point.start + point.end) * 500, kind: "election",
+                text: count == 1 ? "1 election" : "\(count) elections")
+        }
+    }
+
+    private static func view(of mark: Mark, _ topology: Topology) -> MarkView {
+        let node = mark.node.map { Nodes.name(of: $0, in: topology) }
+        let who = node ?? ""
+        let (kind, text) =
+            switch mark.kind {
+            case .started: ("restart", "\(who) starts")
+            case .lost: ("restart", "\(who) is given up")
+            case .alarmRaised: ("alarm", "\(who) is low on \(mark.name): publishers have to wait")
+            case .alarmCleared: ("alarm", "\(who) has enough \(mark.name) again")
+            case .policySet: ("policy", "policy '\(mark.name)' of '\(mark.vhost)' is set")
+            case .policyCleared: ("policy", "policy '\(mark.name)' of '\(mark.vhost)' is cleared")
+            }
+        return MarkView(timestamp: mark.time * 1_000, kind: kind, text: text, node: node)
+    }
+}

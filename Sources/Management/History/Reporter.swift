@@ -1,0 +1,146 @@
+import Gateway
+import History
+import PeerLink
+import Primitives
+import QuorumQueue
+import Replication
+import Topology
+
+/// Makes reports of what has changed from one reading of a node to the next.
+struct Reporter: Sendable {
+    private(set) var lastReading = Instant.zero
+    private(set) var lastEvent: UInt64 = 0
+    private var traffic = MessageTraffic()
+    private var bytesWritten: UInt64 = 0
+    /// Also of queues that others lead: whoever leads one next goes on where they have ended.
+    private var queues: [GroupID: QueueTraffic] = [:]
+    private(set) var connections: [String: (received: UInt64, sent: UInt64)] = [:]
+    /// Nil until the metadata are current: what a start replays is no change.
+    private var policies: Set<PolicyRecord>?
+    private var generation: UInt64?
+
+    /// - Parameter seconds: a moment as the history's time.
+    /// - Returns: what all nodes are told, and what this one keeps to itself.
+    mutating func report(_ reading: NodeReading, seconds: (Instant) -> Int) -> (shared: Report, own: Report) {
+        var (shared, own) = (Report(), Report(connectionEntries(reading)))
+        if lastReading == .zero {
+            shared.marks.append(Mark(.started, at: seconds(reading.startedAt), node: reading.node))
+        }
+        var elections: [GroupID: UInt64] = [:]
+        for record in reading.events {
+            // A new queue elects its first leader in term 1.
+            if case .elected(let group, let term, _) = record.event, term.rawValue > 1, group != .topology {
+                elections[group, default: 0] += 1
+            }
+            if let mark = Mark(record.event, of: reading.node, at: seconds(record.at)) { shared.marks.append(mark) }
+        }
+        shared.entries = [clusterEntry(reading, elections: elections.values.reduce(0, +)), nodeEntry(reading)]
+        for activity in reading.queues {
+            if let entry = entry(activity, elections: elections[activity.group] ?? 0) { shared.entries.append(entry) }
+        }
+        shared.entries += reading.loops.flatMap(\.exchanges).map { tally in
+            Report.Entry(
+                .exchange(vhost: tally.vhost, name: tally.name),
+                Readings([.published: tally.published, .routed: tally.routed, .unroutable: tally.unroutable]),
+                lostKey: tally.lostKey)
+        }
+        if reading.isMetadataCurrent, generation != reading.topology.generation {
+            generation = reading.topology.generation
+            own.marks = policyMarks(reading.topology, at: seconds(reading.at))
+            queues = queues.filter { !reading.topology.isDeleted($0.key) }
+        }
+        lastReading = reading.at
+        lastEvent = reading.events.last?.sequence ?? lastEvent
+        return (shared, own)
+    }
+
+    private mutating func clusterEntry(_ reading: NodeReading, elections: UInt64) -> Report.Entry {
+        let (before, now) = (traffic, reading.loops.reduce(into: MessageTraffic()) { $0 += $1.traffic })
+        traffic = now
+        func more(_ count: (MessageTraffic) -> UInt64) -> UInt64 { count(now).beyond(count(before)) }
+        return Report.Entry(
+            .cluster,
+            Readings([
+                .published: more(\.received), .confirmed: more(\.confirmed), .returned: more(\.returned),
+                .dropped: more(\.dropped), .delivered: more { $0.quorum.delivered + $0.classic.delivered },
+                .acknowledged: more { $0.quorum.acknowledged + $0.classic.acknowledged },
+                .redelivered: more { $0.quorum.redelivered + $0.classic.redelivered }, .elections: elections,
+            ]))
+    }
+
+    private mutating func nodeEntry(_ reading: NodeReading) -> Report.Entry {
+        defer { bytesWritten = reading.bytesWritten }
+        return Report.Entry(
+            .node(reading.node),
+            Readings([
+                .memoryUsed: reading.resources?.memoryUsed ?? 0, .diskFree: reading.resources?.diskFree ?? 0,
+                .descriptors: UInt64(reading.descriptors), .sockets: UInt64(connections.count),
+                .bytesWritten: reading.bytesWritten.beyond(bytesWritten),
+            ]))
+    }
+
+    /// Nil for a queue that another node leads.
+    private mutating func entry(_ queue: QueueActivity, elections: UInt64) -> Report.Entry? {
+        // What a copy has fetched on its way to being elected was counted by the leader before.
+        let before = queues[queue.group] ?? (elections == 0 ? queue.earlierTraffic : nil) ?? queue.traffic
+        if queue.earlierTraffic != nil { queues[queue.group] = queue.traffic }
+        guard queue.role != .follower else { return nil }
+        func more(_ count: (QueueTraffic) -> UInt64) -> UInt64 { count(queue.traffic).beyond(count(before)) }
+        func ended(_ reason: DeathReason) -> UInt64 { more { $0.endings.dropped[reason] + $0.endings.buried[reason] } }
+        return Report.Entry(
+            .queue(queue.group),
+            Readings([
+                .ready: UInt64(clamping: queue.ready), .unacknowledged: UInt64(clamping: queue.unacknowledged),
+                .consumers: UInt64(clamping: queue.consumers), .published: more(\.published),
+                .delivered: more(\.delivered), .acknowledged: more(\.acknowledged), .redelivered: more(\.redelivered),
+                .expired: ended(.expired), .rejected: ended(.rejected), .beyondLimit: ended(.maxlen),
+                .failedTooOften: ended(.deliveryLimit), .purged: more(\.endings.purged), .elections: elections,
+            ]))
+    }
+
+    private mutating func connectionEntries(_ reading: NodeReading) -> [Report.Entry] {
+        let before = connections
+        connections = [:]
+        return reading.loops.flatMap(\.connections).compactMap { now in
+            let name = now.endpoints.name
+            connections[name] = (now.received, now.sent)
+            let earlier = before[name] ?? (0, 0)
+            guard earlier != (now.received, now.sent) else { return nil }
+            return Report.Entry(
+                .connection(name),
+                Readings([
+                    .bytesReceived: now.received.beyond(earlier.received), .bytesSent: now.sent.beyond(earlier.sent),
+                ]))
+        }
+    }
+
+    private mutating func policyMarks(_ topology: Topology, at time: Int) -> [Mark] {
+        let now = Set(
+            topology.virtualHosts.flatMap {
+                topology.policies(.user, vhost: $0.name) + topology.policies(.operator, vhost: $0.name)
+            })
+        defer { policies = now }
+        guard let before = policies else { return [] }
+        let cleared = before.filter { topology.policy($0.kind, $0.name, vhost: $0.vhost) == nil }
+        return now.subtracting(before).map { Mark(.policySet, at: time, vhost: $0.vhost, name: $0.name) }
+            + cleared.map { Mark(.policyCleared, at: time, vhost: $0.vhost, name: $0.name) }
+    }
+}
+
+extension Mark {
+    /// Nil for an event that gets none.
+    fileprivate init?(_ event: JournalEvent, of observer: NodeID, at time: Int) {
+        switch event {
+        case .nodeSuspected(_, .neverHeard), .nodeSuspected(_, .newIncarnation): return nil
+        case .nodeSuspected(let node, _): self.init(.lost, at: time, node: node)
+        case .alarmRaised(let alarm): self.init(.alarmRaised, at: time, node: observer, name: alarm.rawValue)
+        case .alarmCleared(let alarm): self.init(.alarmCleared, at: time, node: observer, name: alarm.rawValue)
+        default: return nil
+        }
+    }
+}
+
+extension UInt64 {
+    /// By how much a count has grown; 0 where it has begun anew.
+    fileprivate func beyond(_ earlier: UInt64) -> UInt64 { self - Swift.min(self, earlier) }
+}

@@ -1,0 +1,68 @@
+import History
+
+/// A member of an answer that can have samples.
+struct SampledFigure: Sendable {
+    /// Which parameters ask for them: `lengths_age`, `lengths_incr` and so on.
+    enum Family: String, CaseIterable {
+        case lengths
+        case messageRates = "msg_rates"
+        case dataRates = "data_rates"
+        case nodeStatistics = "node_stats"
+    }
+
+    /// What an answer is about.
+    enum Owner: Sendable {
+        case cluster, queue, exchange, node, connection
+    }
+
+    var family: Family
+    /// The member that it is in; nil for the object itself.
+    var group: String?
+    var name: String
+    /// It is their sum.
+    var measures: [Measure]
+}
+
+extension SampledFigure.Owner {
+    var figures: [SampledFigure] {
+        func some(
+            _ family: SampledFigure.Family, in group: String? = nil, _ names: KeyValuePairs<String, [Measure]>
+        ) -> [SampledFigure] {
+            names.map { SampledFigure(family: family, group: group, name: $0.key, measures: $0.value) }
+        }
+        let lengths: KeyValuePairs<String, [Measure]> = [
+            "messages": [.ready, .unacknowledged], "messages_ready": [.ready],
+            "messages_unacknowledged": [.unacknowledged],
+        ]
+        let traffic = some(
+            .messageRates, in: "message_stats",
+            ["publish": [.published], "deliver_get": [.delivered], "ack": [.acknowledged], "redeliver": [.redelivered]])
+        switch self {
+        case .cluster:
+            return some(.lengths, in: "queue_totals", lengths) + traffic
+                + some(
+                    .messageRates, in: "message_stats",
+                    ["confirm": [.confirmed], "drop_unroutable": [.dropped], "return_unroutable": [.returned]])
+        case .queue:
+            return some(.lengths, lengths) + some(.lengths, ["consumers": [.consumers]]) + traffic
+                + some(
+                    .messageRates, in: "messages_ended",
+                    [
+                        "expired": [.expired], "rejected": [.rejected], "maxlen": [.beyondLimit],
+                        "delivery_limit": [.failedTooOften], "purged": [.purged],
+                    ])
+        case .exchange:
+            return some(
+                .messageRates, in: "message_stats",
+                ["publish_in": [.published], "publish_out": [.routed], "unroutable": [.unroutable]])
+        case .node:
+            return some(
+                .nodeStatistics,
+                [
+                    "mem_used": [.memoryUsed], "disk_free": [.diskFree], "fd_used": [.descriptors],
+                    "sockets_used": [.sockets], "io_write_bytes": [.bytesWritten],
+                ])
+        case .connection: return some(.dataRates, ["recv_oct": [.bytesReceived], "send_oct": [.bytesSent]])
+        }
+    }
+}

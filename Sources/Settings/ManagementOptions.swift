@@ -1,0 +1,7 @@
+/// What the management port allows and keeps, wherever it listens.
+package struct ManagementOptions: Hashable, Sendable {
+    /// `management.trusted_origins`: whose pages may ask for changes besides the node's own.
+    package var trustedOrigins: [String] = []
+    /// `management.history_memory`: most bytes of the cluster's history; 0 for none.
+    package var historyMemory = 64 << 20
+}

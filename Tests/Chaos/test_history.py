@@ -1,0 +1,86 @@
+"""The cluster's history as RabbitMQ's samples: the same at every node, and kept over a node's restart."""
+import json
+import urllib.parse
+
+from conftest import NODES, ask, connect, exchange, run, wait_for
+from test_chaos import leader
+
+RANGES = "&".join(f"{name}_age=600&{name}_incr=5" for name in ("lengths", "msg_rates", "data_rates", "node_stats"))
+
+
+def samples(node, path, *members):
+    """Of one figure, by their times; the newest first."""
+    found = ask(f"{path}?{RANGES}", node)
+    for member in members:
+        found = found.get(member, {})
+    return {one["timestamp"]: one["sample"] for one in found.get("samples", [])}
+
+
+def newest(node, path, *members):
+    return next(iter(samples(node, path, *members).values()), None)
+
+
+def publish(channel, count, key, to=""):
+    for _ in range(count):
+        channel.basic_publish(to, key, b"x" * 1000)
+
+
+def test_every_node_has_the_samples_of_all_that_there_is(queue):
+    connection = connect(3, client_properties={"connection_name": queue})
+    channel = connection.channel()
+    channel.confirm_delivery()
+    channel.exchange_declare(queue, "direct", auto_delete=True)
+    channel.queue_bind(queue, queue, "meant")
+    publish(channel, 30, "meant", queue)
+    publish(channel, 7, "mistyped", queue)
+    for _ in range(10):
+        channel.basic_ack(channel.basic_get(queue)[0].delivery_tag)
+    own = next(one["name"] for one in ask("connections") if one.get("user_provided_name") == queue)
+    expected = [
+        (f"queues/%2F/{queue}", ["messages_ready_details"], 20),
+        (f"queues/%2F/{queue}", ["message_stats", "publish_details"], 30),
+        (f"queues/%2F/{queue}", ["message_stats", "ack_details"], 10),
+        (f"exchanges/%2F/{queue}", ["message_stats", "publish_in_details"], 37),
+        (f"exchanges/%2F/{queue}", ["message_stats", "publish_out_details"], 30),
+        (f"exchanges/%2F/{queue}", ["message_stats", "unroutable_details"], 7),
+    ]
+    for node in NODES:
+        wait_for(
+            lambda node=node: all(newest(node, path, *members) == number for path, members, number in expected), 60,
+            f"the samples at node {node}")
+        assert newest(node, f"connections/{urllib.parse.quote(own)}", "recv_oct_details") > 37_000
+        assert newest(node, "overview", "queue_totals", "messages_details") >= 20
+        assert newest(node, "overview", "message_stats", "drop_unroutable_details") >= 7
+        assert all(one["mem_used_details"]["samples"][0]["sample"] > 0 for one in ask(f"nodes?{RANGES}", node))
+    page = ask(f"queues?page=1&name={queue}&columns=messages_details&{RANGES}")
+    assert [list(item) for item in page["items"]] == [["messages_details"]]
+    assert page["items"][0]["messages_details"]["samples"][0]["sample"] == 20
+    assert "samples" not in ask(f"queues/%2F/{queue}?lengths_age=0&lengths_incr=soon")["messages_details"]
+    connection.close()
+
+
+def test_a_leader_that_was_killed_gathers_what_it_had_and_what_it_missed(queue):
+    path, figure = f"queues/%2F/{queue}", ("message_stats", "publish_details")
+    lost = leader(queue)
+    other = lost % 3 + 1
+    connection = connect(other)
+    channel = connection.channel()
+    channel.confirm_delivery()
+    publish(channel, 25, queue)
+    wait_for(lambda: newest(other, path, *figure) == 25, 60, "the first samples")
+    policy = {"pattern": f"^{queue}$", "definition": {"max-length": 1000}}
+    assert exchange(other, f"policies/%2F/{queue}", json.dumps(policy).encode(), "PUT")[0] == 201
+    run("Chaos/kill-node", lost)
+    publish(channel, 15, queue)
+    wait_for(lambda: newest(other, path, *figure) == 40, 60, "the next leader's samples")
+    before = samples(other, path, *figure)
+    run("Cluster/up")
+
+    def kinds():
+        return {mark["kind"] for mark in ask(f"warren/marks?age=600&vhost=%2F&queue={queue}", lost)}
+
+    wait_for(lambda: before.items() <= samples(lost, path, *figure).items(), 60, "the gathered samples")
+    wait_for(lambda: kinds() >= {"election", "restart", "policy"}, 60, "the marks")
+    assert newest(lost, path, *figure) == 40
+    assert exchange(other, f"policies/%2F/{queue}", method="DELETE")[0] == 204
+    connection.close()
