@@ -20,10 +20,12 @@ package struct ClusterHistory: Sendable {
     /// Bytes that they take.
     package private(set) var size = 0
     /// The times that it knows of; nil before the first interval has ended.
-    package private(set) var times: ClosedRange<Int>?
+    package var times: ClosedRange<Int>? { lastClose.map { began...$0 } }
     /// Oldest first.
     package private(set) var marks: [Mark] = []
 
+    private var began = Int.max
+    private var lastClose: Int?
     private var series: [Subject: Series] = [:]
     /// Of the interval that has not ended.
     private var open: [Subject: Report.Entry] = [:]
@@ -55,21 +57,23 @@ package struct ClusterHistory: Sendable {
     /// history begins anew.
     package mutating func close(at time: Int) {
         guard ClusterHistory.interval...Series.lastTime ~= time else { return }
-        if let times, time <= times.upperBound {
-            guard time < times.upperBound - 60 else { return }
+        if let lastClose, time <= lastClose {
+            guard time < lastClose - 60 else { return }
             self = ClusterHistory(limit: limit)
         }
-        times = min(times?.lowerBound ?? time, time - ClusterHistory.interval)...time
+        // What came while this node stood still belongs to all of that time.
+        let start = lastClose ?? time - ClusterHistory.interval
+        (began, lastClose) = (min(began, start), time)
         var cluster = open.removeValue(forKey: .cluster) ?? Report.Entry(.cluster, Readings())
-        for entry in open.values { append(entry, at: time) }
+        for entry in open.values { append(entry, from: start, to: time) }
         open = [:]
         (cluster.readings[.ready], cluster.readings[.unacknowledged]) = held
-        append(cluster, at: time)
+        append(cluster, from: start, to: time)
         marks.removeAll { $0.time < time - ClusterHistory.span }
         keepWithinLimit()
     }
 
-    private mutating func append(_ entry: Report.Entry, at time: Int) {
+    private mutating func append(_ entry: Report.Entry, from start: Int, to time: Int) {
         let known = series[entry.subject].map { (end: $0.end, readings: $0.last) }
         guard known != nil || size < limit, time > known?.end ?? 0 else { return }
         // A node without a point was not there.
@@ -77,7 +81,7 @@ package struct ClusterHistory: Sendable {
         guard isNode || entry.readings.hasCounts || !entry.readings.hasSameLevels(as: known?.readings ?? Readings())
         else { return }
         change(entry.subject) { [allowance] series in
-            series.append(Point(start: time - ClusterHistory.interval, end: time, entry.readings), allowance: allowance)
+            series.append(Point(start: start, end: time, entry.readings), allowance: allowance)
             series.lostKey = entry.lostKey ?? series.lostKey
         }
     }
@@ -170,8 +174,5 @@ package struct ClusterHistory: Sendable {
     }
 
     /// All parts of a history that began at `time` are adopted.
-    package mutating func reach(backTo time: Int) {
-        guard let times, 0..<times.lowerBound ~= time else { return }
-        self.times = time...times.upperBound
-    }
+    package mutating func reach(backTo time: Int) { began = min(began, max(time, 0)) }
 }

@@ -84,3 +84,15 @@ def test_a_leader_that_was_killed_gathers_what_it_had_and_what_it_missed(queue):
     assert newest(lost, path, *figure) == 40
     assert exchange(other, f"policies/%2F/{queue}", method="DELETE")[0] == 204
     connection.close()
+
+
+def test_a_node_that_stood_still_goes_on(queue):
+    path, figure = f"queues/%2F/{queue}", ("message_stats", "publish_details")
+    # Across a report, and longer than it waits for their answers.
+    run("Chaos/pause-node", 1, "--for", 8)
+    connection = connect(1)
+    channel = connection.channel()
+    channel.confirm_delivery()
+    publish(channel, 3, queue)
+    wait_for(lambda: newest(1, path, *figure) == 3, 60, "samples behind the pause")
+    connection.close()

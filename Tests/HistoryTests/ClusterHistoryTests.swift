@@ -151,4 +151,11 @@ import Testing
         }
         #expect(refused > 0)
     }
+
+    @Test mutating func aNodeThatStoodStillShowsNoPeak() {
+        pass()
+        now += 55
+        pass(.init(queue, Readings([.published: 600])))
+        #expect(history[queue].points.rate(of: .published, at: now) == 10)
+    }
 }

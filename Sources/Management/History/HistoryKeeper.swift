@@ -43,12 +43,14 @@ actor HistoryKeeper {
             let sender = history.times.map {
                 ReportQuestion.Sender(node: reading.node.rawValue, began: $0.lowerBound, size: history.size)
             }
-            _ = try await view.askAll(ReportQuestion(report: Data(shared.encoded), sender: sender))
+            // After this process has stood still, time limits are over: the next round is like any other.
+            _ = try? await view.askAll(ReportQuestion(report: Data(shared.encoded), sender: sender))
             let patience = HistoryKeeper.reportPatience
             try await Task.sleep(for: .milliseconds(min(end + patience - now(), patience)))
+            // First, or a node that has just started would note that the queues at rest hold nothing.
+            await gather(view)
             forgetWhatIsGone(reading)
             history.close(at: end / 1_000)
-            try await gather(view)
         }
     }
 
@@ -74,13 +76,14 @@ actor HistoryKeeper {
     }
 
     /// Where a part does not come, the elder's next report has it tried again.
-    private func gather(_ view: NodeView) async throws {
+    private func gather(_ view: NodeView) async {
         defer { elder = nil }
-        guard let elder, elder.began < history.times?.lowerBound ?? 0 else { return }
+        guard let elder, elder.began < history.times?.lowerBound ?? .max else { return }
         let parts = min(max(elder.size, 0), history.limit) / HistoryKeeper.partSize + 1
         for part in 0..<parts {
             let question = HistoryPartQuestion(part: part, parts: parts)
-            guard let answer = try await view.ask(NodeID(rawValue: elder.node), question, within: .milliseconds(1_800)),
+            guard
+                let answer = try? await view.ask(NodeID(rawValue: elder.node), question, within: .milliseconds(1_800)),
                 let extract = try? Extract(decoding: Bytes([UInt8](answer)))
             else { return }
             history.adopt(extract)
