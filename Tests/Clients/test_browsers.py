@@ -151,8 +151,8 @@ def test_the_console_behind_a_proxy_that_gives_the_node_another_name(tmp_path, b
         field = "form[aria-label='New queue'] [name=name]"
         wait(browser, lambda: browser.find_elements(By.CSS_SELECTOR, field))
         browser.find_element(By.CSS_SELECTOR, field).send_keys(queue + "\n")
-        notice = browser.find_element(By.ID, "notice")
-        return wait(browser, lambda: notice.text)
+        answer = browser.find_element(By.CSS_SELECTOR, "form[aria-label='New queue'] output")
+        return wait(browser, lambda: answer.text)
 
     try:
         assert "management.trusted_origins" in declare("other.test", "refused")
@@ -166,16 +166,16 @@ EVENTS = """
 const [done] = arguments
 const at = (milliseconds, observer, event, more) =>
   ({ microseconds: 1e15 + milliseconds * 1000, observer, event, ...more })
-const led = (milliseconds, observer, group, term) => [
-  at(milliseconds, observer, "elected", { group, term }), at(milliseconds + 2, observer, "committed", { group, term })]
-import(location.origin + "/console/events.js").then(module => done(module.failovers([
+const led = (milliseconds, observer, group, node, reason, gap) =>
+  at(milliseconds, observer, "elected", { group, node, reason, gap_microseconds: gap * 1000 })
+import(location.origin + "/console/failovers.js").then(module => done([...module.failoverTable([
   at(-9000, "b", "node_suspected", { node: "c", reason: "never_heard" }),
   at(0, "b", "node_suspected", { node: "a", reason: "link_reset" }),
-  ...led(20, "b", 1, 2), ...led(30, "c", 2, 2), ...led(56, "c", 3, 2),
+  led(22, "b", 1, "a", "lost", 22), led(32, "c", 2, "a", "lost", 32), led(58, "c", 3, "a", "lost", 58),
+  led(70, "b", 0, "a", "lost", 70),
   // The node is back and takes its queues again, and one that it did not lead.
-  at(11999, "b", "stepped_down", { group: 1, term: 2 }), ...led(12000, "a", 1, 3),
-  ...led(13000, "a", 4, 3), at(13001, "c", "stepped_down", { group: 4, term: 2 }),
-], 5).querySelector("tbody").textContent))
+  led(12000, "a", 1, "b", "stepped_down", 3), led(13000, "a", 4, "c", "stepped_down", 90),
+], 5).querySelectorAll("td")].map(cell => cell.textContent)))
 """
 
 
@@ -188,10 +188,10 @@ def log_in(browser, node):
 
 
 def save(browser, form, **values):
-    """Fills in some fields and sends the form; the notice that comes of it."""
+    """Fills in some fields and sends the form; its answer."""
     element = browser.find_element(By.CSS_SELECTOR, f"form[aria-label='{form}']")
-    notice = browser.find_element(By.ID, "notice")
-    browser.execute_script("arguments[0].textContent = ''", notice)
+    answer = element.find_element(By.TAG_NAME, "output")
+    browser.execute_script("arguments[0].textContent = ''", answer)
     for name, value in values.items():
         field = element.find_element(By.NAME, name)
         if value is True:
@@ -200,7 +200,7 @@ def save(browser, form, **values):
             field.clear()
             field.send_keys(value)
     element.find_element(By.CSS_SELECTOR, "button.main").click()
-    return wait(browser, lambda: notice.text)
+    return wait(browser, lambda: answer.text)
 
 
 def edit(browser, what, form, field, shown):
@@ -236,6 +236,8 @@ def test_forms_keep_what_nobody_changed(tmp_path, browser):
         assert [permissions[kind] for kind in ("configure", "write", "read")] == ["", "^c", "^b"]
         save(browser, "Virtual host", name="shop")
         assert node.get("vhosts/shop")[1]["description"] == "of the shop"
+        browser.execute_script("location.hash = '#/policies'")
+        wait(browser, lambda: browser.find_elements(By.CSS_SELECTOR, "button[aria-label='Edit policy cap']"))
         edit(browser, "policy cap", "Policy", "pattern", "^q")
         save(browser, "Policy", pattern="^r")
         assert node.get("policies/%2F/cap")[1] == {**policy, "pattern": "^r", "vhost": "/", "name": "cap"}
@@ -249,6 +251,6 @@ def test_a_failover_lasts_until_queues_are_led_again(tmp_path, browser):
     try:
         browser.get(f"http://127.0.0.1:{node.http}/")
         row = browser.execute_async_script(EVENTS)
-        assert row.count("link") == 1 and "3" + "32 ms" + "58 ms" in row and "12" not in row and " s" not in row
+        assert row[1:] == ["3", "32 ms", "58 ms", "70 ms", "a", "its link was lost"]
     finally:
         node.stop()

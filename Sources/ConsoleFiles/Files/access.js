@@ -1,93 +1,103 @@
-// Users, virtual hosts, permissions and policies.
+// Users, their permissions, and virtual hosts.
 
-import { find, get, put, remove } from "./api.js"
-import { act, edit, editor, isAdministrator, live } from "./console.js"
-import { check, choice, field, h, parsed, path, table } from "./page.js"
+import { find, get, path, put, remove } from "./api.js"
+import { h } from "./dom.js"
+import { number } from "./format.js"
+import { action, check, edit, editor, field, hostField, named, prefill } from "./forms.js"
+import { list } from "./lists.js"
+import { column, figure } from "./page.js"
+import { isAdministrator } from "./session.js"
 
-/// Tags that mean something here; applications may have others of their own.
+/** Tags that mean something here; applications may have others of their own. */
 const tags = ["administrator", "monitoring", "policymaker", "management"]
 
-const deletion = (what, name, path, text) => h("button", { type: "button", class: "danger", key: "delete" + path, "aria-label": `Delete ${what} ${name}`,
-  onclick: () => confirm(`Delete ${what} ${name}?`) && act(() => remove(path), text) }, "Delete")
-
-const people = () => [
-  h("h2", null, "Users"),
-  live(() => get("users"), users => table("Users", [
-    { title: "User", value: user => user.name },
-    { title: "Tags", value: user => user.tags.join(", ") },
-    { title: "Password", value: user => user.password_hash ? "yes" : "none" },
-    { title: "", value: user => edit("user", user.name, "User", { name: user.name }) },
-    { title: "", value: user => deletion("user", user.name, "users/" + path(user.name), "The user is deleted.") },
-  ], users), 5000),
-  editor("User", "Save user", ["name"], [
-    field("Name", "name", { required: true }),
-    field("Password", "password", { type: "password", autocomplete: "new-password", placeholder: "as it is" }),
-    tags.map(tag => check(tag, tag)),
-  ], async ({ name }) => {
-    const user = await find("users/" + path(name))
-    return user && Object.fromEntries(tags.map(tag => [tag, user.tags.includes(tag)]))
-  }, async values => {
-    const user = await find("users/" + path(values.name))
-    if (!user && !values.password) throw new Error("A new user needs a password.")
-    const others = (user?.tags ?? []).filter(tag => !tags.includes(tag))
-    const secret = values.password ? { password: values.password } : { password_hash: user.password_hash, hashing_algorithm: user.hashing_algorithm }
-    await put("users/" + path(values.name), { ...secret, tags: [...tags.filter(tag => values[tag]), ...others] })
-    return `User ${values.name} is there.`
-  }),
-  h("h2", null, "Permissions"),
-  live(() => get("permissions"), permissions => table("Regular expressions of names", [
-    { title: "User", value: one => one.user }, { title: "Virtual host", value: one => one.vhost },
-    { title: "Configure", value: one => h("code", null, one.configure) }, { title: "Write", value: one => h("code", null, one.write) },
-    { title: "Read", value: one => h("code", null, one.read) },
-    { title: "", value: one => edit("permissions of", `${one.user} in ${one.vhost}`, "Permissions", { user: one.user, vhost: one.vhost }) },
-    { title: "", value: one => deletion("permissions of", one.user, "permissions/" + path(one.vhost, one.user), "The permissions are taken back.") },
-  ], permissions), 5000),
-  editor("Permissions", "Save permissions", ["user", "vhost"], [
-    field("User", "user", { required: true }), field("Virtual host", "vhost", { value: "/", required: true }),
-    field("Configure", "configure", { value: ".*" }), field("Write", "write", { value: ".*" }), field("Read", "read", { value: ".*" }),
-  ], ({ user, vhost }) => find("permissions/" + path(vhost, user)), async ({ user, vhost, ...rights }) => {
-    await put("permissions/" + path(vhost, user), rights)
-    return `${user} may enter ${vhost}.`
-  }),
+/**
+ * @param {string} what @param {HTMLFormElement} form @param {Record<string, string>} keys
+ * @param {string} own its path @param {string} done
+ */
+const changes = (what, form, keys, own, done) => [
+  edit(what, form, keys), " ",
+  action("Delete", () => remove(own), done, { question: `Delete ${what}?`, label: "Delete " + what }),
 ]
 
-export default function page() {
+/** @param {HTMLFormElement} rights gets the name of a new user, who is of no use without any */
+const userForm = rights => editor("User", "Save user", ["name"], [
+  field("Name", "name", { required: true }),
+  field("Password", "password", { type: "password", autocomplete: "new-password", placeholder: "as it is" }),
+  tags.map(tag => check(tag, tag)),
+], async ({ name }) => {
+  const user = await find("users/" + path(name))
+  return user && Object.fromEntries(tags.map(tag => [tag, user.tags.includes(tag)]))
+}, async values => {
+  const { name, password } = values, user = await find("users/" + path(name))
+  if (!user && !password) throw new Error("A new user needs a password.")
+  const others = (user?.tags ?? []).filter((/** @type {string} */ tag) => !tags.includes(tag))
+  const secret = password ? { password }
+    : { password_hash: user.password_hash, hashing_algorithm: user.hashing_algorithm }
+  await put("users/" + path(name), { ...secret, tags: [...tags.filter(tag => values[tag]), ...others] })
+  if (!user) prefill(rights, { user: name })
+  return `User ${name} is there.`
+})
+
+const rightsForm = () => editor("Permissions", "Save permissions", ["user", "vhost"], [
+  named("User", "user", "users"), hostField(), field("Configure", "configure", { value: ".*" }),
+  field("Write", "write", { value: ".*" }), field("Read", "read", { value: ".*" }),
+], ({ user, vhost }) => find("permissions/" + path(vhost, user)), async ({ user, vhost, ...rights }) => {
+  await put("permissions/" + path(vhost, user), rights)
+  return `${user} may enter ${vhost}.`
+})
+
+function people() {
+  const rights = rightsForm(), user = userForm(rights)
+  /** @param {string} text */
+  const expression = text => h("code", null, text)
+  return [
+    h("h2", null, "Users"),
+    list({
+      label: "Users", id: "users.", source: () => get("users"), key: one => one.name, interval: 5000,
+      texts: one => [one.name, ...one.tags],
+      columns: [
+        { ...column("User", "name"), kind: "name" }, { ...column("Tags", "tags", all => all.join(", ")), kind: "name" },
+        { title: "Password", value: one => one.password_hash ? "yes" : "none" },
+        { title: "", value: ({ name }) =>
+          changes("user " + name, user, { name }, "users/" + path(name), "The user is deleted.") },
+      ],
+    }), user,
+    h("h2", null, "Permissions"), h("p", { class: "faint" }, "Regular expressions of the names that a user may use."),
+    list({
+      label: "Permissions", id: "permissions.", source: () => get("permissions"), sort: "user", hasHosts: true,
+      key: one => [one.user, one.vhost], texts: one => [one.user], interval: 5000,
+      columns: [
+        { ...column("User", "user"), kind: "name" }, column("Virtual host", "vhost"),
+        column("Configure", "configure", expression), column("Write", "write", expression),
+        column("Read", "read", expression),
+        { title: "", value: ({ user, vhost }) => changes(`permissions of ${user} in ${vhost}`, rights, { user, vhost },
+          "permissions/" + path(vhost, user), "The permissions are taken back.") },
+      ],
+    }), rights,
+  ]
+}
+
+export function accessPage() {
+  const host = isAdministrator() && editor("Virtual host", "Save virtual host", ["name"], [
+    field("Name", "name", { required: true }), field("Description", "description"),
+  ], ({ name }) => find("vhosts/" + path(name)), async ({ name, description }) => {
+    await put("vhosts/" + path(name), { description })
+    return `Virtual host ${name} is there.`
+  })
   return [
     h("h1", null, "Access"),
     isAdministrator() ? people() : h("p", { class: "faint" }, "Administrators see users and permissions here."),
     h("h2", null, "Virtual hosts"),
-    live(() => get("vhosts"), hosts => table("Virtual hosts", [
-      { title: "Name", value: host => host.name }, { title: "Description", value: host => host.description },
-      { title: "Default queue type", value: host => host.default_queue_type },
-      { title: "Messages", number: true, value: host => host.messages },
-      { title: "", value: host => isAdministrator() && deletion("virtual host", host.name, "vhosts/" + path(host.name), "The virtual host is deleted with all that was in it.") },
-    ], hosts), 5000),
-    isAdministrator() && editor("Virtual host", "Save virtual host", ["name"], [
-      field("Name", "name", { required: true }), field("Description", "description"),
-    ], ({ name }) => find("vhosts/" + path(name)), async values => {
-      await put("vhosts/" + path(values.name), { description: values.description })
-      return `Virtual host ${values.name} is there.`
-    }),
-    h("h2", null, "Policies"),
-    live(() => get("policies"), policies => table("Policies", [
-      { title: "Name", value: one => one.name }, { title: "Virtual host", value: one => one.vhost },
-      { title: "Pattern", value: one => h("code", null, one.pattern) }, { title: "Applies to", value: one => one["apply-to"] },
-      { title: "Priority", number: true, value: one => one.priority },
-      { title: "Definition", long: true, value: one => h("code", null, JSON.stringify(one.definition)) },
-      { title: "", value: one => edit("policy", one.name, "Policy", { name: one.name, vhost: one.vhost }) },
-      { title: "", value: one => deletion("policy", one.name, "policies/" + path(one.vhost, one.name), "The policy is deleted.") },
-    ], policies), 5000),
-    editor("Policy", "Save policy", ["name", "vhost"], [
-      field("Name", "name", { required: true }), field("Virtual host", "vhost", { value: "/", required: true }),
-      field("Pattern", "pattern", { required: true, placeholder: "^orders\\." }),
-      choice("Applies to", "scope", ["all", "queues", "quorum_queues", "classic_queues", "streams", "exchanges"]), field("Priority", "priority", { type: "number", value: 0 }),
-      field("Definition as JSON", "definition", { required: true, placeholder: '{"max-length": 1000}' }),
-    ], async ({ name, vhost }) => {
-      const policy = await find("policies/" + path(vhost, name))
-      return policy && { ...policy, scope: policy["apply-to"], definition: JSON.stringify(policy.definition) }
-    }, async values => {
-      await put("policies/" + path(values.vhost, values.name), { pattern: values.pattern, "apply-to": values.scope, priority: Number(values.priority), definition: parsed(values.definition) })
-      return `Policy ${values.name} holds.`
-    }),
+    list({
+      label: "Virtual hosts", id: "hosts.", source: () => get("vhosts"), key: one => one.name, interval: 5000,
+      texts: one => [one.name, one.description],
+      columns: [
+        { ...column("Name", "name"), kind: "name" }, figure("Messages", "messages", number),
+        { ...column("Description", "description"), kind: "long" }, column("Default queue type", "default_queue_type"),
+        { title: "", value: ({ name }) => host && changes("virtual host " + name, host, { name },
+          "vhosts/" + path(name), "The virtual host is deleted with all that was in it.") },
+      ],
+    }), host,
   ]
 }

@@ -1,65 +1,132 @@
 // The management API with the user's name and password, which stay in this tab.
 
-const stored = sessionStorage.getItem("authorization")
-let authorization = stored
+/**
+ * An object of the API's JSON.
+ * @typedef {Record<string, any>} Item
+ */
+
+let authorization = sessionStorage.getItem("authorization")
+/** Milliseconds that the node's clock is ahead of the browser's. */
+let clockError = 0
 
 export class Refusal extends Error {
-  constructor(status, reason, answer) { super(reason); Object.assign(this, { status, answer }) }
+  /** @param {number} status 0 when no answer came @param {string} reason @param {Item} [answer] */
+  constructor(status, reason, answer) {
+    super(reason)
+    this.status = status
+    this.answer = answer
+  }
 }
 
-export const isLoggedIn = () => authorization != null
+/**
+ * The status with which the API refused; undefined for other errors.
+ * @param {unknown} error
+ */
+export const statusOf = error => error instanceof Refusal ? error.status : undefined
+
+/** The header that says who asks; null before the login. */
+export const credentials = () => authorization
+
+/** Milliseconds since 1970, by the node's clock. */
+export const now = () => Date.now() + clockError
+
+/**
+ * UTF-8 with a character for each byte, as headers take it.
+ * @param {string} text
+ */
+const octets = text => String.fromCharCode(...new TextEncoder().encode(text))
+
+/** @param {string} name @param {string} password */
+export const basic = (name, password) => "Basic " + btoa(octets(name + ":" + password))
 
 export function logOut() {
   authorization = null
   sessionStorage.removeItem("authorization")
 }
 
-/// Throws a Refusal when they are wrong.
-export async function logIn(name, password) {
-  const bytes = new TextEncoder().encode(name + ":" + password)
-  authorization = "Basic " + btoa(String.fromCharCode(...bytes))
-  try {
-    const user = await get("whoami")
-    sessionStorage.setItem("authorization", authorization)
-    return user
-  } catch (error) {
-    authorization = null
-    throw error
-  }
+/**
+ * Keeps credentials once they have proved good, and throws when they have not.
+ * @param {string} offered
+ * @param {(answer: any) => boolean} [isGood] judges what the API has at the `proof`
+ */
+export async function logIn(offered, proof = "whoami", isGood = () => true) {
+  const answer = JSON.parse(await request("GET", proof, { headers: { authorization: offered } }))
+  if (!isGood(answer)) throw new Refusal(401, "Login failed")
+  authorization = offered
+  sessionStorage.setItem("authorization", offered)
 }
 
-async function ask(method, path, body) {
-  const headers = { authorization }
-  if (body !== undefined) headers["content-type"] = "application/json"
-  let answer
+/**
+ * The text of an answer.
+ * @param {string} method @param {string} path
+ * @param {{body?: BodyInit, headers?: Record<string, string>, seconds?: number}} options
+ */
+export async function request(method, path, { body, headers, seconds = 15 } = {}) {
+  const patience = new AbortController()
+  const timer = setTimeout(() => patience.abort(), seconds * 1000)
+  let answer, text
   try {
     answer = await fetch("api/" + path, {
-      method, headers, credentials: "omit", cache: "no-store", body: body === undefined ? undefined : JSON.stringify(body),
-      signal: AbortSignal.timeout(15000),
+      method, body, credentials: "omit", cache: "no-store", signal: patience.signal,
+      headers: { authorization: authorization ?? "", ...body && { "content-type": "application/json" }, ...headers },
     })
+    text = await answer.text()
   } catch {
-    throw new Refusal(0, "this node does not answer")
+    throw new Refusal(0, "This node does not answer.")
+  } finally {
+    clearTimeout(timer)
   }
-  const text = await answer.text()
-  let value = null
-  try { value = text ? JSON.parse(text) : null } catch { /* no JSON: the status says enough */ }
-  if (answer.ok) return value
+  // The header has whole seconds, and is of when the answer began.
+  const difference = Date.parse(answer.headers.get("date") ?? "") - Date.now()
+  clockError = Math.abs(difference) > 5000 ? difference : 0
+  if (answer.ok) return text
+  let value
+  try { value = JSON.parse(text) } catch { /* no JSON: the status says enough */ }
   // The password has changed, or the user is gone.
-  if (answer.status === 401 && value?.reason === "Login failed") logOut()
-  throw new Refusal(answer.status, value?.reason ?? answer.statusText, value)
+  if (answer.status === 401 && value?.reason === "Login failed" && !headers?.authorization) logOut()
+  throw new Refusal(answer.status, value?.reason ?? (answer.statusText || `status ${answer.status}`), value)
 }
 
+/** @param {string} method @param {string} path @param {object} [body] @returns {Promise<any>} */
+const ask = async (method, path, body) =>
+  JSON.parse(await request(method, path, { body: body && JSON.stringify(body) }) || "null")
+
+/** @param {string} path */
 export const get = path => ask("GET", path)
-/// A health check's answer, whatever it says.
+/** @param {string} path @param {object} body */
+export const put = (path, body) => ask("PUT", path, body)
+/** @param {string} path @param {object} body */
+export const post = (path, body = {}) => ask("POST", path, body)
+/** @param {string} path @param {string} [reason] what a client is told whose connection it is */
+export const remove = (path, reason) =>
+  request("DELETE", path, { headers: reason ? { "x-reason": octets(reason) } : {} })
+
+/**
+ * A health check's answer, whatever it says.
+ * @param {string} path
+ */
 export const checkHealth = path => get("health/checks/" + path).catch(error => {
   if (error.answer?.status === "failed") return error.answer
   throw error
 })
-/// What is at a path of the API; null where there is nothing.
+
+/**
+ * What is at a path of the API; null where there is nothing.
+ * @param {string} path
+ */
 export const find = path => get(path).catch(error => {
   if (error.status === 404) return null
   throw error
 })
-export const put = (path, body = {}) => ask("PUT", path, body)
-export const post = (path, body = {}) => ask("POST", path, body)
-export const remove = (path, body) => ask("DELETE", path, body)
+
+/**
+ * Names as parts of a path.
+ * @param {string[]} parts
+ */
+export const path = (...parts) => parts.map(encodeURIComponent).join("/")
+
+/**
+ * The names of what a list of the API has.
+ * @param {string} path @returns {Promise<string[]>}
+ */
+export const names = async path => (await get(path + "?columns=name")).map((/** @type {Item} */ one) => one.name)

@@ -1,38 +1,100 @@
-// Connections and channels of all nodes.
+// Connections and channels of all nodes, and one connection with what it does.
 
-import { get, remove } from "./api.js"
-import { act, live } from "./console.js"
-import { bytes, h, number, table } from "./page.js"
+import { find, get, path, remove } from "./api.js"
+import { consumerList } from "./consumers.js"
+import { h } from "./dom.js"
+import { bytes, moment, number, yesOrNo } from "./format.js"
+import { action, field, form, jump, tell } from "./forms.js"
+import { charts } from "./history.js"
+import { list } from "./lists.js"
+import { whileThere } from "./live.js"
+import { cards, column, connectionLink, facts, figure, heading, link, nodeLink, settings } from "./page.js"
+import { isAdministrator, session } from "./session.js"
+/** @typedef {import("./api.js").Item} Item */
 
-export default function page() {
+/** @param {string} text */
+const state = text => h("span", { class: text.startsWith("block") && "warn" }, text)
+
+/**
+ * Clients of several nodes may have the same addresses.
+ * @param {Item} one
+ */
+const key = one => [one.node, one.name]
+
+/** The API filters by addresses alone, and people know their clients by other names: so the page has them all. */
+async function connections() {
+  /** @type {Item[]} */
+  const all = await get("connections?columns=name,user_provided_name,peer_host,peer_port,node,user,vhost,state,ssl,"
+    + "channels,recv_oct,send_oct")
+  return all.map(one => ({ ...one, title: one.user_provided_name ?? one.name }))
+}
+
+/** @param {() => Promise<Item[]>} source */
+const channelList = source => list({
+  label: "Channels", id: "channels.", source, key, hasHosts: true, interval: 5000,
+  texts: one => [one.name, one.user, one.node],
+  columns: [
+    { title: "Channel", kind: "name", sort: "name",
+      value: one => link(one.name, "clients", one.connection_details.name) },
+    figure("Unacked", "messages_unacknowledged", number), figure("Prefetch", "prefetch_count", count => count || "any"),
+    figure("Consumers", "consumer_count", number), figure("Unconfirmed", "messages_unconfirmed", number),
+    figure("Published", "message_stats.publish", number), figure("Delivered", "message_stats.deliver_get", number),
+    column("Confirms", "confirm", yesOrNo), column("User", "user"), column("Node", "node"),
+  ],
+})
+
+export const clientsPage = () => [
+  h("h1", null, "Clients"),
+  list({
+    label: "Connections", source: connections, sort: "title", key, hasHosts: true, interval: 3000, size: 25,
+    texts: one => [one.title, one.name, one.user, one.node],
+    columns: [
+      { title: "Connection", kind: "name", sort: "title", value: one => connectionLink(one.name, one.title) },
+      column("State", "state", state), column("User", "user"),
+      { title: "From", sort: "name", value: one => `${one.peer_host}:${one.peer_port}` },
+      column("Node", "node"), column("Virtual host", "vhost"), column("TLS", "ssl", yesOrNo),
+      figure("Channels", "channels", number), figure("Received", "recv_oct", bytes), figure("Sent", "send_oct", bytes),
+      { title: "", value: one => (isAdministrator() || one.user === session.user.name) && action(
+        "Close", () => remove("connections/" + path(one.name)), "The connection is closed.",
+        { question: `Close ${one.title}?`, label: "Close " + one.title }) },
+    ],
+  }),
+  h("h2", null, "Channels"), channelList(() => get("channels")),
+]
+
+/** @param {string} name */
+export function connectionPage(name) {
+  const own = "connections/" + path(name)
+  const top = heading(name, "connection")
+  const closing = form("Close the connection", "Close", field("Reason, which the client is told", "reason"),
+    async ({ reason }) => {
+      await remove(own, reason)
+      tell("The connection is closed.")
+    })
+  const consumers = async () => /** @type {Item[]} */ (await get("consumers"))
+    .filter(one => one.channel_details.connection_name === name)
+  const actions = h("p", { class: "actions" }, jump("Close", closing))
   return [
-    h("h1", null, "Clients"),
-    live(() => get("connections?page=1&page_size=200"), page => table(`${number(page.total_count)} connections`, [
-      { title: "Connection", value: one => one.user_provided_name ?? one.name },
-      { title: "From", value: one => `${one.peer_host}:${one.peer_port}` },
-      { title: "Node", value: one => one.node },
-      { title: "User", value: one => one.user },
-      { title: "Virtual host", value: one => one.vhost },
-      { title: "State", value: one => h("span", { class: one.state === "blocked" ? "warn" : null }, one.state) },
-      { title: "TLS", value: one => one.ssl ? "yes" : "no" },
-      { title: "Channels", number: true, value: one => number(one.channels) },
-      { title: "Received", number: true, value: one => bytes(one.recv_oct) },
-      { title: "Sent", number: true, value: one => bytes(one.send_oct) },
-      { title: "", value: one => h("button", { type: "button", class: "danger", key: "close" + one.name, "aria-label": "Close " + one.name,
-        onclick: () => confirm(`Close ${one.name}?`) && act(() => remove("connections/" + encodeURIComponent(one.name)), "The connection is closed.") }, "Close") },
-    ], page.items)),
-    h("h2", null, "Channels"),
-    live(() => get("channels?page=1&page_size=200"), page => table(`${number(page.total_count)} channels`, [
-      { title: "Channel", value: one => one.name },
-      { title: "Node", value: one => one.node },
-      { title: "User", value: one => one.user },
-      { title: "Confirms", value: one => one.confirm ? "yes" : "no" },
-      { title: "Prefetch", number: true, value: one => one.prefetch_count || "any" },
-      { title: "Consumers", number: true, value: one => number(one.consumer_count) },
-      { title: "Unacked", number: true, value: one => number(one.messages_unacknowledged) },
-      { title: "Unconfirmed", number: true, value: one => number(one.messages_unconfirmed) },
-      { title: "Published", number: true, value: one => number(one.message_stats.publish) },
-      { title: "Delivered", number: true, value: one => number(one.message_stats.deliver_get) },
-    ], page.items)),
+    top,
+    whileThere(() => find(own), one => {
+      const title = top.querySelector("h1")
+      if (title && one.user_provided_name && title.textContent === name) title.textContent = one.user_provided_name
+      const { capabilities, ...properties } = one.client_properties
+      return [
+        cards(
+          ["State", state(one.state), "connected since " + moment(one.connected_at)],
+          ["Channels", number(one.channels)], ["Received", bytes(one.recv_oct)], ["Sent", bytes(one.send_oct)]),
+        facts(
+          ["Addresses", one.name], ["User", one.user], ["Virtual host", one.vhost], ["Node", nodeLink(one.node)],
+          ["TLS", yesOrNo(one.ssl)], ["Heartbeat", one.timeout ? one.timeout + " s" : "none"],
+          ["Client", settings(properties)]),
+      ]
+    }, () => ["This connection has ended. ", link("All clients", "clients")],
+    actions,
+    charts(own, [
+      { title: "Data", unit: "bytes/s", samples: "data_rates", lines: { Received: "recv_oct", Sent: "send_oct" } }]),
+    h("h2", null, "Consumers"), consumerList(consumers, "queue"),
+    h("h2", null, "Channels"), channelList(async () => await find(own + "/channels") ?? []),
+    h("h2", null, "Close"), closing),
   ]
 }

@@ -1,39 +1,110 @@
-// The nodes with their resources, and how well they hear each other.
+// The nodes with their resources and how well they hear each other, and one of them over time.
 
-import { get } from "./api.js"
-import { live } from "./console.js"
-import { bytes, duration, h, nodeState, nodeTroubles, number, table } from "./page.js"
+import { path } from "./api.js"
+import { h } from "./dom.js"
+import { bytes, duration, number } from "./format.js"
+import { charts } from "./history.js"
+import { live, whileThere } from "./live.js"
+import { cards, column, facts, figure, heading, link, nodeLink, table } from "./page.js"
+import { loadNodes, session } from "./session.js"
+/** @typedef {import("./api.js").Item} Item */
+/** @typedef {import("./page.js").Column} Column */
 
-const share = (used, limit) => used == null || !limit ? "–" : Math.round(100 * used / limit) + " %"
+/**
+ * What a node is good for: how well that is, and the words for it.
+ * @param {Item} node
+ */
+function condition(node) {
+  if (session.lostAt) return node.name === session.node ? ["bad", "gone"] : ["faint", "not known"]
+  if (!node.running) return ["bad", "down"]
+  if (node.being_drained) return ["warn", "out of service"]
+  if (node.rejoining) {
+    return ["warn", `rejoining, ${number(node.rejoining.whole)} of ${number(node.rejoining.queues)} queues`]
+  }
+  if (node.not_linked?.length) return ["bad", "not linked with " + node.not_linked.join(", ")]
+  return node.not_ready ? ["bad", "not ready"] : ["good", "up"]
+}
 
-export default function page() {
+/** @param {Item} node */
+function state(node) {
+  const [quality, words] = condition(node)
+  return h("span", { class: quality }, words)
+}
+
+/** @param {Item} node */
+const memory = node => h("span", { class: node.mem_alarm && "bad" }, bytes(node.mem_used))
+/** @param {Item} node */
+const disk = node => h("span", { class: node.disk_free_alarm && "bad" }, bytes(node.disk_free))
+
+/**
+ * What keeps nodes that run from doing their part, and what they have set aside.
+ * @param {Item[]} nodes
+ */
+export const nodeTroubles = nodes => nodes.map(node => [
+  node.not_ready && h("p", { class: "problem" }, `${node.name}: ${node.not_ready}`),
+  node.set_aside?.map((/** @type {string} */ directory) => h("p", { class: "warn" },
+    `${node.name} has set ${directory} aside, an older copy of its data that it was started with. `,
+    "Delete it when nothing is missing.")),
+])
+
+/** @type {Column[]} */
+export const nodeColumns = [
+  { title: "Node", kind: "name", value: node => nodeLink(node.name) }, { title: "State", value: state },
+  { title: "Memory", kind: "number", value: memory }, { title: "Disk free", kind: "number", value: disk },
+  figure("Connections", "sockets_used", number), figure("Up for", "uptime", duration),
+]
+
+/** @param {Item[]} nodes */
+const links = nodes => table("How the nodes hear each other", [
+  { title: "Node", kind: "name", value: one => one.from }, { title: "hears", kind: "name", value: one => one.name },
+  figure("last heard", "silence_microseconds", time => duration(time / 1000) + " ago"),
+  figure("Received", "recv_bytes", bytes), figure("Sent", "send_bytes", bytes), figure("Waits", "pending_bytes", bytes),
+], nodes.flatMap(node => (node.cluster_links ?? []).map((/** @type {Item} */ one) => ({ ...one, from: node.name }))),
+{ key: one => [one.from, one.name] })
+
+export const nodesPage = () => [
+  h("h1", null, "Nodes"),
+  live(loadNodes, nodes => [
+    nodeTroubles(nodes),
+    table("Nodes", [
+      ...nodeColumns,
+      { title: "Of memory limit", kind: "number",
+        value: node => node.mem_limit ? Math.round(100 * node.mem_used / node.mem_limit) + " %" : "–" },
+      column("Release", "product_version"), column("Metadata", "cluster_leader", leads => leads && "leader"),
+      column("AMQP", "client_address"), column("HTTP", "management_address"),
+    ], nodes, { key: node => node.name }),
+    h("h2", null, "Links"), links(nodes),
+  ], 1000),
+]
+
+/** @type {import("./history.js").Plan[]} */
+const plans = [
+  { title: "Memory", unit: "bytes", samples: "node_stats", lines: { Used: "mem_used" } },
+  { title: "Disk", unit: "bytes", samples: "node_stats", lines: { Free: "disk_free" } },
+  { title: "Writing", unit: "bytes/s", samples: "node_stats", lines: { Written: "io_write_bytes" } },
+  { title: "Open", unit: "files and sockets", samples: "node_stats", lines: {
+    Descriptors: "fd_used", Connections: "sockets_used" } },
+]
+
+/** @param {string} name */
+export function nodePage(name) {
+  const load = async () => (await loadNodes()).find(node => node.name === name) ?? null
   return [
-    h("h1", null, "Nodes"),
-    live(() => get("nodes"), nodes => [
-      nodeTroubles(nodes),
-      table("Nodes", [
-        { title: "Node", value: node => node.name },
-        { title: "State", value: nodeState },
-        { title: "Release", value: node => node.product_version ?? "–" },
-        { title: "Metadata", value: node => node.cluster_leader ? "leader" : "" },
-        { title: "Up for", number: true, value: node => duration(node.uptime) },
-        { title: "Memory", number: true, value: node => bytes(node.mem_used) },
-        { title: "of its limit", number: true, value: node => h("span", { class: node.mem_alarm ? "bad" : null }, share(node.mem_used, node.mem_limit)) },
-        { title: "Disk free", number: true, value: node => h("span", { class: node.disk_free_alarm ? "bad" : null }, bytes(node.disk_free)) },
-        { title: "Connections", number: true, value: node => number(node.sockets_used) },
-        { title: "Descriptors", number: true, value: node => node.fd_used == null ? "–" : `${number(node.fd_used)} of ${number(node.fd_total)}` },
-        { title: "AMQP", value: node => node.client_address },
-        { title: "HTTP", value: node => node.management_address },
-      ], nodes),
-      h("h2", null, "Links"),
-      table("How the nodes hear each other", [
-        { title: "Node", value: link => link.from },
-        { title: "hears", value: link => link.name },
-        { title: "last heard", number: true, value: link => duration(link.silence_microseconds / 1000) + " ago" },
-        { title: "Received", number: true, value: link => bytes(link.recv_bytes) },
-        { title: "Sent", number: true, value: link => bytes(link.send_bytes) },
-        { title: "Waits", number: true, value: link => bytes(link.pending_bytes) },
-      ], nodes.flatMap(node => (node.cluster_links ?? []).map(link => ({ ...link, from: node.name })))),
-    ], 1000),
+    heading(name, "node"),
+    whileThere(load, node => [
+      nodeTroubles([node]),
+      cards(
+        ["State", state(node), node.uptime != null && !session.lostAt && "for " + duration(node.uptime)],
+        ["Memory", memory(node), "limit " + bytes(node.mem_limit)],
+        ["Disk free", disk(node), "at least " + bytes(node.disk_free_limit)],
+        ["Connections", number(node.sockets_used)],
+        ["Descriptors", number(node.fd_used), "of " + number(node.fd_total)]),
+      facts(
+        ["Release", node.product_version], ["Metadata", node.cluster_leader && "led by this node"],
+        ["AMQP", node.client_address], ["HTTP", node.management_address], ["Peers", node.peer_address],
+        ["Processors", node.processors], ["Process", node.os_pid]),
+    ], () => ["The cluster has no such node. ", link("All nodes", "nodes")],
+    charts("nodes/" + path(name), plans),
+    h("h2", null, "Links"), live(load, node => links(node ? [node] : []))),
   ]
 }

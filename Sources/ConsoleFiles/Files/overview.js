@@ -1,66 +1,70 @@
-// What the whole cluster does, and how its last failovers went.
+// What the whole cluster does and has done, and how its last failovers went.
 
 import { checkHealth, get } from "./api.js"
-import { isMonitor, live } from "./console.js"
-import { failovers, follow } from "./events.js"
-import { bytes, card, duration, h, nodeState, nodeTroubles, number, queueLink, rate, spark, table } from "./page.js"
+import { h } from "./dom.js"
+import { failoverTable } from "./failovers.js"
+import { counted, number, rate } from "./format.js"
+import { charts } from "./history.js"
+import { live } from "./live.js"
+import { nodeColumns, nodeTroubles } from "./nodes.js"
+import { cards, column, figure, queueLink, table } from "./page.js"
+import { isMonitor, loadNodes } from "./session.js"
+import { timeline } from "./timeline.js"
+/** @typedef {import("./api.js").Item} Item */
 
-const kept = 90
+/** @type {import("./history.js").Plan[]} */
+const plans = [
+  { title: "Queued", unit: "messages", samples: "lengths", lines: {
+    Ready: "queue_totals.messages_ready", Unacknowledged: "queue_totals.messages_unacknowledged" } },
+  { title: "Rates", unit: "messages/s", samples: "msg_rates", rare: ["Redelivered", "Unroutable", "Returned"], lines: {
+    Published: "message_stats.publish", Delivered: "message_stats.deliver_get", Acknowledged: "message_stats.ack",
+    Redelivered: "message_stats.redeliver", Unroutable: "message_stats.drop_unroutable",
+    Returned: "message_stats.return_unroutable" } },
+]
 
-export default function overview() {
-  const history = { publish: [], deliver: [], ready: [] }
-  const timeline = follow()
-  function note(list, value) { list.push(value); if (list.length > kept) list.shift() }
-
+/** @param {Item[]} nodes @param {Item[]} leaderless */
+function troubles(nodes, leaderless) {
+  const down = nodes.filter(node => !node.running).map(node => node.name)
+  const alarms = nodes.flatMap(node =>
+    [node.mem_alarm && "memory on " + node.name, node.disk_free_alarm && "disk on " + node.name]).filter(Boolean)
   return [
-    h("h1", null, "Overview"),
-    live(async () => {
-      const [cluster, nodes, led] = await Promise.all([
-        get("overview"), isMonitor() ? get("nodes") : [], checkHealth("quorum-queues-without-elected-leaders/all-vhosts")])
-      return { cluster, nodes, leaderless: led.queues ?? [] }
-    }, ({ cluster, nodes, leaderless }) => {
-      const stats = cluster.message_stats
-      const publish = stats.publish_details.rate, deliver = stats.deliver_get_details.rate
-      note(history.publish, publish)
-      note(history.deliver, deliver)
-      note(history.ready, cluster.queue_totals.messages)
-      const objects = cluster.object_totals
-      const alarms = nodes.flatMap(node => [node.mem_alarm && "memory on " + node.name, node.disk_free_alarm && "disk on " + node.name]).filter(Boolean)
-      const down = nodes.filter(node => !node.running).map(node => node.name)
-      return [
-        down.length > 0 && h("p", { class: "problem" }, "Down: " + down.join(", ")),
-        nodeTroubles(nodes),
-        leaderless.length > 0 && h("p", { class: "problem" }, `${leaderless.length} queues without a leader: `,
-          leaderless.slice(0, 10).map(queue => [queueLink({ name: queue.name, vhost: queue.virtual_host }), " "]), leaderless.length > 10 && "…"),
-        alarms.length > 0 && h("p", { class: "problem" }, "Publishers have to wait: low on " + alarms.join(", ")),
-        h("div", { class: "cards" },
-          card("Published", rate(publish), spark(history.publish, history.deliver)),
-          card("Delivered", rate(deliver), h("span", null, rate(stats.ack_details.rate) + " acknowledged")),
-          card("Messages", number(cluster.queue_totals.messages), spark(history.ready)),
-          card("Ready", number(cluster.queue_totals.messages_ready), h("span", null, number(cluster.queue_totals.messages_unacknowledged) + " unacknowledged")),
-          card("Connections", number(objects.connections), h("span", null, number(objects.channels) + " channels")),
-          card("Queues", number(objects.queues), h("span", null, number(objects.consumers) + " consumers"))),
-        isMonitor() && h("h2", null, "Nodes"),
-        isMonitor() && table("Nodes of the cluster", [
-          { title: "Node", value: node => node.name },
-          { title: "State", value: nodeState },
-          { title: "Memory", number: true, value: node => bytes(node.mem_used) },
-          { title: "Disk free", number: true, value: node => bytes(node.disk_free) },
-          { title: "Connections", number: true, value: node => number(node.sockets_used) },
-          { title: "Up for", number: true, value: node => duration(node.uptime) },
-        ], nodes),
-      ]
-    }),
-    h("h2", null, "Busiest queues"),
-    live(() => get("queues?page=1&page_size=10&sort=message_stats.publish_details.rate&sort_reverse=true&columns=name,vhost,messages,message_stats,state"),
-      page => table("Queues with the most publishes", [
-        { title: "Queue", value: queueLink },
-        { title: "Virtual host", value: queue => queue.vhost },
-        { title: "Messages", number: true, value: queue => number(queue.messages) },
-        { title: "In", number: true, value: queue => rate(queue.message_stats?.publish_details.rate) },
-        { title: "Out", number: true, value: queue => rate(queue.message_stats?.deliver_get_details.rate) },
-      ], page.items), 5000),
-    h("h2", null, "Last failovers"),
-    live(timeline, all => failovers(all, 5), 1000),
+    down.length > 0 && h("p", { class: "problem" }, "Down: " + down.join(", ")),
+    nodeTroubles(nodes),
+    leaderless.length > 0 && h("p", { class: "problem" }, counted(leaderless.length, "queue"), " without a leader: ",
+      leaderless.slice(0, 10).map(queue => [queueLink({ name: queue.name, vhost: queue.virtual_host }), " "]),
+      leaderless.length > 10 && "…"),
+    alarms.length > 0 && h("p", { class: "problem" }, "Publishers have to wait: low on " + alarms.join(", ")),
   ]
 }
+
+/** @param {Item} cluster */
+const totals = ({ message_stats: stats, queue_totals: messages, object_totals: objects }) => cards(
+  ["Ready", number(messages.messages_ready), number(messages.messages_unacknowledged) + " unacknowledged"],
+  ["Published", rate(stats.publish_details.rate)],
+  ["Delivered", rate(stats.deliver_get_details.rate), rate(stats.ack_details.rate) + " acknowledged"],
+  ["Connections", number(objects.connections), counted(objects.channels, "channel")],
+  ["Queues", number(objects.queues), counted(objects.consumers, "consumer")])
+
+const busiest = "queues?page=1&page_size=10&sort=message_stats.publish_details.rate&sort_reverse=true"
+  + "&columns=name,vhost,messages,message_stats"
+
+export const overviewPage = () => [
+  h("h1", null, "Overview"),
+  live(() => Promise.all([
+    get("overview"), loadNodes(), checkHealth("quorum-queues-without-elected-leaders/all-vhosts"),
+  ]), ([cluster, nodes, led]) => [
+    troubles(nodes, led.queues ?? []), totals(cluster),
+    isMonitor() && table("Nodes", nodeColumns, nodes, { key: node => node.name }),
+  ]),
+  isMonitor() && charts("overview", plans),
+  h("h2", null, "Busiest queues"),
+  live(() => get(busiest), page => table("Queues with the most publishes", [
+    { title: "Queue", kind: "name", value: queueLink },
+    figure("Messages", "messages", number),
+    figure("In", "message_stats.publish_details.rate", rate),
+    figure("Out", "message_stats.deliver_get_details.rate", rate),
+    column("Virtual host", "vhost"),
+  ], page.items, { key: queue => [queue.vhost, queue.name] }), 5000),
+  h("h2", null, "Last failovers"),
+  live(timeline, events => failoverTable(events, 5)),
+]

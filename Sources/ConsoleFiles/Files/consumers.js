@@ -1,0 +1,38 @@
+// Consumers, with what each holds and how fast it answers.
+
+import { now } from "./api.js"
+import { h } from "./dom.js"
+import { moment, number, rate } from "./format.js"
+import { list } from "./lists.js"
+import { column, connectionLink, figure, queueLink } from "./page.js"
+/** @typedef {import("./api.js").Item} Item */
+
+/**
+ * Between two answers every consumer is quiet for a moment.
+ * @param {number | undefined} since
+ */
+const quiet = since => since != null && now() - since > 5000 && h("span", { class: "warn" }, moment(since, "seconds"))
+
+/** @type {Record<string, import("./page.js").Column>} */
+const names = {
+  connection: {
+    title: "Connection", kind: "name", sort: "channel_details.connection_name",
+    value: ({ channel_details: channel }) => connectionLink(channel.connection_name, channel.user_provided_name),
+  },
+  queue: { title: "Queue", kind: "name", sort: "queue.name", value: one => queueLink(one.queue) },
+}
+
+/** @param {() => Promise<Item[]>} source @param {"connection" | "queue"} name what tells them apart on this page */
+export const consumerList = (source, name) => list({
+  label: "Consumers", id: "consumers.", source, sort: names[name].sort,
+  key: one => [one.channel_details.node, one.channel_details.name, one.consumer_tag],
+  texts: ({ channel_details: channel, ...one }) =>
+    [one.consumer_tag, one.queue.name, channel.connection_name, channel.user_provided_name],
+  columns: [
+    names[name], figure("Unacked", "messages_unacknowledged", number),
+    { title: "Acks", kind: "number", sort: "ack_rate",
+      value: one => one.ack_required ? rate(one.ack_rate) : "automatic" },
+    figure("Prefetch", "prefetch_count", count => count || "any"), column("No answer since", "quiet_since", quiet),
+    column("Tag", "consumer_tag"), column("Node", "channel_details.node"),
+  ],
+})

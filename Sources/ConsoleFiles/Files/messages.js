@@ -1,0 +1,43 @@
+// Looking at a queue's first messages, which stay where they are.
+
+import { post } from "./api.js"
+import { fill, h } from "./dom.js"
+import { bytes, complaint, counted, yesOrNo } from "./format.js"
+import { button, column, figure, settings, table } from "./page.js"
+
+const shownBytes = 4096
+
+/** @param {import("./api.js").Item} message */
+function body({ payload, payload_encoding: encoding, payload_bytes: size }) {
+  const remarks = [encoding === "base64" && "binary, shown as base64", size > shownBytes && "the first 4 KiB"]
+  return [h("pre", null, payload), h("span", { class: "faint" }, remarks.filter(Boolean).join("; "))]
+}
+
+/**
+ * A button, and the element that shows what it brings.
+ * @param {string} queue its path
+ */
+export function messageViewer(queue) {
+  const element = h("div", { "aria-live": "polite" })
+  const clear = () => fill(element, null)
+
+  async function look() {
+    try {
+      const messages = await post(queue + "/get",
+        { count: 20, ackmode: "ack_requeue_true", encoding: "auto", truncate: shownBytes })
+      fill(element, [
+        h("p", { class: "pager" }, counted(messages.length, "message") + ", left in the queue", button("Hide", clear)),
+        messages.length > 0 && table("Messages", [
+          { title: "Body", kind: "long", value: body },
+          { title: "Properties", kind: "long", value: message => settings(message.properties) },
+          column("Exchange", "exchange", name => name || "(default)"), column("Routing key", "routing_key"),
+          column("Redelivered", "redelivered", yesOrNo), figure("Size", "payload_bytes", bytes),
+        ], messages),
+      ])
+    } catch (error) {
+      fill(element, h("p", { class: "problem" }, complaint(error)))
+    }
+  }
+
+  return { button: button("Look at the first 20", look), element, clear }
+}

@@ -1,0 +1,190 @@
+"""A browser at the console, for the tests that name this module in `pytest_plugins`."""
+import json
+import shutil
+
+import pytest
+from conftest import OFFSET, exchange, run
+from selenium import webdriver
+from selenium.common import exceptions
+from selenium.webdriver.common.by import By
+from selenium.webdriver.support.ui import Select, WebDriverWait
+
+PATIENCE = 60
+# What may come to pass while a page is being built.
+PASSING = (
+    exceptions.NoSuchElementException, exceptions.StaleElementReferenceException,
+    exceptions.ElementClickInterceptedException)
+
+ROWS = """
+const table = document.querySelector(`[aria-label="${arguments[0]}"] table`)
+const titles = [...table?.tHead.rows[0].cells ?? []].map(cell => cell.textContent)
+return [...table?.tBodies[0].rows ?? []].filter(row => row.cells.length === titles.length)
+  .map(row => Object.fromEntries(titles.map((title, place) => [title, row.cells[place].innerText.trim()])))
+"""
+IN_SIGHT = """
+const box = arguments[0].getBoundingClientRect(), screen = document.documentElement
+return box.top >= 0 && box.left >= 0 && box.bottom <= screen.clientHeight && box.right <= screen.clientWidth
+"""
+
+
+class Page:
+    """What people do with the console, and see in it."""
+
+    def __init__(self, browser):
+        self.browser = browser
+        self.script = browser.execute_script
+
+    @staticmethod
+    def address(node):
+        return f"http://127.0.0.1:{15671 + node + OFFSET}/"
+
+    def until(self, condition):
+        try:
+            return WebDriverWait(self.browser, PATIENCE, 0.05, PASSING).until(lambda _: condition())
+        except exceptions.TimeoutException:
+            pytest.fail(f"it did not come true; {self.browser.current_url} has:\n{self.text('body')}\n{self.errors()}")
+
+    def resize(self, width):
+        metrics = {"width": width, "height": 800, "deviceScaleFactor": 1, "mobile": False}
+        self.browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", metrics)
+
+    def prefer(self, scheme):
+        features = [{"name": "prefers-color-scheme", "value": scheme}]
+        self.browser.execute_cdp_cmd("Emulation.setEmulatedMedia", {"features": features})
+
+    def open(self, node=1, name=""):
+        self.browser.get(f"{self.address(node)}#/{name}")
+
+    def log_in(self, node=1, name="", user="guest", password="guest"):
+        self.open(node, name)
+        self.find("[name=name]").send_keys(user)
+        self.find("[name=password]").send_keys(password + "\n")
+        self.settle()
+
+    def settle(self):
+        """Waits until all parts of a page behind the login are there."""
+        self.until(lambda: self.script(
+            "return document.querySelector('nav a') && !document.querySelector('[aria-busy]')"))
+
+    def go(self, name):
+        self.browser.execute_async_script(
+            """const [hash, done] = arguments
+            if (location.hash === hash) return done()
+            addEventListener("hashchange", () => done(), { once: true })
+            location.hash = hash""", "#/" + name)
+        self.settle()
+
+    def reload(self):
+        self.browser.refresh()
+        self.settle()
+
+    def find(self, selector):
+        return self.until(lambda: self.browser.find_element(By.CSS_SELECTOR, selector))
+
+    def text(self, selector="main"):
+        return self.script("return document.querySelector(arguments[0])?.innerText ?? ''", selector)
+
+    def rows(self, table):
+        """The cells of each row by their columns' titles."""
+        return self.script(ROWS, table)
+
+    def column(self, table, title):
+        return [row[title] for row in self.rows(table)]
+
+    def is_in_sight(self, element):
+        return self.script(IN_SIGHT, element)
+
+    def errors(self):
+        """Of scripts and of the content security policy. What the API refused is on the page."""
+        return [entry for entry in self.browser.get_log("browser") if entry["source"] != "network"]
+
+    def type(self, keys):
+        webdriver.ActionChains(self.browser).send_keys(keys).perform()
+
+    def click(self, by, what):
+        """A part that is loaded meanwhile may move the element from under the pointer: then it is aimed at again."""
+        self.script("window.clicked = null; addEventListener('click', event => clicked = event.composedPath(), true)")
+
+        def hits():
+            element = self.browser.find_element(by, what)
+            self.script("window.aimedAt = arguments[0]", element)
+            element.click()
+            return self.is_asking() or self.script("return window.clicked?.includes(aimedAt)")
+
+        self.until(hits)
+
+    def is_asking(self):
+        try:
+            return bool(self.browser.switch_to.alert)
+        except exceptions.NoAlertPresentException:
+            return False
+
+    def click_link(self, text):
+        self.click(By.LINK_TEXT, text)
+
+    def press(self, label, form=None, confirms=False):
+        within = f"//form[@aria-label='{form}']" if form else ""
+        self.click(By.XPATH, f"{within}//button[normalize-space()='{label}' or @aria-label='{label}']")
+        if confirms:
+            self.browser.switch_to.alert.accept()
+
+    def fill(self, form, **values):
+        for name, value in values.items():
+            field = self.find(f"form[aria-label='{form}'] [name={name}]")
+            if field.tag_name == "select":
+                self.until(lambda field=field, value=value: Select(field).select_by_value(value) or True)
+            else:
+                field.clear()
+                field.send_keys(value)
+
+    def send(self, form, **values):
+        """Fills in some fields and sends the form: its answer, which has to be in sight."""
+        self.fill(form, **values)
+        self.click(By.CSS_SELECTOR, f"form[aria-label='{form}'] button.main")
+        answer = self.find(f"form[aria-label='{form}']:not([aria-busy]) output:not(:empty)")
+        self.until(lambda: self.is_in_sight(answer))
+        return answer.text
+
+
+@pytest.fixture(scope="module")
+def browser():
+    if not shutil.which("chromium"):
+        pytest.skip("there is no chromium")
+    options = webdriver.ChromeOptions()
+    for option in ("--headless=new", "--no-sandbox", "--disable-dev-shm-usage", "--window-size=1280,900"):
+        options.add_argument(option)
+    options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
+    options.binary_location = shutil.which("chromium")
+    driver = webdriver.Chrome(options, webdriver.ChromeService(shutil.which("chromedriver")))
+    yield driver
+    driver.quit()
+
+
+@pytest.fixture
+def page(browser):
+    """A new tab, in which nobody is logged in."""
+    first = browser.current_window_handle
+    browser.switch_to.new_window("tab")
+    page = Page(browser)
+    page.errors()
+    yield page
+    for tab in set(browser.window_handles) - {first}:
+        browser.switch_to.window(tab)
+        browser.close()
+    browser.switch_to.window(first)
+
+
+@pytest.fixture
+def make(cluster):
+    """Puts something at a path of the API, and deletes it after the test."""
+    paths = []
+
+    def make(path, body=None):
+        status, answer = exchange(1, path, json.dumps(body or {}).encode(), "PUT")
+        assert status // 100 == 2, answer
+        paths.append(path)
+
+    yield make
+    run("Cluster/up")
+    for path in reversed(paths):
+        exchange(1, path, method="DELETE")

@@ -1,0 +1,65 @@
+"""The console's charts: drawn from what the nodes keep, so that neither a reload nor a restart takes anything away."""
+import re
+
+from conftest import connect, run
+from selenium.webdriver.common.action_chains import ActionChains
+from selenium.webdriver.common.keys import Keys
+
+pytest_plugins = ["browsing"]
+
+CHART = "figure[key=Queued]"
+# Reads the chart from its right edge to its left, as the arrow key does: the ready messages by the time of day.
+READ = """
+const plot = document.querySelector(arguments[0] + " .plot"), found = {}
+for (let step = 0; plot && step < 120; step++) {
+  plot.dispatchEvent(new KeyboardEvent("keydown", { key: "ArrowLeft" }))
+  const [time, ready] = [...plot.querySelector(".tip").children].map(line => line.textContent)
+  if (ready !== "Ready –") found[time.slice(-8)] = ready
+}
+plot?.dispatchEvent(new KeyboardEvent("keydown", { key: "Escape" }))
+return found
+"""
+
+
+def test_a_chart_survives_the_restart_of_the_node_that_serves_it(queue, make, page):
+    with connect(2) as connection:
+        channel = connection.channel()
+        channel.confirm_delivery()
+        for _ in range(37):
+            channel.basic_publish("", queue, b"x")
+    make(f"policies/%2F/{queue}", {"pattern": f"^{queue}$", "definition": {"max-length": 100}})
+    page.log_in(1, f"queues/%2F/{queue}")
+    page.until(lambda: "Ready 37" in page.text(CHART + " .legend"))
+    before = page.script(READ, CHART)
+    assert "Ready 37" in before.values()
+
+    assert page.text(CHART + " figcaption") == "Queued messages"
+    texts = "return [...document.querySelectorAll(arguments[0])].map(text => text.textContent)"
+    assert page.script(texts, CHART + " .levels text") == ["0", "10", "20", "30", "40"]
+    times = page.script(texts, CHART + " .times text")
+    assert len(times) >= 4 and all(re.fullmatch(r"\d\d:\d\d", time) for time in times)
+    plot = page.find(CHART + " .plot")
+    ActionChains(page.browser, duration=0).move_to_element(plot).perform()
+    page.until(lambda: "Ready" in page.text(CHART + " .tip") and page.find(CHART + " line.pointer"))
+    ActionChains(page.browser, duration=0).move_to_element(page.find("h1")).perform()
+    plot.send_keys(Keys.ESCAPE)
+
+    run("Cluster/node", 1, "kill")
+    run("Cluster/node", 1, "start")
+    page.reload()
+    page.until(lambda: before.items() <= page.script(READ, CHART).items())
+    page.until(lambda: page.find(CHART + " line.restart") and page.find(CHART + " line.policy"))
+    assert page.errors() == []
+
+
+def test_the_range_is_kept_for_all_pages_and_over_a_reload(cluster, page):
+    page.log_in()
+    page.press("1 min")
+    page.go("nodes/warren-2@127.0.0.2")
+    page.reload()
+    assert page.text(".ranges [aria-pressed=true]") == "1 min"
+    page.until(lambda: re.search(r"Used [\d.]+ [MG]iB", page.text("figure[key=Memory] .legend")))
+    assert re.fullmatch(r"\d\d:\d\d:\d\d", page.find("figure[key=Memory] .times text").text)
+    for name in ("1 h", "8 h", "1 day", "10 min"):
+        page.press(name)
+    assert page.errors() == []

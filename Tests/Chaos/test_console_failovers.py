@@ -1,0 +1,108 @@
+"""The console when a node dies: what it tells of the failover, and how it leads on when the node was its own."""
+import base64
+import http.server
+import re
+import threading
+
+import pytest
+from conftest import CLUSTER, ask, exchange, run, wait_for
+from selenium.webdriver.common.by import By
+from test_chaos import leader
+
+pytest_plugins = ["browsing"]
+
+# A page that opens the console and answers its greeting, as that of a node would.
+OFFER = """
+const [target, authorization] = arguments, opened = open(target)
+addEventListener("message", () => opened.postMessage({ authorization }, "*"))
+"""
+
+
+def milliseconds(text):
+    return int(text.removesuffix(" ms").replace(",", ""))
+
+
+def test_the_gap_of_a_killed_leader_is_the_one_in_the_logs(queue, page):
+    victim = leader(queue)
+    gone = f"{queue}-gone"
+    declaration = b'{"arguments": {"x-queue-leader-locator": "client-local"}}'
+    assert exchange(victim, f"queues/%2F/{gone}", declaration, "PUT")[0] == 201
+    wait_for(lambda: leader(gone) == victim, what="the same leader")
+    others = [node for node in (1, 2, 3) if node != victim]
+    logs = {path: path.stat().st_size for path in (CLUSTER / f"node-{node}/log" for node in others)}
+    run("Cluster/node", victim, "kill")
+    wait_for(lambda: leader(queue) != victim and leader(gone) != victim, what="other leaders")
+    assert exchange(others[0], f"queues/%2F/{gone}", method="DELETE")[0] == 204
+    wait_for(lambda: exchange(others[1], f"queues/%2F/{gone}")[0] == 404, what="the deletion at both nodes")
+
+    def logged():
+        """How many queues were elected after the victim, and their longest gap: each node sums up its own."""
+        lines = [
+            dict(re.findall(r"(\w+)=(\d+)", line)) for path, size in logs.items()
+            for line in path.read_bytes()[size:].decode().splitlines()
+            if "became leader" in line and "queues=" in line and f"{victim}, which is lost" in line]
+        return sum(int(line["queues"]) for line in lines), max((int(line["gap_ms"]) for line in lines), default=None)
+
+    def shown():
+        row = next((row for row in page.rows("Failovers") if f"warren-{victim}@" in row["Leader before"]), None)
+        return row and (int(row["Queues"].replace(",", "")), milliseconds(row["Longest gap"]))
+
+    page.log_in(others[0], "events")
+    page.until(lambda: shown() == logged())
+    page.go(f"events?gaps.q={queue}&q=leads queue {queue}".replace(" ", "+"))
+    own = next(
+        event for journal in ask("warren/timeline", others[0]) for event in journal["events"]
+        if event.get("queue") == queue and event.get("reason") == "lost")
+    assert own["gap_microseconds"] // 1000 in map(milliseconds, page.column("Gaps", "Gap"))
+    assert any(f"after warren-{victim}@" in text for text in page.column("Events", "What it learned"))
+    page.go("events?gaps.q=deleted")
+    assert re.fullmatch(r"a deleted queue \(group \d+\)", page.column("Gaps", "Queue")[0])
+
+
+def test_a_dead_nodes_page_says_so_and_leads_on_without_a_login(cluster, page):
+    page.log_in(1, "nodes")
+    run("Cluster/node", 1, "kill")
+    page.until(lambda: "warren-1@127.0.0.1 is gone" in page.text("#lost"))
+    assert page.column("Nodes", "State") == ["gone", "not known", "not known"]
+    tabs, first = set(page.browser.window_handles), page.browser.current_window_handle
+    page.click_link("Ask warren-2@127.0.0.2")
+    page.browser.switch_to.window(*page.until(lambda: set(page.browser.window_handles) - tabs))
+    page.until(lambda: page.column("Nodes", "State")[:1] == ["down"])
+    assert "guest on warren-2@" in page.text("#session")
+    assert page.browser.current_url == page.address(2) + "#/nodes"
+    assert page.script("return performance.getEntriesByType('navigation')[0].name") == page.address(2) + "#/nodes"
+
+    page.browser.switch_to.window(first)
+    run("Cluster/node", 1, "start")
+    page.until(lambda: page.text("#lost") == "" and page.column("Nodes", "State")[:1] == ["up"])
+
+
+@pytest.fixture
+def site():
+    """The address of an empty page that is no node's."""
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            self.send_response(200)
+            self.send_header("content-type", "text/html")
+            self.end_headers()
+            self.wfile.write(b"<!doctype html><title>a site</title>")
+
+        def log_message(self, *_):
+            pass
+
+    server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    yield f"http://127.0.0.1:{server.server_port}/"
+    server.shutdown()
+
+
+def test_no_login_is_taken_from_a_page_that_is_no_nodes(cluster, page, site):
+    page.browser.get(site)
+    tabs = set(page.browser.window_handles)
+    page.script(OFFER, page.address(1), "Basic " + base64.b64encode(b"guest:guest").decode())
+    page.browser.switch_to.window(*page.until(lambda: set(page.browser.window_handles) - tabs))
+    # It has asked who the nodes are. What it does about the answer comes before that to a later question.
+    page.until(lambda: page.script("return performance.getEntriesByName(location.origin + '/api/nodes').length"))
+    assert page.send("Log in", name="nobody", password="wrong") == "Login failed"
+    assert page.script("return sessionStorage.length") == 0
+    assert page.browser.find_elements(By.CSS_SELECTOR, "nav a") == []

@@ -1,0 +1,105 @@
+"""The console's forms: they answer where one looks, offer what there is to choose, and keep what nobody changed."""
+import json
+
+from conftest import ask, connect, exchange
+from selenium.webdriver.common.keys import Keys
+
+pytest_plugins = ["browsing"]
+
+
+def test_a_policy_is_made_of_keys_to_choose_and_edited_not_overwritten(cluster, page):
+    own = "policies/%2F/console-form"
+    page.resize(390)
+    page.log_in(1, "policies")
+    page.fill("Policy", name="console-form", pattern="^nothing$")
+    page.press("Add to Settings", "Policy")
+    page.type("max-lenght\t10")
+    assert page.send("Policy") == "This kind of policy has no setting max-lenght."
+    page.press("Remove the line", "Policy")
+    page.press("max-length", "Policy")
+    page.type("ten")
+    assert page.send("Policy") == "max-length has to be a number."
+    page.press("max-length", "Policy")
+    page.type(Keys.BACKSPACE * 3 + "10")
+    assert page.send("Policy") == "Policy console-form holds."
+
+    page.press("overflow", "Policy")
+    page.type("reject-publish")
+    assert page.send("Policy", name="console-form", pattern="^nothing$") == "Policy console-form holds."
+    assert ask(own, 1)["definition"] == {"max-length": 10, "overflow": "reject-publish"}
+    page.press("Edit policy console-form")
+    page.press("Remove the line", "Policy")
+    assert page.send("Policy") == "Policy console-form holds."
+    assert ask(own, 1)["definition"] == {"overflow": "reject-publish"}
+
+    page.press("Delete policy console-form", confirms=True)
+    page.until(lambda: page.text("#notice") == "The policy is deleted.")
+    assert page.is_in_sight(page.find("#notice"))
+
+
+def test_a_headers_exchange_is_bound_and_published_to(queue, make, page):
+    make(f"exchanges/%2F/{queue}", {"type": "headers"})
+    page.log_in(1, f"exchanges?q={queue}")
+    page.click_link(queue)
+    page.until(lambda: page.text("h1") == queue)
+    page.press("x-match", "New binding")
+    page.type("all")
+    page.press("Add to Arguments", "New binding")
+    page.type("size\t3\tn")
+    assert page.send("New binding", destination=queue) == f"{queue} gets messages of {queue}."
+    page.until(lambda: page.column("Bindings", "Arguments") == ['size: 3 x-match: "all"'])
+
+    assert "no queue took it" in page.send("Publish", payload="{}")
+    page.press("Add to Headers", "Publish")
+    page.type("size\t3\tn")
+    given = {
+        "content_type": "application/json", "content_encoding": "identity", "priority": 4, "expiration": "600000",
+        "message_id": "m", "correlation_id": "c", "reply_to": "r", "timestamp": 1700000000, "type": "t",
+        "user_id": "guest", "app_id": "a", "cluster_id": "i"}
+    for name, value in given.items():
+        page.press(name, "Publish")
+        page.type(str(value))
+    assert page.send("Publish") == "The message is stored."
+    with connect(1) as connection:
+        _, properties, body = connection.channel().basic_get(queue, auto_ack=True)
+    assert ({name: getattr(properties, name) for name in given}, properties.headers["size"], body) == (given, 3, b"{}")
+
+    page.press(f"Unbind {queue} from {queue}", confirms=True)
+    page.until(lambda: page.rows("Bindings") == [])
+
+
+def test_definitions_go_out_and_come_in_after_a_preview(make, page, tmp_path):
+    host = "console-definitions"
+    make(f"vhosts/{host}")
+    make(f"permissions/{host}/guest", {"configure": ".*", "write": ".*", "read": ".*"})
+    make(f"queues/{host}/old", {"arguments": {"x-max-length": 5}})
+    make(f"exchanges/{host}/same", {"type": "topic"})
+    make(f"policies/{host}/cap", {"pattern": "^none", "definition": {"max-length": 5}})
+    page.browser.execute_cdp_cmd("Browser.setDownloadBehavior", {"behavior": "allow", "downloadPath": str(tmp_path)})
+    page.log_in(1, "definitions")
+    file = tmp_path / page.send("Export").removeprefix("They are in ").removesuffix(".")
+    page.until(lambda: file.exists() and file.stat().st_size)
+    document = json.loads(file.read_text())
+    assert document == ask("definitions", 1)
+    page.fill("Import", file=str(file))
+    page.until(lambda: page.text(".verdict").startswith("The import adds 0 and changes 0;"))
+
+    document = ask(f"definitions/{host}", 1)
+    document["policies"][0]["definition"]["max-length"] = 7
+    document["queues"][0]["arguments"]["x-max-length"] = 6
+    document["queues"].append({"name": "new", "durable": True})
+    document["bindings"].append(
+        {"source": "same", "destination": "new", "destination_type": "queue", "routing_key": "#"})
+    changed = tmp_path / "changed.json"
+    changed.write_text("// as people keep it\n" + json.dumps(document))
+    page.fill("Import", file=str(changed), vhost=host)
+    page.until(lambda: {row["What"]: row["Effect"] for row in page.rows("Changes")} == {
+        "policy cap": "is changed", "queue new": "is added", "binding same to new by #": "is added",
+        "queue old": "differs, and stays as it is"})
+    assert 'definition: {"max-length":5} → {"max-length":7}' in page.column("Changes", "Difference")
+    assert exchange(1, f"queues/{host}/new")[0] == 404
+    assert page.send("Import") == "changed.json is imported."
+    assert ask(f"policies/{host}/cap", 1)["definition"] == {"max-length": 7}
+    assert ask(f"queues/{host}/old", 1)["arguments"]["x-max-length"] == 5
+    assert [one["source"] for one in ask(f"queues/{host}/new/bindings", 1)] == ["", "same"]
+    assert page.errors() == []
