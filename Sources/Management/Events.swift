@@ -101,12 +101,13 @@ package struct EventView: Codable, Sendable {
     /// Since 1970.
     package var microseconds: UInt64
     package var event: String
-    /// The peer that is up or suspected.
+    /// The peer that is up or suspected, or that led before an election.
     package var node: String?
     package var incarnation: UInt32?
-    /// Why it is suspected.
+    /// Why it is suspected; or why it leads no more: `lost` or `stepped_down`.
     package var reason: String?
-    /// The queue of a campaign or a leadership; left out for the cluster's metadata.
+    /// The queue of a campaign or a leadership; left out for the cluster's metadata, which are group 0, and for a
+    /// queue that was deleted since.
     package var queue: String?
     package var vhost: String?
     package var group: UInt64?
@@ -119,6 +120,8 @@ package struct EventView: Codable, Sendable {
     package var groups: Int?
     /// A silence, a reported stall, or the time that something took.
     package var duration_microseconds: UInt64?
+    /// How long the node that was elected knew no leader: the log's `gap_ms`.
+    package var gap_microseconds: UInt64?
 
     package init(_ record: EventJournal.Record, at microseconds: UInt64, name: (NodeID) -> String) {
         sequence = record.sequence
@@ -137,7 +140,12 @@ package struct EventView: Codable, Sendable {
             event = "stood_still"
             duration_microseconds = time.nanoseconds / 1_000
         case .campaigned(let id, let number): lead("campaigned", id, number)
-        case .elected(let id, let number): lead("elected", id, number)
+        case .elected(let id, let number, let before):
+            lead("elected", id, number)
+            guard let before else { break }
+            node = name(before.node)
+            reason = before.isUp ? "stepped_down" : "lost"
+            gap_microseconds = before.gap.nanoseconds / 1_000
         case .committed(let id, let number): lead("committed", id, number)
         case .steppedDown(let id, let number): lead("stepped_down", id, number)
         case .allLed(let count, let time):

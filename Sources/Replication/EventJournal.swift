@@ -11,8 +11,8 @@ package enum JournalEvent: Hashable, Sendable {
     case stoodStill(Interval)
     /// This node asks for votes in this term.
     case campaigned(GroupID, Term)
-    /// This node leads the group.
-    case elected(GroupID, Term)
+    /// This node leads the group; with the leadership before, if it knew one.
+    case elected(GroupID, Term, after: LostLeader?)
     /// The first entry of this leadership is committed: what clients send is confirmed from here on.
     case committed(GroupID, Term)
     /// This node does not lead the group any more.
@@ -53,7 +53,7 @@ package struct EventJournal: Sendable {
         package let event: JournalEvent
     }
 
-    /// Events kept, each of 48 bytes; the memory is taken as they come. Room for the elections of five thousand groups.
+    /// Events kept, some 50 bytes each, which are taken as they come. Room for the elections of five thousand groups.
     package static let capacity = 16_384
 
     private var records = Ring<Record>()

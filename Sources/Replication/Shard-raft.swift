@@ -234,7 +234,10 @@ extension Shard {
             replica.election.campaignedAt = now
         }
         if role == .leader {
-            note(.elected(replica.group, replica.raft.term), of: replica)
+            let before = replica.election.lastLeader.map { last in
+                LostLeader(node: last.node, isUp: isUp(last.node), gap: now - last.until)
+            }
+            note(.elected(replica.group, replica.raft.term, after: before), of: replica)
             if !replica.isVolatile { reports.times.elections.note(now - replica.election.campaignedAt) }
             replica.leadership = Leadership(
                 term: replica.raft.term, traffic: replica.queue?.machine.traffic ?? QueueTraffic(), now: now)
@@ -242,9 +245,6 @@ extension Shard {
             upgrade(replica)
             configure(replica)
             if !replica.isVolatile {
-                let before = replica.election.lastLeader.map { last in
-                    LostLeader(node: last.node, isUp: isUp(last.node), gap: now - last.until)
-                }
                 output.events.append(.becameLeader(replica.group, replica.raft.term, after: before))
             }
             replica.election.lastLeader = nil

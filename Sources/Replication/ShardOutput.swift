@@ -76,6 +76,12 @@ package struct LostLeader: Hashable, Sendable {
     package let isUp: Bool
     /// How long nobody led.
     package let gap: Interval
+
+    package init(node: NodeID, isUp: Bool, gap: Interval) {
+        self.node = node
+        self.isUp = isUp
+        self.gap = gap
+    }
 }
 
 /// Something an operator wants to see.

@@ -1,33 +1,44 @@
+import Glibc
 import Logging
 
-/// Keeps each event on one line: names that clients choose stand in the log, and must not make up events of their own.
+/// Writes each event as one line: names that clients choose stand in the log, and must not make up events of their own.
+///
+/// The line is that of swift-log's `StreamLogHandler`, with milliseconds: a failover is over within one second.
 struct OneLineLogHandler: LogHandler {
-    private var base: StreamLogHandler
+    private let label: String
+    private let stream: any TextOutputStream & Sendable
+    var logLevel = Logger.Level.info
+    var metadata = Logger.Metadata()
 
-    init(_ base: StreamLogHandler) { self.base = base }
+    init(label: String, stream: any TextOutputStream & Sendable) {
+        self.label = label
+        self.stream = stream
+    }
 
-    var logLevel: Logger.Level {
-        get { base.logLevel }
-        set { base.logLevel = newValue }
-    }
-    var metadata: Logger.Metadata {
-        get { base.metadata }
-        set { base.metadata = newValue }
-    }
-    var metadataProvider: Logger.MetadataProvider? {
-        get { base.metadataProvider }
-        set { base.metadataProvider = newValue }
-    }
     subscript(metadataKey key: String) -> Logger.Metadata.Value? {
-        get { base[metadataKey: key] }
-        set { base[metadataKey: key] = newValue }
+        get { metadata[key] }
+        set { metadata[key] = newValue }
     }
 
     func log(event: LogEvent) {
-        var event = event
-        event.message = "\(OneLineLogHandler.escape(event.message.description))"
-        event.metadata = event.metadata?.mapValues { "\(OneLineLogHandler.escape($0.description))" }
-        base.log(event: event)
+        var members = metadata.merging(event.metadata ?? [:]) { $1 }
+        if let error = event.error { members["error.message"] = "\(error)" }
+        let pairs = members.sorted { $0.key < $1.key }.map { " \($0.key)=\($0.value)" }.joined()
+        let text = OneLineLogHandler.escape("\(label):\(pairs) [\(event.source)] \(event.message)")
+        var stream = stream
+        stream.write("\(OneLineLogHandler.now) \(event.level.rawValue) \(text)\n")
+    }
+
+    /// Local time, as `2026-03-01T14:02:07.058+0100`.
+    private static var now: String {
+        var time = timespec()
+        clock_gettime(CLOCK_REALTIME, &time)
+        var local = tm()
+        localtime_r(&time.tv_sec, &local)
+        let milliseconds = String(1_000 + time.tv_nsec / 1_000_000).dropFirst()
+        var text = [CChar](repeating: 0, count: 64)
+        let count = strftime(&text, 64, "%Y-%m-%dT%H:%M:%S.\(milliseconds)%z", &local)
+        return String(decoding: text.prefix(count).map { UInt8(truncatingIfNeeded: $0) }, as: UTF8.self)
     }
 
     private static func escape(_ text: String) -> String {

@@ -47,7 +47,7 @@ extension LogOptions {
         _ output: LogOutput, name: String, stream: any TextOutputStream & Sendable
     ) -> any LogHandler {
         switch output.format {
-        case .plaintext: OneLineLogHandler(StreamLogHandler(label: name, stream: stream))
+        case .plaintext: OneLineLogHandler(label: name, stream: stream)
         case .json: JSONLogHandler(node: name, stream: stream)
         }
     }

@@ -6,26 +6,27 @@ import Topology
 
 @Suite struct EventJournalTests {
     private func at(_ milliseconds: UInt64) -> Instant { .zero + .milliseconds(milliseconds) }
+    private func elected(_ group: UInt64) -> JournalEvent { .elected(GroupID(group), Term(1), after: nil) }
 
     @Test func eventsAreNumberedAndAskedForFromANumberOn() {
         var journal = EventJournal()
         #expect(journal.first == 1 && journal.next == 1 && journal.records(after: 0).isEmpty)
-        for number in 1...5 as ClosedRange<UInt64> { journal.note(.elected(GroupID(number), Term(1)), at: at(number)) }
+        for number in 1...5 as ClosedRange<UInt64> { journal.note(elected(number), at: at(number)) }
         #expect(journal.first == 1 && journal.next == 6)
         #expect(journal.records(after: 0).map(\.sequence) == [1, 2, 3, 4, 5])
         let rest = journal.records(after: 3)
         #expect(rest.map(\.sequence) == [4, 5] && rest.map(\.at) == [at(4), at(5)])
-        #expect(rest[0].event == .elected(GroupID(4), Term(1)))
+        #expect(rest[0].event == elected(4))
         #expect(journal.records(after: 5).isEmpty && journal.records(after: .max).isEmpty)
     }
 
     @Test func theOldestMakeRoom() {
         var journal = EventJournal()
         let count = UInt64(EventJournal.capacity) + 10
-        for number in 1...count { journal.note(.elected(GroupID(number), Term(1)), at: at(number)) }
+        for number in 1...count { journal.note(elected(number), at: at(number)) }
         #expect(journal.first == 11 && journal.next == count + 1)
         #expect(journal.records(after: 0).count == EventJournal.capacity)
-        #expect(journal.records(after: 0).first?.event == .elected(GroupID(11), Term(1)))
+        #expect(journal.records(after: 0).first?.event == elected(11))
         #expect(journal.records(after: count - 1).map(\.sequence) == [count])
     }
 
@@ -58,7 +59,7 @@ import Topology
         let term = Term(1)
         #expect(
             events(1, nodes) == [
-                .campaigned(.topology, term), .elected(.topology, term), .committed(.topology, term),
+                .campaigned(.topology, term), .elected(.topology, term, after: nil), .committed(.topology, term),
             ])
         // A group that is new never lost a leader.
         #expect(events(2, nodes).isEmpty && nodes[2].leaderlessGroups == 0)
@@ -88,7 +89,12 @@ import Topology
         let other = 5 - winner
         #expect(nodes[2].leaderlessGroups == 0 && nodes[3].leaderlessGroups == 0)
         let elected = nodes[winner].journal.records(after: marks[Int(winner) - 2])
-        #expect(elected.contains { $0.event == .elected(.topology, Term(2)) })
+        #expect(
+            elected.contains { record in
+                guard case .elected(let group, let term, let before?) = record.event else { return false }
+                return group == .topology && term == Term(2) && before.node == NodeID(1)
+                    && before.gap == record.at - lostAt
+            })
         #expect(elected.contains { $0.event == .committed(.topology, Term(2)) })
         for (node, mark) in [(winner, marks[Int(winner) - 2]), (other, marks[Int(other) - 2])] {
             let led = try #require(

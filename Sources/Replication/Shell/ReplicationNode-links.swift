@@ -186,6 +186,7 @@ extension ReplicationNode: PeerLinksDelegate {
 
     func report(_ event: ShardEvent) {
         event.log(to: logger, of: shard)
+        leaderships.take(event, at: .now)
         switch event {
         // It is told at the next handshake: to end, or that it gets everything anew.
         case .foreignStore(let node, _), .wentBack(let node, _): links?.reset(node, .closed)

@@ -55,6 +55,7 @@ extension ReplicationNode {
     package func stop() -> EventLoopFuture<Void> {
         flush()
         stopTimers()
+        for line in leaderships.takeAll() { line.log(to: logger, of: shard, at: .now) }
         // The next start may be the only witness of how far another node had come.
         let noted = noteKnownStores().recover { _ in }
         return (links?.shutdown() ?? eventLoop.makeSucceededVoidFuture()).flatMap { noted }

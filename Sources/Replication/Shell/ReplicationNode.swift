@@ -61,8 +61,10 @@ package final class ReplicationNode {
 
     /// When this start of the node began.
     package let startedAt = Instant.now
-    private var isWaitingTold = false
-    private var areJoinersTold = false
+    /// What the log says only once.
+    private var isTold = (waiting: false, joiners: false)
+    /// What the log has yet to say of the leaderships of queues.
+    var leaderships = LeadershipSummary()
     /// As the data directory has them.
     private var knownStores: [StoreID: ProcessFrame]
     private var nextKnownStores = Instant.zero
@@ -259,11 +261,12 @@ package final class ReplicationNode {
     private func ticked() {
         delegate?.take(.tick(.now))
         if configuration.mayHaveJoiners { watchJoiners() }
-        if !isWaitingTold, let formation, Instant.now - startedAt >= ReplicationNode.formationPatience {
-            isWaitingTold = true
+        if !isTold.waiting, let formation, Instant.now - startedAt >= ReplicationNode.formationPatience {
+            isTold.waiting = true
             logger.notice("the cluster is not founded yet: \(formation.waitingFor)")
         }
         watchMajorities()
+        for line in leaderships.takeDue(at: .now) { line.log(to: logger, of: shard, at: .now) }
         receiveDigests()
         applyForUnknownPeers()
         if nextKnownStores <= .now { noteKnownStores() }
@@ -274,8 +277,8 @@ package final class ReplicationNode {
     /// A node that is configured to be alone founds its cluster when nobody has come, and warns when somebody has.
     private func watchJoiners() {
         if let formation { return act(on: formation.decision) }
-        guard !areJoinersTold, !shard.peerNodes.isEmpty else { return }
-        areJoinersTold = true
+        guard !isTold.joiners, !shard.peerNodes.isEmpty else { return }
+        isTold.joiners = true
         logger.warning(
             """
             the cluster has other nodes, and the configuration names none: add them to \

@@ -9,15 +9,19 @@ extension ShardEvent {
     /// - Parameter shard: has told of it, and knows the names.
     func log(to logger: Logger, of shard: Shard) {
         switch self {
+        // Queues have a line together, by `LeadershipSummary`.
         case .becameLeader(let group, let term, let before):
+            let level: Logger.Level = group == .topology ? .info : .debug
+            guard level >= logger.logLevel else { return }
             var metadata = shard.logMetadata(of: group, in: term)
             if let before {
-                metadata["after"] = "\(before.node), which \(before.isUp ? "stepped down" : "is lost")"
-                metadata["gap_ms"] = "\(before.gap.nanoseconds / 1_000_000)"
+                metadata["after"] = .predecessor(before.node, isUp: before.isUp)
+                metadata["gap_ms"] = .milliseconds(before.gap)
             }
-            logger.info("became leader", metadata: metadata)
+            logger.log(level: level, "became leader", metadata: metadata)
         case .steppedDown(let group, let term):
-            logger.info("stepped down", metadata: shard.logMetadata(of: group, in: term))
+            let level: Logger.Level = group == .topology ? .info : .debug
+            logger.log(level: level, "stepped down", metadata: shard.logMetadata(of: group, in: term))
         case .malformedMessage(let node, let reason):
             logger.error("malformed message of a peer", metadata: ["node": "\(node)", "reason": "\(reason)"])
         case .foreignStore(let node, let store):
@@ -100,6 +104,29 @@ extension ShardEvent {
                 "a peer broke Raft's rules: its disk may have lost data",
                 metadata: ["group": "\(group)", "violation": "\(violation)"])
         }
+    }
+}
+
+extension LeadershipSummary.Line {
+    /// Writes it. It comes a little after what it tells of, and says by how much.
+    /// - Parameter shard: knows the names.
+    func log(to logger: Logger, of shard: Shard, at now: Instant) {
+        var metadata: Logger.Metadata = queues == 1 ? shard.logMetadata(of: group, in: term) : [:]
+        metadata["queues"] = "\(queues)"
+        metadata["began_ms_ago"] = .milliseconds(now - began)
+        if case .succeeded(let node, let isUp) = reason { metadata["after"] = .predecessor(node, isUp: isUp) }
+        if let longestGap { metadata["gap_ms"] = .milliseconds(longestGap) }
+        if let medianGap { metadata["gap_median_ms"] = .milliseconds(medianGap) }
+        let message: Logger.Message = reason == .steppedDown ? "stepped down" : "became leader"
+        logger.info(message, metadata: metadata)
+    }
+}
+
+extension Logger.MetadataValue {
+    fileprivate static func milliseconds(_ time: Interval) -> Self { .string("\(time.nanoseconds / 1_000_000)") }
+
+    fileprivate static func predecessor(_ node: NodeID, isUp: Bool) -> Self {
+        .string("\(node), which \(isUp ? "stepped down" : "is lost")")
     }
 }
 

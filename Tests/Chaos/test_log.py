@@ -1,0 +1,49 @@
+"""What the log says of a failover: little, and the same as the API."""
+import re
+import uuid
+
+from conftest import ask, connect, exchange, run, wait_for
+from test_disks import log_of
+from test_members import warren
+
+LINE = re.compile(
+    r"^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}[+-]\d{4} info \S+: after=n1, which is lost began_ms_ago=\d+ "
+    r"gap_median_ms=(\d+) gap_ms=(\d+) .*\bqueues=(\d+) .*became leader$", re.MULTILINE)
+
+
+def test_the_queues_of_a_lost_node_share_a_line(cluster):
+    mark = uuid.uuid4().hex[:8]
+    queues = {f"{mark}-{number}" for number in range(12)}
+    with connect(2) as connection:
+        channel = connection.channel()
+        for queue in queues:
+            channel.queue_declare(queue, durable=True)
+    for queue in queues:
+        wait_for(lambda one=queue: warren("queue", "transfer", one, 1, check=False).returncode == 0, what="a transfer")
+
+    def leaders(node):
+        return [one.get("leader") or "" for one in ask(f"queues?page=1&name={mark}", node)["items"]]
+
+    wait_for(lambda: all(name.startswith("warren-1") for node in (2, 3) for name in leaders(node)), what="one leader")
+    before = {node: (len(log_of(node)), ask("warren/events", node)["next_sequence"] - 1) for node in (2, 3)}
+    run("Cluster/node", 1, "kill")
+
+    def elections(node):
+        return [one for one in ask(f"warren/events?after={before[node][1]}", node)["events"]
+                if one["event"] == "elected" and one["group"] != 0 and one.get("reason") == "lost"]
+
+    def agree(node):
+        """Then the gaps in milliseconds, and the lines."""
+        gaps = sorted(one["gap_microseconds"] // 1000 for one in elections(node))
+        lines = [tuple(map(int, line)) for line in LINE.findall(log_of(node)[before[node][0]:])]
+        return sum(count for _, _, count in lines) == len(gaps) and (gaps, lines)
+
+    wait_for(lambda: queues <= {one.get("queue") for node in (2, 3) for one in elections(node)}, what="elections")
+    told = [wait_for(lambda node=node: agree(node), what=f"the line of node {node}") for node in (2, 3)]
+    assert sum(len(lines) for _, lines in told) < sum(len(gaps) for gaps, _ in told) / 2
+    for gaps, lines in told:
+        assert max((longest for _, longest, _ in lines), default=None) == max(gaps, default=None)
+        assert len(lines) != 1 or lines[0][0] == gaps[len(gaps) // 2]
+    assert all(one["node"].startswith("warren-1") for node in (2, 3) for one in elections(node))
+    for queue in queues:
+        exchange(2, f"queues/%2F/{queue}", method="DELETE")
