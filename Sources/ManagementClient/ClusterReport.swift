@@ -6,25 +6,41 @@ package struct ClusterReport: Sendable {
     let overview: JSON
     /// `/api/nodes`.
     let nodes: [JSON]
-    /// `/api/queues`.
-    let queues: [JSON]
+    /// Of all queues, whichever are shown.
+    let leaders: QueueLeaders
+    let page: QueuePage
 
-    /// - Parameters: the API's answers at these paths.
-    package init(overview: JSON, nodes: [JSON], queues: [JSON]) {
+    /// Which queues a report has. It judges all in any case.
+    package enum Extent: Sendable {
+        case allQueues, noQueues
+        case page(QueuePage.Wish)
+    }
+
+    /// - Parameters: the API's answers at these paths; the queues that are shown, all unless told.
+    package init(overview: JSON, nodes: [JSON], queues: [JSON], page: QueuePage? = nil) {
         self.overview = overview
         self.nodes = nodes
-        self.queues = queues
+        leaders = QueueLeaders(queues: queues, nodes: nodes)
+        self.page = page ?? QueuePage(queues)
     }
 
     /// Asks the API.
-    package init(_ client: ManagementClient) async throws(ManagementFailure) {
-        overview = try await client.get(["overview"])
-        nodes = try await client.get(["nodes"]).array ?? []
-        queues = try await client.list(["queues"])
-    }
-
-    private var runningNodes: Set<String> {
-        Set(nodes.filter { $0["running"]?.bool == true }.compactMap { $0["name"]?.string })
+    package init(_ client: ManagementClient, showing extent: Extent) async throws(ManagementFailure) {
+        let overview = try await client.get(["overview"], query: ClusterCourse.query)
+        let nodes = try await client.get(["nodes"]).array ?? []
+        switch extent {
+        case .allQueues:
+            page = QueuePage(try await client.list(["queues"]))
+            leaders = QueueLeaders(queues: page.queues, nodes: nodes)
+        case .noQueues:
+            leaders = try await QueueLeaders.ask(client, nodes: nodes)
+            page = QueuePage([])
+        case .page(let wish):
+            leaders = try await QueueLeaders.ask(client, nodes: nodes)
+            page = try await QueuePage.ask(client, wish, of: leaders.count)
+        }
+        self.overview = overview
+        self.nodes = nodes
     }
 
     private func nodes(_ state: NodeState) -> [String] {
@@ -53,13 +69,7 @@ package struct ClusterReport: Sendable {
     }
 
     /// Replicated queues without a leader that runs.
-    package var leaderlessQueues: [String] {
-        let running = runningNodes
-        return queues.filter { queue in
-            guard queue.isReplicatedQueue else { return false }
-            return queue["leader"]?.string.map { !running.contains($0) } ?? true
-        }.compactMap { $0["name"]?.string }
-    }
+    package var leaderlessQueues: [String] { leaders.leaderless }
 
     /// A node's alarms in words; empty without one.
     private static func alarms(_ node: JSON) -> String {
@@ -80,7 +90,8 @@ package struct ClusterReport: Sendable {
     package var verdict: String {
         if isHealthy {
             let drained = drainedNodes.isEmpty ? "" : " (out of service: \(drainedNodes.joined(separator: ", ")))"
-            return "\(nodes.count) nodes up\(drained), " + (queues.isEmpty ? "no queues" : "every queue has a leader")
+            let queues = leaders.count == 0 ? "no queues" : "every queue has a leader"
+            return "\(nodes.count) nodes up\(drained), \(queues)"
         }
         var parts: [String] = []
         if !downNodes.isEmpty { parts.append("down: " + downNodes.joined(separator: ", ")) }
@@ -97,15 +108,11 @@ package struct ClusterReport: Sendable {
 
     /// The nodes, with the number of queues that each leads.
     package var nodeTable: String {
-        var leads: [String: Int] = [:]
-        for queue in queues {
-            if let leader = queue["leader"]?.string { leads[leader, default: 0] += 1 }
-        }
         var table = TextTable(["node", "state", "leads", "AMQP", "HTTP", "peers", "metadata", "alarms"])
         for node in nodes {
             let name = node["name"]?.string ?? ""
             table.append([
-                name, NodeState(node).text, "\(leads[name] ?? 0)",
+                name, NodeState(node).text, "\(leaders.leads[name] ?? 0)",
                 node["client_address"]?.text ?? "", node["management_address"]?.text ?? "",
                 node["peer_address"]?.text ?? "", node["cluster_leader"]?.bool == true ? "leader" : "",
                 ClusterReport.alarms(node),
@@ -144,7 +151,12 @@ package struct ClusterReport: Sendable {
         text += nodeTable + "\n\n"
         if !setAsideLines.isEmpty { text += setAsideLines.joined(separator: "\n") + "\n\n" }
         if !clockLines.isEmpty { text += clockLines.joined(separator: "\n") + "\n\n" }
-        if !queues.isEmpty { text += QueueListing.table(queues) + "\n\n" }
+        if let course = ClusterCourse.table(overview) { text += course.text + "\n\n" }
+        if !page.queues.isEmpty { text += QueueListing.table(page.queues) + "\n\n" }
+        if let place = page.place, place.pages(for: leaders.count) > 1 {
+            text += "page \(place.number) of \(place.pages(for: leaders.count)), of \(leaders.count) queues; "
+            text += "--page shows another\n\n"
+        }
         return text + verdict
     }
 
@@ -153,9 +165,15 @@ package struct ClusterReport: Sendable {
 
     /// Everything for programs.
     package var json: JSON {
-        [
+        var members: [String: JSON] = [
             "cluster_name": overview["cluster_name"] ?? .null, "node": overview["node"] ?? .null,
-            "nodes": .array(nodes), "queues": .array(queues), "healthy": .bool(isHealthy), "verdict": .string(verdict),
+            "nodes": .array(nodes), "queues": .array(page.queues), "healthy": .bool(isHealthy),
+            "verdict": .string(verdict), "queue_count": .integer(Int64(leaders.count)),
         ]
+        if let place = page.place {
+            members["page"] = .integer(Int64(place.number))
+            members["page_count"] = .integer(Int64(place.pages(for: leaders.count)))
+        }
+        return .object(members)
     }
 }

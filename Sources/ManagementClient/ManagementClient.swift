@@ -99,6 +99,15 @@ package actor ManagementClient {
         try await ManagementClient.decode(getData(path, query: query))
     }
 
+    /// What a path holds; nil where it names nothing, as in an older release.
+    func getIfThere(_ path: [String]) async throws(ManagementFailure) -> JSON? {
+        do {
+            return try await get(path)
+        } catch .refused(let status, _) where status == 404 || status == 405 {
+            return nil
+        }
+    }
+
     /// What a path holds, as the node sent it.
     package func getData(_ path: [String], query: String = "") async throws(ManagementFailure) -> [UInt8] {
         try await ask(.GET, path, query: query, .none)

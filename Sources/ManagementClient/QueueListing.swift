@@ -2,17 +2,21 @@ package import ManagementFormat
 
 /// Queues as `warren queue list` prints them.
 package enum QueueListing {
-    /// A row for each queue of `/api/queues`.
+    /// A row for each queue of `/api/queues`; with the course of its length where it has samples.
     package static func table(_ queues: [JSON]) -> String {
-        var table = TextTable(["queue", "vhost", "type", "leader", "online", "ready", "unacked", "consumers", "state"])
-        for queue in queues {
+        let courses = queues.map { QueuePage.course(of: $0)?.text() }
+        var table = TextTable([
+            "queue", "vhost", "type", "leader", "online", "ready", "unacked", "consumers", "state",
+            courses.contains { $0 != nil } ? QueuePage.heading(width: QueuePage.courseWidth) : "",
+        ])
+        for (queue, course) in zip(queues, courses) {
             let members = queue["members"]?.array?.count ?? 0
             let online = queue["online"]?.array?.count ?? 0
             table.append([
                 queue["name"]?.text ?? "", queue["vhost"]?.text ?? "", queue["type"]?.text ?? "",
                 (queue["leader"] ?? queue["node"])?.text ?? "", members == 0 ? "" : "\(online)/\(members)",
                 queue["messages_ready"]?.text ?? "", queue["messages_unacknowledged"]?.text ?? "",
-                queue["consumers"]?.text ?? "", queue["state"]?.text ?? "",
+                queue["consumers"]?.text ?? "", queue["state"]?.text ?? "", course ?? "",
             ])
         }
         return table.text

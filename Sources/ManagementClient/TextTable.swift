@@ -6,14 +6,7 @@ package struct TextTable: Sendable {
     package init(_ headings: [String]) { rows = [headings] }
 
     /// - Parameter cells: one for each column; characters that are not printed (line ends and such) become spaces.
-    package mutating func append(_ cells: [String]) {
-        rows.append(
-            cells.map { cell in
-                String(
-                    String.UnicodeScalarView(
-                        cell.unicodeScalars.map { $0.properties.generalCategory == .control ? " " : $0 }))
-            })
-    }
+    package mutating func append(_ cells: [String]) { rows.append(cells.map(\.printable)) }
 
     /// Lines without spaces at their ends.
     package var text: String {
@@ -35,5 +28,12 @@ package struct TextTable: Sendable {
             while line.last == " " { line.removeLast() }
             return line
         }.joined(separator: "\n")
+    }
+}
+
+extension String {
+    /// With spaces in place of control characters: clients choose names, and must not steer an operator's terminal.
+    var printable: String {
+        String(String.UnicodeScalarView(unicodeScalars.map { $0.properties.generalCategory == .control ? " " : $0 }))
     }
 }

@@ -4,23 +4,34 @@ package import ManagementFormat
 package struct TopSample: Sendable {
     let overview: JSON
     let nodes: [JSON]
-    let queues: [JSON]
+    /// Of all queues, whichever are shown.
+    let leaders: QueueLeaders
+    let page: QueuePage
     /// Seconds on a clock that only goes forward.
     let time: Double
 
-    /// - Parameters: the API's answers at `overview`, `nodes` and `queues`; seconds on a clock that only goes forward.
-    package init(overview: JSON, nodes: [JSON], queues: [JSON], time: Double) {
+    /// - Parameters: the API's answers at `overview`, `nodes` and `queues`; the queues that are shown, all unless told;
+    ///   seconds on a clock that only goes forward.
+    package init(overview: JSON, nodes: [JSON], queues: [JSON], page: QueuePage? = nil, time: Double) {
         self.overview = overview
         self.nodes = nodes
-        self.queues = queues
+        leaders = QueueLeaders(queues: queues, nodes: nodes)
+        self.page = page ?? QueuePage(queues)
         self.time = time
     }
 
     /// Asks the API.
-    package init(_ client: ManagementClient, clock: ContinuousClock.Instant) async throws(ManagementFailure) {
-        overview = try await client.get(["overview"])
-        nodes = try await client.get(["nodes"]).array ?? []
-        queues = try await client.list(["queues"])
+    ///
+    /// - Parameter wish: nil for all queues, without their history.
+    package init(
+        _ client: ManagementClient, _ wish: QueuePage.Wish?, clock: ContinuousClock.Instant
+    ) async throws(ManagementFailure) {
+        let extent = wish.map { ClusterReport.Extent.page($0) } ?? .allQueues
+        let report = try await ClusterReport(client, showing: extent)
+        overview = report.overview
+        nodes = report.nodes
+        leaders = report.leaders
+        page = report.page
         let age = clock.duration(to: .now).components
         time = Double(age.seconds) + Double(age.attoseconds) / 1e18
     }
@@ -45,7 +56,7 @@ struct TopRates {
         time = sample.time
         node = sample.node
         counters = [:]
-        for queue in sample.queues {
+        for queue in sample.page.queues {
             for name in ["publish", "deliver_get"] { note(queue["message_stats"]?[name], TopRates.key(queue, name)) }
         }
         for link in sample.nodes.flatMap({ $0["cluster_links"]?.array ?? [] }) {
@@ -62,6 +73,12 @@ struct TopRates {
         let key = TopRates.key(object, name)
         guard let now = counters[key], let before = earlier[key], now >= before, seconds > 0 else { return nil }
         return (now - before) / seconds
+    }
+
+    /// Of messages. The node's own rate stands in for a queue that has just come onto the page, and for the overview,
+    /// whose counters leap when a node has missed a look.
+    func messages(_ object: JSON, _ name: String) -> Double? {
+        rate(object, name) ?? object["message_stats"]?[name + "_details"]?["rate"]?.double
     }
 
     private static func key(_ object: JSON, _ name: String) -> String {

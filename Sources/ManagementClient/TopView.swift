@@ -1,6 +1,7 @@
 import ManagementFormat
 
-/// What `warren top` shows: nodes, and the queues in an order that the user chooses.
+/// What `warren top` shows: nodes, the cluster's last minutes, and a page of the queues in an order that the user
+/// chooses.
 package struct TopView: Sendable {
     /// By what the queues are sorted: the most first, names ascending.
     package enum Order: String, CaseIterable, Sendable {
@@ -25,11 +26,16 @@ package struct TopView: Sendable {
     package var order: Order
     /// Why the newest sample is missing; nil when it is there.
     package var trouble: String?
+    /// The page that the user wants, from 1; there may be fewer.
+    private var page: Int
     private var sample: TopSample?
     private var rates = TopRates()
 
     /// Nothing yet.
-    package init(order: Order = .rate) { self.order = order }
+    package init(order: Order = .rate, page: Int = 1) {
+        self.order = order
+        self.page = page
+    }
 
     /// Takes a new sample.
     package mutating func take(_ sample: TopSample) {
@@ -44,9 +50,22 @@ package struct TopView: Sendable {
     package func lines(width: Int, height: Int, keys: String? = nil) -> [Line] {
         let last = [trouble ?? keys].compactMap { $0 }.map { Line(text: $0) }
         guard let sample else { return fit(last.isEmpty ? [Line(text: "")] : last, width, height) }
-        let head = [Line(text: title(sample)), Line(text: "")] + nodes(sample) + [Line(text: "")]
-        let room = max(0, height - head.count - last.count)
-        return fit(head, width, height - last.count) + fit(queues(sample, room), width, room) + fit(last, width, height)
+        let top = head(sample, height: height)
+        let room = max(0, height - top.count - last.count)
+        let rows = fit(queues(sample, width: width, height: room), width, room)
+        return fit(top, width, height - last.count) + rows + fit(last, width, height)
+    }
+
+    /// The cluster's last minutes give way where they would leave fewer lines than these to the queues.
+    private static let leastRoom = 8
+
+    /// What stands above the queues.
+    private func head(_ sample: TopSample, height: Int) -> [Line] {
+        let blank = [Line(text: "")]
+        let lines: [Line] = [Line(text: title(sample))] + blank + nodes(sample) + blank
+        guard let table = ClusterCourse.table(sample.overview) else { return lines }
+        let longer: [Line] = lines + TopView.lines(table) + blank
+        return height - longer.count >= TopView.leastRoom ? longer : lines
     }
 
     private func fit(_ lines: [Line], _ width: Int, _ height: Int) -> [Line] {
@@ -56,20 +75,52 @@ package struct TopView: Sendable {
     private func title(_ sample: TopSample) -> String {
         let totals = sample.overview["object_totals"]
         return "\(sample.overview["cluster_name"]?.text ?? "") as \(sample.node?.text ?? "") sees it: "
-            + "\(sample.nodes.count) nodes, \(sample.queues.count) queues, "
-            + "\(totals?["connections"]?.text ?? "0") connections here, in \(total(sample, "publish")), "
+            + "\(sample.nodes.count) nodes, \(sample.leaders.count) queues, "
+            + "\(totals?["connections"]?.text ?? "0") connections, in \(total(sample, "publish")), "
             + "out \(total(sample, "deliver_get")) messages/s"
     }
 
     private func total(_ sample: TopSample, _ name: String) -> String {
-        TopView.count(sample.queues.reduce(0) { $0 + (rates.rate($1, name) ?? 0) })
+        TopView.count(rates.messages(sample.overview, name) ?? 0)
+    }
+
+    // MARK: Pages
+
+    /// What the node is asked for: the queues that fit a screen of this height, between their heading and the keys.
+    package func wish(height: Int) -> QueuePage.Wish {
+        let above = sample.map { head($0, height: height).count } ?? 0
+        var wish = QueuePage.Wish(number: page, size: height - above - 2, order: order)
+        if let sample { wish.number = min(wish.number, wish.pages(for: sample.leaders.count)) }
+        return wish
+    }
+
+    private func pages(height: Int) -> Int { wish(height: height).pages(for: sample?.leaders.count ?? 0) }
+
+    /// Does what a key asks for, on a screen of this height.
+    package mutating func obey(_ command: TopKeys.Command, height: Int) {
+        let (number, last) = (wish(height: height).number, pages(height: height))
+        switch command {
+        case .sort:
+            order = order.next
+            page = 1
+        case .nextPage: page = min(number + 1, last)
+        case .previousPage: page = max(number - 1, 1)
+        case .firstPage: page = 1
+        case .lastPage: page = last
+        case .quit: break
+        }
+    }
+
+    /// What can be typed, and which page it is.
+    package func keys(height: Int) -> String {
+        let last = pages(height: height)
+        let turning = last > 1 ? "   n p page \(wish(height: height).number) of \(last)   g G first, last" : ""
+        return "q quit   s sort (by \(order.rawValue))" + turning
     }
 
     // MARK: Nodes
 
     private func nodes(_ sample: TopSample) -> [Line] {
-        var leads: [JSON: Int] = [:]
-        for queue in sample.queues { if let leader = queue["leader"] { leads[leader, default: 0] += 1 } }
         let links = sample.nodes.flatMap { $0["cluster_links"]?.array ?? [] }
         var table = TextTable([
             "state", "leads".right(7), "memory".right(9), "disk free".right(9), "link in/s".right(9),
@@ -80,7 +131,7 @@ package struct TopView: Sendable {
             func flow(_ name: String) -> String { link.flatMap { rates.rate($0, name) }.map(TopView.bytes) ?? "" }
             table.append([
                 NodeState(node).text,
-                "\(node["name"].flatMap { leads[$0] } ?? 0)".right(7),
+                "\(sample.leaders.leads[node["name"]?.text ?? ""] ?? 0)".right(7),
                 TopView.bytes(node["mem_used"]).right(9), TopView.bytes(node["disk_free"]).right(9),
                 flow("recv_bytes").right(9), flow("send_bytes").right(10),
                 (node["name"]?.text ?? "") + TopView.alarms(node),
@@ -105,10 +156,11 @@ package struct TopView: Sendable {
         var name: String
     }
 
-    private func queues(_ sample: TopSample, _ height: Int) -> [Line] {
-        var rows = sample.queues.map { queue in
-            let input = rates.rate(queue, "publish")
-            let output = rates.rate(queue, "deliver_get")
+    /// The node has chosen the page by its own rates; within it, the order is that of the figures that are shown.
+    private func rows(_ sample: TopSample) -> [Row] {
+        var rows = sample.page.queues.map { queue in
+            let input = rates.messages(queue, "publish")
+            let output = rates.messages(queue, "deliver_get")
             let rank: Double =
                 switch order {
                 case .rate: (input ?? 0) + (output ?? 0)
@@ -121,19 +173,48 @@ package struct TopView: Sendable {
         rows.sort {
             ($1.rank, $0.name, $0.queue["vhost"]?.text ?? "") < ($0.rank, $1.name, $1.queue["vhost"]?.text ?? "")
         }
+        return rows
+    }
+
+    private func queues(_ sample: TopSample, width: Int, height: Int) -> [Line] {
+        let shown = rows(sample).prefix(max(0, height - 1))
         var table = TextTable([
             "ready".right(9), "unacked".right(9), "in/s".right(8), "out/s".right(8), "leader", "queue",
         ])
-        for row in rows.prefix(max(0, height - 1)) {
+        let leaders = TopView.shortNames(sample)
+        for row in shown {
+            let leader = row.queue["leader"]?.string.map { leaders[$0] ?? $0 }
             let vhost = row.queue["vhost"]?.text ?? "/"
             table.append([
                 (row.queue["messages_ready"]?.text ?? "").right(9),
                 (row.queue["messages_unacknowledged"]?.text ?? "").right(9),
                 (row.input.map(TopView.count) ?? "").right(8), (row.output.map(TopView.count) ?? "").right(8),
-                row.queue["leader"]?.string ?? "none", row.name + (vhost == "/" ? "" : "  in \(vhost)"),
+                leader ?? "none", row.name + (vhost == "/" ? "" : "  in \(vhost)"),
             ])
         }
-        return TopView.lines(table)
+        return TopView.adding(shown.map { QueuePage.course(of: $0.queue) }, to: TopView.lines(table), width: width)
+    }
+
+    /// The nodes' names without their hosts, where that tells them apart: a page needs the room on 80 columns.
+    private static func shortNames(_ sample: TopSample) -> [String: String] {
+        guard sample.page.place != nil else { return [:] }
+        var names: [String: String] = [:]
+        for name in sample.nodes.compactMap({ $0["name"]?.string }) { names[name] = String(name.prefix { $0 != "@" }) }
+        return Set(names.values).count == names.count ? names : [:]
+    }
+
+    /// Puts the queues' courses behind their lines: as many whole minutes as the names leave room for.
+    private static func adding(_ courses: [Sparkline?], to lines: [Line], width: Int) -> [Line] {
+        let start = (lines.map(\.text.count).max() ?? 0) + 2
+        let minute = 60 / QueuePage.step
+        let room = min(QueuePage.courseWidth, (width - start) / minute * minute)
+        let heading = QueuePage.heading(width: room)
+        guard room >= heading.count, courses.contains(where: { $0 != nil }) else { return lines }
+        let cells: [String] = [heading] + courses.map { $0?.text(width: room) ?? "" }
+        return zip(lines, cells).map { (line: Line, cell: String) -> Line in
+            let gap = String(repeating: " ", count: start - line.text.count)
+            return cell.allSatisfy({ $0 == " " }) ? line : Line(text: line.text + gap + cell, isHeading: line.isHeading)
+        }
     }
 
     // MARK: Text

@@ -16,7 +16,7 @@ struct ClusterCommand: AsyncParsableCommand {
         @OptionGroup var format: FormatOption
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            let report = try await ClusterReport(client)
+            let report = try await ClusterReport(client, showing: .noQueues)
             print(format.isJSON ? report.nodesJSON.description : report.nodeTable)
             return report.downNodes.isEmpty
         }

@@ -20,6 +20,9 @@ struct Terminal {
 
     static var isOutput: Bool { isatty(STDOUT_FILENO) != 0 }
 
+    /// Whether somebody can see a screen and type at it.
+    static var isThere: Bool { isOutput && isatty(STDIN_FILENO) != 0 }
+
     /// Columns and lines.
     static var size: (width: Int, height: Int) {
         var size = winsize()

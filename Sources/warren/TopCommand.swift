@@ -10,8 +10,9 @@ struct TopCommand: NodeCommand {
         commandName: "top",
         abstract: "Shows nodes and queues with their rates, again and again.",
         discussion: """
-            Keys: s sorts the queues by the next of rate, ready, unacked and name; q ends. Where standard output is no \
-            terminal, one screen is printed.
+            Keys: s sorts the queues by the next of rate, ready, unacked and name; n and p, or the arrows, turn the \
+            pages, g and G go to the first and the last; q ends. Where standard output is no terminal, one screen is \
+            printed.
             """)
 
     @OptionGroup var connection: NodeOptions
@@ -25,6 +26,15 @@ struct TopCommand: NodeCommand {
     @Option(help: ArgumentHelp("Time from one look to the next.", valueName: "seconds"))
     var interval = 1.0
 
+    @Option(
+        help: ArgumentHelp(
+            "The page of queues to begin with.", discussion: "One screen that is printed has all queues unless told.",
+            valueName: "number"))
+    var page: Int?
+
+    @Option(help: ArgumentHelp("Queues on a page that is printed; a terminal has as many as fit.", valueName: "count"))
+    var pageSize = 100
+
     /// The last line of the screen says why nothing new comes.
     var silenceLimit: Duration { .seconds(10) }
     var saysThatItWaits: Bool { false }
@@ -33,16 +43,19 @@ struct TopCommand: NodeCommand {
         guard interval >= 0.1 && interval <= 3_600 else {
             throw ValidationError("The interval is 0.1 to 3600 seconds.")
         }
+        try QueuePage.Wish.validate(number: page, size: pageSize)
     }
 
     func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
         let start = ContinuousClock.now
-        var view = TopView(order: sort)
-        view.take(try await TopSample(client, clock: start))
+        var view = TopView(order: sort, page: page ?? 1)
+        let printed = page.map { QueuePage.Wish(number: $0, size: pageSize, order: sort) }
+        let first = once || !Terminal.isThere ? printed : view.wish(height: Terminal.size.height)
+        view.take(try await TopSample(client, first, clock: start))
         guard !once, let terminal = Terminal() else {
             // Rates need two looks.
             try? await Task.sleep(for: .seconds(interval))
-            view.take(try await TopSample(client, clock: start))
+            view.take(try await TopSample(client, printed, clock: start))
             for line in view.lines(width: .max, height: .max) { print(line.text) }
             return true
         }
@@ -54,53 +67,72 @@ struct TopCommand: NodeCommand {
     private enum Event: Sendable {
         case sample(TopSample)
         case failure(String)
+        /// The interval is over.
+        case due
         case key(UInt8)
         case resized
         case end
     }
 
-    /// Draws what comes until the user has seen enough.
+    /// Draws what comes until the user has seen enough. Another page is asked for at once, but never while a look is
+    /// under way: a key that is held down must not have the node sort all queues thirty times a second.
     private func watch(
         _ view: inout TopView, _ terminal: Terminal, _ client: ManagementClient, since start: ContinuousClock.Instant
     ) async {
         let (events, sink) = AsyncStream.makeStream(of: Event.self)
         Terminal.keys { sink.yield(.key($0)) }
         let signals = await UnixSignalsSequence(trapping: .sigint, .sigterm, .sighup, .sigwinch)
-        let tasks = [
-            Task { for await signal in signals { sink.yield(signal == .sigwinch ? .resized : .end) } },
-            Task { await look(client, since: start) { sink.yield($0) } },
-        ]
-        defer { for task in tasks { task.cancel() } }
-        draw(view, terminal)
+        let listener = Task { for await signal in signals { sink.yield(signal == .sigwinch ? .resized : .end) } }
+        defer { listener.cancel() }
+        var keys = TopKeys()
+        var asked: QueuePage.Wish?
+        // Nil while a look is under way.
+        var pause: Task<Void, Never>? = rest(sink)
+        // Only now it is known how many lines the nodes leave to the queues.
+        sink.yield(.resized)
         for await event in events {
             switch event {
-            case .sample(let sample): view.take(sample)
-            case .failure(let reason): view.trouble = reason
-            case .key(UInt8(ascii: "s")): view.order = view.order.next
-            // Ctrl-C comes as a key.
-            case .key(UInt8(ascii: "q")), .key(3), .end: return
-            case .key, .resized: break
+            case .sample(let sample):
+                view.take(sample)
+                pause = rest(sink)
+            case .failure(let reason):
+                view.trouble = reason
+                pause = rest(sink)
+            case .due: asked = nil
+            case .key(let byte):
+                guard let command = keys.take(byte) else { continue }
+                if command == .quit { return }
+                view.obey(command, height: Terminal.size.height)
+            case .resized: break
+            case .end: return
             }
-            draw(view, terminal)
+            let size = Terminal.size
+            let wish = view.wish(height: size.height)
+            if pause != nil, wish != asked {
+                pause?.cancel()
+                pause = nil
+                asked = wish
+                Task { _ = sink.yield(await TopCommand.look(client, wish, since: start)) }
+            }
+            terminal.show(view.lines(width: size.width, height: size.height, keys: view.keys(height: size.height)))
         }
     }
 
-    private func look(
-        _ client: ManagementClient, since start: ContinuousClock.Instant, _ tell: (Event) -> Void
-    ) async {
-        while !Task.isCancelled {
-            try? await Task.sleep(for: .seconds(interval))
-            do throws(ManagementFailure) {
-                tell(.sample(try await TopSample(client, clock: start)))
-            } catch {
-                tell(.failure(error.description))
-            }
+    private func rest(_ sink: AsyncStream<Event>.Continuation) -> Task<Void, Never> {
+        let time = Duration.seconds(interval)
+        return Task {
+            try? await Task.sleep(for: time)
+            if !Task.isCancelled { sink.yield(.due) }
         }
     }
 
-    private func draw(_ view: TopView, _ terminal: Terminal) {
-        let size = Terminal.size
-        terminal.show(
-            view.lines(width: size.width, height: size.height, keys: "q quit   s sort (by \(view.order.rawValue))"))
+    private static func look(
+        _ client: ManagementClient, _ wish: QueuePage.Wish, since start: ContinuousClock.Instant
+    ) async -> Event {
+        do throws(ManagementFailure) {
+            return .sample(try await TopSample(client, wish, clock: start))
+        } catch {
+            return .failure(error.description)
+        }
     }
 }

@@ -267,6 +267,36 @@ def test_top_is_live_and_gives_the_terminal_back(queue, end):
         screen.close()
 
 
+def test_top_and_status_have_pages(name):
+    fine("vhost", "add", name)
+    try:
+        for number in range(7):
+            fine("queue", "declare", f"zzz-{number}", "--vhost", name)
+        whole = listed("status")
+        names = [(one["vhost"], one["name"]) for one in whole["queues"]]
+        assert len(names) == whole["queue_count"] and "page" not in whole
+        second = listed("status", "--page", "2", "--page-size", "3")
+        assert [(one["vhost"], one["name"]) for one in second["queues"]] == names[3:6]
+        assert second["healthy"] and second["verdict"] == whole["verdict"]
+        last = fine("status", "--page", "1000000", "--page-size", "3")
+        assert re.search(r"^page (\d+) of \1, of \d+ queues", last, re.MULTILINE) and "last 10 min" in last
+        printed = fine("top", "--interval", "0.1", "--page", "2", "--page-size", "3").splitlines()
+        assert printed[-4].split()[:2] == ["ready", "unacked"]
+        assert warren("status", "--page", "0")[0] == warren("top", "--page-size", "501")[0] == 64
+        screen = Screen(BINARY, "top", "--interval", "3600", "--node", f"http://127.0.0.1:{http_port(1)}")
+        try:
+            screen.read_until(r"page 1 of \d+")
+            screen.type(b"sss\x1b[C")
+            screen.read_until(r"\(by name\)   n p page 2 of")
+            # The page comes at once, not after the interval.
+            screen.type(b"G")
+            screen.read_until(re.escape(max(queue for _, queue in names)[:5]))
+        finally:
+            screen.close()
+    finally:
+        fine("vhost", "delete", name)
+
+
 # MARK: Help
 
 

@@ -28,6 +28,12 @@ import Testing
         #expect(try names(["sort": "name"]) == ["Invoices", "orders", "orders.dead"])
     }
 
+    @Test func putsTheLargestSumFirstAndEqualOnesByName() throws {
+        #expect(try names(["most": "stats.count,stats.none"]) == ["orders", "Invoices", "orders.dead"])
+        let query = ["most": "n,stats.count", "sort": "name", "sort_reverse": "true"]
+        #expect(try names(query) == ["Invoices", "orders", "orders.dead"])
+    }
+
     @Test func leavesColumnsIn() throws {
         let answer = try query(["columns": "name,stats.rate"]).apply(items)
         #expect(answer.array?.first == ["name": "orders", "stats": ["rate": .number(0.5)]])

@@ -16,7 +16,12 @@ import Testing
 
     private func sample(_ queues: [JSON], at time: Double, node: JSON = "a", sent: Int64 = 0) -> TopSample {
         TopSample(
-            overview: ["cluster_name": "local", "node": node, "object_totals": ["connections": .integer(4)]],
+            overview: [
+                "cluster_name": "local", "node": node, "object_totals": ["connections": .integer(4)],
+                "message_stats": [
+                    "publish_details": ["rate": .number(250.2)], "deliver_get_details": ["rate": .integer(10)],
+                ],
+            ],
             nodes: [
                 [
                     "name": "a", "running": true, "mem_used": .integer(300 << 20), "disk_free": .integer(5 << 30),
@@ -44,7 +49,7 @@ import Testing
         let lines = view.lines(width: 200, height: 100)
         #expect(
             lines[0].text
-                == "local as a sees it: 2 nodes, 1 queues, 4 connections here, in 250, out 10 messages/s")
+                == "local as a sees it: 2 nodes, 1 queues, 4 connections, in 250, out 10 messages/s")
         #expect(lines[2].isHeading && words(lines[2]).first == "state")
         #expect(words(lines[3]) == ["up", "1", "300", "MiB", "5", "GiB", "a", "disk", "alarm"])
         #expect(words(lines[4]) == ["down", "0", "0", "B", "2", "KiB", "b"])

@@ -34,12 +34,15 @@ package struct ListQuery: Sendable {
     /// The path of the member to sort by; nil for the order of virtual hosts and names.
     package var sort: [String]?
     package var isReversed = false
+    /// Warren's own order, in place of the two above: the largest sum of the members at these paths first, and equal
+    /// ones by their names. `sort` takes one member only, and `sort_reverse` turns the names round, too.
+    package var most: [[String]] = []
     package var page: Page?
 
     /// The whole list as it is.
-    package var isPlain: Bool { columns.isEmpty && sort == nil && !isReversed && page == nil }
+    package var isPlain: Bool { columns.isEmpty && sort == nil && most.isEmpty && !isReversed && page == nil }
     /// Whether what is on a page shows in the names alone.
-    var isInOrderOfNames: Bool { sort == nil || sort == ["name"] }
+    var isInOrderOfNames: Bool { most.isEmpty && (sort == nil || sort == ["name"]) }
 
     /// - Throws: 400 for pages that there are not, and for what is no regular expression.
     package init(_ parameter: (String) -> String?) throws {
@@ -48,6 +51,7 @@ package struct ListQuery: Sendable {
         columns = parameter("columns")?.split(separator: ",").filter { known.insert($0).inserted }.map(path) ?? []
         sort = parameter("sort").flatMap { $0.isEmpty ? nil : path($0[...]) }
         isReversed = parameter("sort_reverse") == "true"
+        most = parameter("most")?.split(separator: ",").prefix(8).map(path) ?? []
         guard let number = parameter("page") else { return }
         let size = parameter("page_size") ?? "\(Page.defaultSize)"
         guard let number = Int(number), let size = Int(size), number > 0, (1...Page.largestSize).contains(size) else {
@@ -89,10 +93,15 @@ package struct ListQuery: Sendable {
         _ items: [Item], name: (Item) -> String, value: (Item, [String]) -> JSON, json: (Item) throws -> JSON
     ) throws -> JSON {
         var items = items
-        if let sort {
+        if !most.isEmpty {
+            let ranked = items.map { (item: Item) -> (rank: Double, name: String, item: Item) in
+                (most.reduce(0.0) { $0 - value(item, $1).number }, name(item), item)
+            }
+            items = ranked.stablySorted { ($0.rank, $0.name) < ($1.rank, $1.name) }.map(\.item)
+        } else if let sort {
             items = items.map { ($0, value($0, sort)) }.stablySorted { $0.1.precedes($1.1) }.map(\.0)
         }
-        if isReversed { items.reverse() }
+        if isReversed && most.isEmpty { items.reverse() }
         guard let page else { return .array(try items.map { try json($0).narrowed(to: columns) }) }
         let total = items.count
         if let filter = page.name { items = items.filter { filter.matches(name($0)) } }
@@ -188,7 +197,7 @@ extension JSON {
         }
     }
 
-    private var number: Double {
+    fileprivate var number: Double {
         switch self {
         case .integer(let value): Double(value)
         case .number(let value): value

@@ -1,0 +1,26 @@
+import ManagementFormat
+
+/// The last minutes of a whole cluster, as `warren status` and `warren top` show them.
+enum ClusterCourse {
+    private static let step = 15
+
+    /// What `/api/overview` is asked with for it.
+    static var query: String { Sparkline.query("lengths", step: step) + "&" + Sparkline.query("msg_rates", step: step) }
+
+    /// Nil where the node keeps no history.
+    static func table(_ overview: JSON) -> TextTable? {
+        let statistics = overview["message_stats"]
+        let rows: [(String, Sparkline?)] = [
+            ("messages", Sparkline(overview["queue_totals"]?["messages_details"], step: step)),
+            ("in/s", Sparkline(statistics?["publish_details"], step: step, isCounter: true)),
+            ("out/s", Sparkline(statistics?["deliver_get_details"], step: step, isCounter: true)),
+        ]
+        guard rows.contains(where: { $0.1 != nil }) else { return nil }
+        var table = TextTable(["", "last \(Sparkline.age / 60) min", "highest"])
+        for (name, line) in rows {
+            let highest = line?.values.compactMap { $0 }.max()
+            table.append([name, line?.text() ?? "", highest.map(TopView.count) ?? ""])
+        }
+        return table
+    }
+}

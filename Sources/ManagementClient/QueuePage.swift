@@ -1,0 +1,92 @@
+package import ManagementFormat
+
+/// Some of a cluster's queues, each with the course of its length.
+package struct QueuePage: Sendable {
+    /// Which page is asked for.
+    package struct Wish: Hashable, Sendable {
+        /// The most that the API puts on a page.
+        package static let largestSize = 500
+
+        /// From 1; one behind the last stands for the last.
+        package var number: Int
+        package var size: Int
+        /// Nil for that of virtual hosts and names.
+        package var order: TopView.Order?
+
+        /// - Parameter size: is brought within what the API takes.
+        package init(number: Int, size: Int, order: TopView.Order? = nil) {
+            self.number = max(1, number)
+            self.size = min(max(1, size), Wish.largestSize)
+            self.order = order
+        }
+
+        /// How many pages so many queues take; no queues take one.
+        func pages(for queues: Int) -> Int { max(1, (queues + size - 1) / size) }
+
+        /// Behind the question mark.
+        package var query: String {
+            var parts = ["page=\(number)", "page_size=\(size)", Sparkline.query("lengths", step: QueuePage.step)]
+            if let first = order?.members.first {
+                // An older release does not know `most`, and comes close with the other two.
+                parts += [
+                    "most=" + (order?.members ?? []).joined(separator: ","), "sort=\(first)", "sort_reverse=true",
+                ]
+            } else if order != nil {
+                parts.append("sort=name")
+            }
+            return parts.joined(separator: "&")
+        }
+    }
+
+    /// The seconds that a character of a queue's course stands for.
+    static let step = 30
+
+    let queues: [JSON]
+    /// Which page it is; nil for all queues at once.
+    let place: Wish?
+
+    /// - Parameter place: which page it is; nil for all queues at once.
+    package init(_ queues: [JSON], place: Wish? = nil) {
+        self.queues = queues
+        self.place = place
+    }
+
+    /// Asks the API.
+    ///
+    /// - Parameter total: how many queues there were a moment ago.
+    static func ask(_ client: ManagementClient, _ wish: Wish, of total: Int) async throws(ManagementFailure) -> Self {
+        var wish = wish
+        wish.number = min(wish.number, wish.pages(for: total))
+        let answer: JSON
+        do {
+            answer = try await client.get(["queues"], query: wish.query)
+        } catch .refused(status: 400, _) where wish.number > 1 {
+            // Queues were deleted in that moment.
+            wish.number = 1
+            answer = try await client.get(["queues"], query: wish.query)
+        }
+        if let all = answer.array { return QueuePage(all) }
+        return QueuePage(answer["items"]?.array ?? [], place: wish)
+    }
+
+    /// How many messages a queue had; nil from a node that keeps no history.
+    static func course(of queue: JSON) -> Sparkline? { Sparkline(queue["messages_details"], step: step) }
+
+    /// What stands above courses of so many characters.
+    static func heading(width: Int) -> String { "last \(width * step / 60) min" }
+
+    /// The characters of a whole course.
+    static var courseWidth: Int { Sparkline.age / step }
+}
+
+extension TopView.Order {
+    /// The members of a queue whose sum it goes by.
+    fileprivate var members: [String] {
+        switch self {
+        case .rate: ["message_stats.publish_details.rate", "message_stats.deliver_get_details.rate"]
+        case .ready: ["messages_ready"]
+        case .unacked: ["messages_unacknowledged"]
+        case .name: []
+        }
+    }
+}

@@ -1,0 +1,70 @@
+package import ManagementFormat
+
+/// The course of a figure in one line of text, from the samples that the API has of it.
+package struct Sparkline: Sendable {
+    /// How far back the command line looks, in seconds.
+    static let age = 600
+
+    /// One for each step, oldest first; nil where the node has no sample.
+    package let values: [Double?]
+
+    /// - Parameters:
+    ///   - details: the figure's `…_details`.
+    ///   - step: the seconds between samples that were asked for.
+    ///   - isCounter: then it shows what the figure grew by in a second.
+    /// - Returns: nil from a node that keeps no history.
+    package init?(_ details: JSON?, step: Int, isCounter: Bool = false) {
+        guard let listed = details?["samples"]?.array else { return nil }
+        var samples: [(time: Double, value: Double)] = []
+        for sample in listed {
+            guard let time = sample["timestamp"]?.double, let value = sample["sample"]?.double else { continue }
+            samples.append((time / 1_000, value))
+        }
+        samples.sort { $0.time < $1.time }
+        var values = [Double?](repeating: nil, count: Sparkline.age / step)
+        let newest = samples.last?.time ?? 0
+        for (place, sample) in samples.enumerated() {
+            let back = ((newest - sample.time) / Double(step)).rounded()
+            guard back < Double(values.count) else { continue }
+            var value = sample.value
+            if isCounter {
+                // One that began anew says nothing of that step.
+                guard place > 0, samples[place - 1].value <= value, samples[place - 1].time < sample.time else {
+                    continue
+                }
+                value = (value - samples[place - 1].value) / (sample.time - samples[place - 1].time)
+            }
+            values[values.count - 1 - Int(back)] = value
+        }
+        self.values = values
+    }
+
+    /// The query for samples of a kind, such as `lengths`.
+    static func query(_ kind: String, step: Int) -> String { "\(kind)_age=\(age)&\(kind)_incr=\(step)" }
+
+    private static let bars: [Character] = ["▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"]
+
+    /// The newest steps, a character each, from zero to the highest of them. Only zero is the lowest bar, so that a
+    /// trickle is not taken for a standstill; a space is a time without a sample.
+    package func text(width: Int = .max) -> String {
+        let shown = values.suffix(max(0, width))
+        let highest = shown.compactMap { $0 }.max() ?? 0
+        return String(
+            shown.map { (value: Double?) -> Character in
+                guard let value else { return " " }
+                guard value > 0 else { return Sparkline.bars[0] }
+                return Sparkline.bars[max(1, Int((value / highest * 7).rounded()))]
+            })
+    }
+}
+
+extension JSON {
+    /// A number of either kind.
+    var double: Double? {
+        switch self {
+        case .integer(let value): Double(value)
+        case .number(let value): value.isFinite ? value : nil
+        default: nil
+        }
+    }
+}

@@ -1,0 +1,41 @@
+/// Reads what is typed at `warren top`, byte by byte: letters, and the sequences that terminals send for other keys.
+package struct TopKeys: Sendable {
+    /// What a key asks for.
+    package enum Command: Hashable, Sendable {
+        case quit, sort, nextPage, previousPage, firstPage, lastPage
+    }
+
+    /// What came since an escape; nil outside of a sequence.
+    private var sequence: String?
+
+    /// Before the first key.
+    package init() {}
+
+    private static let commands: [String: Command] = [
+        "q": .quit, "s": .sort, "n": .nextPage, " ": .nextPage, "p": .previousPage, "g": .firstPage, "G": .lastPage,
+        // Right, left, page down, page up, home and end; the last two as xterm and as tmux send them.
+        "[C": .nextPage, "[D": .previousPage, "[6~": .nextPage, "[5~": .previousPage, "[H": .firstPage,
+        "[F": .lastPage, "[1~": .firstPage, "[4~": .lastPage,
+    ]
+
+    /// - Returns: nil for a key that means nothing, and for one that is not complete.
+    package mutating func take(_ byte: UInt8) -> Command? {
+        let letter = String(Unicode.Scalar(byte))
+        let before = sequence
+        sequence = nil
+        // Ctrl-C comes as a key.
+        if byte == 3 { return .quit }
+        if byte == 0x1b {
+            sequence = ""
+        } else if before == "", letter == "[" || letter == "O" {
+            sequence = "["
+        } else if let before, !before.isEmpty {
+            // Parameters come first, and then one letter (ECMA-48, 5.4).
+            guard (0x20..<0x40).contains(byte), before.count < 16 else { return TopKeys.commands[before + letter] }
+            sequence = before + letter
+        } else {
+            return TopKeys.commands[letter]
+        }
+        return nil
+    }
+}
