@@ -6,7 +6,7 @@ struct QueueCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "queue", abstract: "Queues, and the nodes that have them.",
         subcommands: [
-            List.self, Show.self, Declare.self, Delete.self, Purge.self, Peek.self, AddMember.self,
+            List.self, Show.self, Why.self, Declare.self, Delete.self, Purge.self, Peek.self, AddMember.self,
             RemoveMember.self, Transfer.self, Grow.self, Shrink.self, Rebalance.self,
         ])
 

@@ -1,0 +1,53 @@
+import Foundation
+package import ManagementFormat
+
+/// What `warren queue why` shows: why messages pile up in a queue or vanish from it.
+package struct QueueFindings: Sendable {
+    /// The API's answer.
+    package let json: JSON
+
+    /// - Parameter json: the API's answer.
+    package init(_ json: JSON) { self.json = json }
+
+    /// Asks the API.
+    ///
+    /// - Parameter path: that of the queue.
+    /// - Throws: 404 only where there is no such queue.
+    package init(_ client: ManagementClient, queue path: [String]) async throws(ManagementFailure) {
+        if let answer = try await client.getIfThere(path + ["why"]) {
+            json = answer
+            return
+        }
+        // A node that does not know the question answers as for a queue that is not there.
+        _ = try await client.get(path)
+        throw .refused(
+            status: 501, reason: "the node that was asked runs an older release, which cannot say why; ask a newer one")
+    }
+
+    /// A line for each finding, the gravest first, in this machine's time.
+    package var text: String {
+        text(now: Int64(Date().timeIntervalSince1970)) {
+            TimeZone.current.secondsFromGMT(for: Date(timeIntervalSince1970: Double($0)))
+        }
+    }
+
+    /// - Parameters:
+    ///   - now: seconds since 1970.
+    ///   - offset: the seconds that the reader's clock is ahead of UTC at such a time.
+    package func text(now: Int64, offset: (Int64) -> Int) -> String {
+        func local(_ seconds: Int64) -> (day: Substring, minute: Substring) {
+            let shifted = Date(timeIntervalSince1970: Double(seconds) + Double(offset(seconds)))
+            // 2026-03-01T14:02:07Z
+            let text = shifted.formatted(Date.ISO8601FormatStyle())
+            return (text.prefix(10), text.dropFirst(11).prefix(5))
+        }
+        let today = local(now).day
+        let findings = json["findings"]?.array ?? []
+        return (findings.isEmpty ? [json] : findings).map { (finding: JSON) -> String in
+            let sentence = (finding["sentence"]?.text ?? "").printable
+            guard let since = finding["since"]?.integer else { return sentence }
+            let (day, minute) = local(since / 1_000)
+            return day == today ? "\(sentence) since \(minute)" : "\(sentence) since \(day) \(minute)"
+        }.joined(separator: "\n")
+    }
+}

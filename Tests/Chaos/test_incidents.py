@@ -1,0 +1,202 @@
+"""Incidents are induced, and the API and `warren queue why` have to name each one right.
+
+Those that concern one queue go on side by side, as they take some seconds to show, and each has to be told from the
+others. A full disk and a lost majority concern all queues, and come afterwards."""
+import datetime
+import json
+import re
+import signal
+import subprocess
+import threading
+import time
+import uuid
+
+import pytest
+
+from conftest import NODES, ROOT, ask, connect, exchange, run, wait_for
+from test_disks import needs_root
+from test_members import warren
+
+PATIENCE = 90
+RATE = r"[\d.,]+/s"
+SINCE = r" since (\d{4}-\d\d-\d\d )?\d\d:\d\d"
+
+
+def told(queue, cause, sentence, node, began=None):
+    """Waits until the API and the command line say so. With `began`, they have to know since when."""
+    said = None
+
+    def fits(answer):
+        return answer["cause"] == cause and re.fullmatch(sentence, answer["sentence"]) and (
+            began is None or "since" in answer)
+
+    def api():
+        nonlocal said
+        said = ask(f"queues/%2F/{queue}/why", node)
+        return fits(said)
+
+    def as_json():
+        nonlocal said
+        said = json.loads(warren("queue", "why", queue, "--format", "json", node=node).stdout)
+        return fits(said) and said
+
+    def as_text():
+        nonlocal said
+        said = warren("queue", "why", queue, node=node).stdout
+        return re.fullmatch(sentence + (SINCE if began else f"({SINCE})?"), said.splitlines()[0])
+
+    deadline = time.monotonic() + PATIENCE
+    for says_so in (api, as_text, as_json):
+        while not says_so():
+            assert time.monotonic() < deadline, f"node {node} does not say '{cause}: {sentence}', but {said}"
+            time.sleep(0.25)
+    assert said["findings"][0] == {key: value for key, value in said.items() if key != "findings"}
+    # The history has a point every five seconds, and an incident begins with the point before it.
+    assert began is None or began - 15 <= said["since"] / 1000 <= time.time() + 5
+    return said
+
+
+class Shop:
+    """A queue for each incident, ten messages a second for each, and consumers with their faults."""
+
+    QUEUES = {
+        "deaf": {}, "slow": {}, "abandoned": {}, "single": {}, "stale": {"x-message-ttl": 500}, "capped": {},
+        "poisoned": {"x-delivery-limit": 2}, "misrouted": {}, "healthy": {}}
+
+    def __init__(self):
+        self.mark, self.began, self.stopped = uuid.uuid4().hex[:8], time.time(), threading.Event()
+        self.threads = []
+
+    def name(self, what):
+        return f"{what}-{self.mark}"
+
+    def open(self):
+        policy = {"pattern": f"^{self.name('capped')}$", "definition": {"max-length": 10}, "apply-to": "queues"}
+        assert exchange(1, f"policies/%2F/{self.name('cap')}", json.dumps(policy).encode(), "PUT")[0] == 201
+        with connect(1) as connection:
+            channel = connection.channel()
+            channel.confirm_delivery()
+            for queue, arguments in self.QUEUES.items():
+                channel.queue_declare(self.name(queue), durable=True, arguments=arguments)
+            channel.exchange_declare(self.name("orders"), "direct")
+            channel.queue_bind(self.name("misrouted"), self.name("orders"), "order.paid")
+            channel.basic_publish("", self.name("poisoned"), b"poison")
+        self.start(self.publish)
+        self.start(self.consume, "deaf", 2, 50, None)
+        self.start(self.consume, "slow", 3, 10, 0.5)
+        self.start(self.consume, "single", 1, 1, 0.25)
+        self.start(self.consume, "poisoned", 2, 100, 0)
+        self.start(self.consume, "healthy", 3, 100, 0)
+
+    def start(self, work, *arguments):
+        self.threads.append(threading.Thread(target=work, args=arguments, daemon=True))
+        self.threads[-1].start()
+
+    def publish(self):
+        with connect(1) as connection:
+            channel = connection.channel()
+            while not self.stopped.is_set():
+                for queue in self.QUEUES.keys() - {"misrouted"}:
+                    channel.basic_publish("", self.name(queue), b"order")
+                channel.basic_publish(self.name("orders"), "order.payed", b"order")
+                connection.sleep(0.1)
+
+    def consume(self, queue, node, prefetch, seconds):
+        """Takes so many seconds for a message; with None it never answers."""
+        with connect(node) as connection:
+            channel = connection.channel()
+            channel.basic_qos(prefetch_count=prefetch)
+            for method, _, body in channel.consume(self.name(queue), inactivity_timeout=0.2):
+                if self.stopped.is_set():
+                    return
+                if body == b"poison":
+                    channel.basic_reject(method.delivery_tag, requeue=True)
+                elif method and seconds is not None:
+                    time.sleep(seconds)
+                    channel.basic_ack(method.delivery_tag)
+
+    def close(self):
+        self.stopped.set()
+        for thread in self.threads:
+            thread.join(30)
+        for path in [f"queues/%2F/{self.name(queue)}" for queue in self.QUEUES] + [
+                f"exchanges/%2F/{self.name('orders')}", f"policies/%2F/{self.name('cap')}"]:
+            exchange(1, path, method="DELETE")
+
+
+@pytest.fixture(scope="class")
+def shop():
+    run("Cluster/up")
+    wait_for(lambda: run("Cluster/status", check=False).returncode == 0, PATIENCE, "a healthy cluster")
+    shop = Shop()
+    try:
+        shop.open()
+        yield shop
+    finally:
+        shop.close()
+
+
+WAITING = rf"{RATE} while {RATE} come in: [\d,]+ messages wait"
+INCIDENTS = [
+    ("deaf", "not_acknowledging", "1 consumer holds 50 of 50 allowed and acknowledges nothing"),
+    ("slow", "slow_consumer", f"1 consumer takes only {WAITING}"),
+    ("abandoned", "no_consumer", r"No consumer takes the [\d,]+ messages that wait"),
+    ("single", "prefetch_one", f"With prefetch 1, one message at a time, 1 consumer takes {WAITING}"),
+    ("stale", "expired", f"The queue drops {RATE} that expired at message-ttl 500 ms"),
+    ("capped", "length_limit", f"Policy 'cap-MARK' drops {RATE} at max-length 10"),
+    ("poisoned", "poison_message", "1 message that failed more than 2 times is set aside"),
+    ("misrouted", "unroutable",
+     rf"This queue waits for 'order\.paid', and exchange 'orders-MARK' finds no queue for {RATE} "
+     r"with keys such as 'order\.payed'"),
+]
+
+
+class TestSideBySide:
+    @pytest.mark.parametrize("queue, cause, sentence", INCIDENTS, ids=[cause for _, cause, _ in INCIDENTS])
+    def test_every_node_names_the_incident(self, shop, queue, cause, sentence):
+        for node in NODES:
+            told(shop.name(queue), cause, sentence.replace("MARK", shop.mark), node, shop.began)
+
+    def test_a_healthy_queue_among_them_has_nothing(self, shop):
+        for node in NODES:
+            said = told(shop.name("healthy"), "none", f"Nothing piles up: {RATE} come in and {RATE} go out", node)
+            assert len(said["findings"]) == 1 and "since" not in said
+
+    def test_the_time_is_the_readers(self, shop, monkeypatch):
+        queue, cause, sentence = INCIDENTS[0]
+        since = told(shop.name(queue), cause, sentence, 1, shop.began)["since"]
+        monkeypatch.setenv("TZ", "Asia/Kolkata")
+        there = datetime.datetime.fromtimestamp(since / 1000, datetime.timezone(datetime.timedelta(hours=5.5)))
+        assert warren("queue", "why", shop.name(queue), node=1).stdout.splitlines()[0].endswith(f" {there:%H:%M}")
+
+
+def test_there_is_no_reason_without_a_queue(cluster):
+    done = warren("queue", "why", "no such", check=False)
+    assert (done.returncode, done.stdout) == (1, "")
+    assert done.stderr == "warren: there is no queue 'no such' in virtual host '/'\n"
+
+
+@needs_root
+def test_a_full_disk(queue):
+    began = time.time()
+    filling = subprocess.Popen([ROOT / "Chaos/fill-disk", "3", "--for", "600"], stdout=subprocess.PIPE, text=True)
+    try:
+        # The node may be started anew first, on a file system of its own.
+        assert "its disk is full" in next((line for line in filling.stdout if "full" in line), "")
+        for node in NODES:
+            told(queue, "disk_alarm", r"Publishers have to wait: warren-3\S* is low on disk space", node, began)
+    finally:
+        filling.send_signal(signal.SIGINT)
+        filling.communicate(timeout=60)
+    for node in NODES:
+        told(queue, "none", "The queue is empty, and nothing comes in", node)
+
+
+def test_a_minority(queue):
+    began = time.time()
+    for node in (2, 3):
+        run("Cluster/node", node, "kill")
+    sentence = r"2 of 3 nodes are down \(warren-2\S*, warren-3\S*\): the queue takes and delivers nothing"
+    told(queue, "minority", sentence, 1, began)
+    run("Cluster/node", 2, "start")
+    told(queue, "none", "The queue is empty, and nothing comes in", 1)
