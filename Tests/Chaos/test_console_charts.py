@@ -1,7 +1,8 @@
 """The console's charts: drawn from what the nodes keep, so that neither a reload nor a restart takes anything away."""
 import re
+import time
 
-from conftest import connect, run
+from conftest import NODES, ask, connect, run
 from selenium.webdriver.common.action_chains import ActionChains
 from selenium.webdriver.common.keys import Keys
 
@@ -21,6 +22,11 @@ return found
 """
 
 
+def times_with(ready, queue, node):
+    details = ask(f"queues/%2F/{queue}?lengths_age=600&lengths_incr=5", node)["messages_ready_details"]
+    return {one["timestamp"] for one in details.get("samples", []) if one["sample"] == ready}
+
+
 def test_a_chart_survives_the_restart_of_the_node_that_serves_it(queue, make, page):
     with connect(2) as connection:
         channel = connection.channel()
@@ -29,15 +35,17 @@ def test_a_chart_survives_the_restart_of_the_node_that_serves_it(queue, make, pa
             channel.basic_publish("", queue, b"x")
     make(f"policies/%2F/{queue}", {"pattern": f"^{queue}$", "definition": {"max-length": 100}})
     page.log_in(1, f"queues/%2F/{queue}")
+    # A report that comes late on a busy machine is in the next point of one node, and in this one of another.
+    agreed = page.until(lambda: set.intersection(*(times_with(37, queue, node) for node in NODES)))
+    known = {(time.strftime("%H:%M:%S", time.localtime(stamp / 1000)), "Ready 37") for stamp in agreed}
+    page.until(lambda: known <= page.script(READ, CHART).items())
     page.until(lambda: "Ready 37" in page.text(CHART + " .legend"))
-    before = page.script(READ, CHART)
-    assert "Ready 37" in before.values()
 
     assert page.text(CHART + " figcaption") == "Queued messages"
     texts = "return [...document.querySelectorAll(arguments[0])].map(text => text.textContent)"
     assert page.script(texts, CHART + " .levels text") == ["0", "10", "20", "30", "40"]
     times = page.script(texts, CHART + " .times text")
-    assert len(times) >= 4 and all(re.fullmatch(r"\d\d:\d\d", time) for time in times)
+    assert len(times) >= 4 and all(re.fullmatch(r"\d\d:\d\d", text) for text in times)
     plot = page.find(CHART + " .plot")
     ActionChains(page.browser, duration=0).move_to_element(plot).perform()
     page.until(lambda: "Ready" in page.text(CHART + " .tip") and page.find(CHART + " line.pointer"))
@@ -47,7 +55,7 @@ def test_a_chart_survives_the_restart_of_the_node_that_serves_it(queue, make, pa
     run("Cluster/node", 1, "kill")
     run("Cluster/node", 1, "start")
     page.reload()
-    page.until(lambda: before.items() <= page.script(READ, CHART).items())
+    page.until(lambda: known <= page.script(READ, CHART).items())
     page.until(lambda: page.find(CHART + " line.restart") and page.find(CHART + " line.policy"))
     assert page.errors() == []
 
