@@ -148,7 +148,7 @@ struct ConsumersQuestion: PeerQuestion {
             let clock = WallClock()
             return consumers.map { consumer in
                 var view = ConsumerView(consumer, node: node)
-                view.quiet_since = consumer.pace.quietSince.map { clock.microseconds(at: $0) / 1_000 }
+                view.quiet_since = consumer.pace.quietSince.map { broker.commonMilliseconds(at: $0, clock) }
                 return view
             }
         }

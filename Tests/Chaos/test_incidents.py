@@ -2,6 +2,7 @@
 
 Those that concern one queue go on side by side, as they take some seconds to show, and each has to be told from the
 others. A full disk and a lost majority concern all queues, and come afterwards."""
+import base64
 import datetime
 import json
 import re
@@ -9,11 +10,12 @@ import signal
 import subprocess
 import threading
 import time
+import urllib.request
 import uuid
 
 import pytest
 
-from conftest import NODES, ROOT, ask, connect, exchange, run, wait_for
+from conftest import NODES, OFFSET, ROOT, ask, connect, exchange, run, wait_for
 from test_disks import needs_root
 from test_members import warren
 
@@ -142,7 +144,7 @@ INCIDENTS = [
     ("slow", "slow_consumer", f"1 consumer takes only {WAITING}"),
     ("abandoned", "no_consumer", r"No consumer takes the [\d,]+ messages that wait"),
     ("single", "prefetch_one", f"With prefetch 1, one message at a time, 1 consumer takes {WAITING}"),
-    ("stale", "expired", f"The queue drops {RATE} that expired at message-ttl 500 ms"),
+    ("stale", "expired", f"The queue drops {RATE} that expired at message-ttl 500 ms or their own expiration"),
     ("capped", "length_limit", f"Policy 'cap-MARK' drops {RATE} at max-length 10"),
     ("poisoned", "poison_message", "1 message that failed more than 2 times is set aside"),
     ("misrouted", "unroutable",
@@ -161,6 +163,19 @@ class TestSideBySide:
         for node in NODES:
             said = told(shop.name("healthy"), "none", f"Nothing piles up: {RATE} come in and {RATE} go out", node)
             assert len(said["findings"]) == 1 and "since" not in said
+
+    def test_a_routing_key_is_for_who_may_read_its_exchange(self, shop):
+        queue, cause, sentence = INCIDENTS[-1]
+        told(shop.name(queue), cause, sentence.replace("MARK", shop.mark), 1)
+        user = shop.name("watcher")
+        account = json.dumps({"password": "secret", "tags": "monitoring"}).encode()
+        assert exchange(1, f"users/{user}", account, "PUT")[0] == 201
+        request = urllib.request.Request(f"http://127.0.0.1:{15672 + OFFSET}/api/queues/%2F/{shop.name(queue)}/why")
+        request.add_header("Authorization", "Basic " + base64.b64encode(f"{user}:secret".encode()).decode())
+        with urllib.request.urlopen(request, timeout=20) as answer:
+            said = answer.read().decode()
+        assert exchange(1, f"users/{user}", method="DELETE")[0] == 204
+        assert "finds no queue" in said and "payed" not in said
 
     def test_the_time_is_the_readers(self, shop, monkeypatch):
         queue, cause, sentence = INCIDENTS[0]

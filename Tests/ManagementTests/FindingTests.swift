@@ -73,18 +73,41 @@ import Testing
     @Test mutating func aConsumerThatRestartsIsNoPoison() {
         facts.history = ([Point(start: 9_995, end: 10_000, Readings([.redelivered: 500]))], 10_000)
         #expect(facts.findings.map(\.cause) == [.nothing])
+        had([.redelivered: 5, .acknowledged: 5, .unacknowledged: 1])
+        #expect(facts.findings.map(\.cause) == [.nothing])
         had([.redelivered: 5])
         #expect(facts.findings.map(\.cause) == [.poisonMessage])
     }
 
     @Test mutating func withoutAHistoryTheCountsSinceTheStartAreTold() {
         (facts.endings[.expired], facts.messageTTL) = (1_200, .init(500))
-        #expect(said == ["The queue has dropped 1,200 messages that expired at message-ttl 500 ms"])
+        #expect(
+            said == ["The queue has dropped 1,200 messages that expired at message-ttl 500 ms or their own expiration"])
     }
 
     @Test mutating func aMinorityHidesWhatFollowsFromIt() {
         (facts.members, facts.ready) = (3, 100)
         facts.down = [("a", 9_000), ("b", 9_500)]
         #expect(said == ["2 of 3 nodes are down (a, b): the queue takes and delivers nothing since 9500"])
+    }
+
+    @Test mutating func aByteLimitIsBlamedOnlyNearIt() {
+        (facts.ready, facts.rates.published, facts.refusesWhenFull) = (8, 10, true)
+        facts.maxLengthBytes = .init(1_000)
+        #expect(facts.findings.map(\.cause) == [.noConsumer])
+        facts.bytes = 1_100
+        #expect(said[0] == "The queue refuses 10/s at max-length-bytes 1,000")
+    }
+
+    @Test mutating func aConsumerThatDoesNotReadIsNamed() {
+        consume(.init(held: 0, prefetch: 0, quietSince: nil, acknowledges: false))
+        facts.unacknowledged = 150
+        #expect(said == ["150 messages are on the way to a consumer that does not read its socket"])
+    }
+
+    @Test mutating func aConsumerThatHasJustLeftMadeNoGets() {
+        (facts.ready, facts.rates.delivered) = (100, 4)
+        had([.consumers: 1, .ready: 100])
+        #expect(facts.findings.map(\.cause) == [.noConsumer])
     }
 }

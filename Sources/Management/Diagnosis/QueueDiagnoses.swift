@@ -27,27 +27,29 @@ struct QueueDiagnoses {
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("queues/:vhost/:name/why") { _, context in
-            let findings = try await facts(of: try await view.queue(context)).findings.map { FindingView($0) }
+            let facts = try await facts(of: try await view.queue(context), for: context.visitor)
+            let findings = facts.findings.map { FindingView($0) }
             var answer = findings[0]
             answer.findings = findings
             return answer
         }
     }
 
-    private func facts(of record: QueueRecord) async throws -> QueueFacts {
+    private func facts(of record: QueueRecord, for visitor: Visitor) async throws -> QueueFacts {
         let queue = try await view.describeWithConsumers(record)
         let history = await view.keeper.history
-        let (topology, down, alarms) = try await view.look { broker in
+        let (topology, down, alarms, now) = try await view.look { broker in
             let alarms = (broker.loop?.alarmedNodes ?? []).flatMap { node in
                 (broker.loop?.resources(of: node)?.alarms.resources ?? []).map { (node: node, resource: $0.rawValue) }
             }
-            return (broker.topology, record.members.filter { !broker.isUp($0) }, alarms)
+            let now = broker.commonMilliseconds(at: .now, WallClock())
+            return (broker.topology, record.members.filter { !broker.isUp($0) }, alarms, now)
         }
         func since(_ kind: Mark.Kind, _ node: NodeID, _ name: String = "") -> Int? {
             let last = history.marks.last { $0.node == node && $0.name == name }
             return last?.kind == kind ? last?.time : nil
         }
-        var facts = QueueFacts(now: Int(clamping: WallClock().microseconds(at: .now) / 1_000_000))
+        var facts = QueueFacts(now: Int(now / 1_000))
         facts.members = record.members.count
         facts.down = down.map { (Nodes.name(of: $0, in: topology), since(.lost, $0)) }
         facts.alarms = alarms.map {
@@ -56,13 +58,13 @@ struct QueueDiagnoses {
         facts.history = history.times.map { (history[.queue(record.group)].points, $0.upperBound) }
         facts.take(queue)
         facts.takeLimits(of: record, in: topology)
-        facts.losses = QueueDiagnoses.losses(around: record, in: topology, history)
+        facts.losses = QueueDiagnoses.losses(around: record, in: topology, history, for: visitor.name)
         return facts
     }
 
     /// Of the exchanges that a queue is bound to; for one without bindings, of all in its virtual host.
     private static func losses(
-        around queue: QueueRecord, in topology: Topology, _ history: ClusterHistory
+        around queue: QueueRecord, in topology: Topology, _ history: ClusterHistory, for user: String
     ) -> [QueueFacts.Loss] {
         guard let end = history.times?.upperBound else { return [] }
         let bindings = topology.bindings(destination: .queue(queue.name), vhost: queue.vhost)
@@ -74,14 +76,19 @@ struct QueueDiagnoses {
         }
         return keys.compactMap { exchange, keys in
             let series = history[.exchange(vhost: Bytes(queue.vhost), name: exchange)]
-            guard series.lostKey != nil else { return nil }
+            guard let key = series.lostKey else { return nil }
             let points = series.points
             guard let run = points.lastRun(of: .unroutable, pause: 60), end - run.end <= 60 else { return nil }
             let rate = points.rate(of: .unroutable, at: end)
+            let name = String(decoding: exchange)
+            // A routing key is part of a message: it is for who could bind a queue to get that.
+            let mayRead =
+                topology.allows(user: user, vhost: queue.vhost, .read, name)
+                && topology.allows(user: user, vhost: queue.vhost, .read, exchange: name, key: key)
             return QueueFacts.Loss(
-                exchange: String(decoding: exchange),
+                exchange: name,
                 rate: rate > 0 ? rate : Double(run.count) / Double(end - run.start),
-                since: run.start, lostKey: series.lostKey, keys: keys)
+                since: run.start, lostKey: mayRead ? key : nil, keys: keys)
         }
     }
 }
@@ -91,11 +98,12 @@ extension QueueFacts {
         hasLeader = queue.leader != nil
         (ready, unacknowledged) = (queue.messages_ready, queue.messages_unacknowledged)
         (delayed, deadLetters, consumerCount) = (queue.messages_delayed, queue.messages_dlx, queue.consumers)
+        bytes = queue.message_bytes
         deliveryLimit = queue.delivery_limit.integer.map { Limit(Int($0)) }
         consumers = (queue.consumer_details ?? []).map {
             Consumer(
                 held: $0.messages_unacknowledged ?? 0, prefetch: $0.ack_required ? $0.prefetch_count : 0,
-                quietSince: $0.quiet_since.map { Int(clamping: $0 / 1_000) })
+                quietSince: $0.quiet_since.map { Int(clamping: $0 / 1_000) }, acknowledges: $0.ack_required)
         }
         let statistics = queue.message_stats ?? .null
         rates = Rates(

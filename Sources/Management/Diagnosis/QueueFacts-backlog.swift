@@ -11,7 +11,9 @@ extension QueueFacts {
         let quiet = consumers.filter { $0.held > 0 && now - ($0.quietSince ?? now) >= QueueFacts.patience }
         let holding = [holders(quiet), strangers].compactMap { $0 }
         guard ready > 0, quiet.isEmpty || quiet.count < consumers.count(where: { $0.held > 0 }) else { return holding }
-        if consumerCount == 0, rates.delivered == 0 {
+        // Rates lag: deliveries to a consumer that has just left are no gets.
+        let hadConsumers = history.map { $0.points.values(of: .consumers, at: [$0.end - 10, $0.end - 5, $0.end]) }
+        if consumerCount == 0, rates.delivered == 0 || hadConsumers?.contains(where: { $0 > 0 }) == true {
             let many = ready == 1 ? "the message that waits" : "the \(Words.number(ready)) messages that wait"
             let since = history?.points.start { $0[.consumers] == 0 && $0[.ready] > 0 && $0[.delivered] == 0 }
             return [Finding(.noConsumer, "No consumer takes \(many)", since: since)] + holding
@@ -40,6 +42,9 @@ extension QueueFacts {
         let count = unacknowledged - consumers.reduce(0) { $0 + $1.held }
         guard count > 0, rates.delivered == 0, rates.acknowledged == 0 else { return nil }
         let many = Words.count(count, "message is", "messages are")
+        if consumers.contains(where: { !$0.acknowledges }) {
+            return Finding(.notAcknowledging, "\(many) on the way to a consumer that does not read its socket")
+        }
         let who = down.isEmpty ? "basic.get or a cancelled consumer" : "basic.get or consumers of a node that is down"
         return Finding(.notAcknowledging, "\(many) held by \(who), and not acknowledged")
     }

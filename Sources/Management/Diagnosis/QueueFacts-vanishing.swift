@@ -59,6 +59,7 @@ extension QueueFacts {
         tell(.expired, drain(.expired)) { does in
             guard let messageTTL else { return "The queue \(does) that expired at the time their publishers gave them" }
             return "\(author(of: messageTTL)) \(does) that expired at message-ttl \(Words.number(messageTTL.value)) ms"
+                + " or their own expiration"
         }
         tell(.rejected, drain(.rejected)) { "The queue \($0) that consumers rejected" }
         if let stuckLetters { current.append(stuckLetters) }
@@ -89,9 +90,9 @@ extension QueueFacts {
         }
         // Nobody tells how many bytes count, but what is published and does not arrive was refused.
         let missing = rates.published - rates.ready - rates.delivered
-        guard maxLengthBytes != nil, ready > 0, delayed == 0, missing >= max(1, rates.published / 10) else {
-            return nil
-        }
+        guard let maxLengthBytes, bytes >= maxLengthBytes.value / 2, ready > 0, delayed == 0,
+            missing >= max(1, rates.published / 10), drain(.expired)?.goesOn != true, drain(.purged)?.goesOn != true
+        else { return nil }
         return Finding(.lengthLimit, "\(author(of: maxLengthBytes)) refuses \(Words.rate(missing)) at \(lengths)")
     }
 
@@ -101,9 +102,14 @@ extension QueueFacts {
             guard rates.redelivered > 0, rates.redelivered >= rates.delivered / 2 else { return nil }
             return Finding(.poisonMessage, "Consumers give messages back: \(Words.rate(rates.redelivered)) come again")
         }
-        guard let run = points.lastRun(of: .redelivered, pause: QueueFacts.lately), end - run.end <= QueueFacts.lately,
-            run.end - run.start > 2 * ClusterHistory.interval || (delayed > 0 && run.count > 1)
+        guard let run = points.lastRun(of: .redelivered, pause: QueueFacts.lately), end - run.end <= QueueFacts.lately
         else { return nil }
+        let before = run.start - QueueFacts.lately
+        let levels = points.filter { $0.end > before }.map { $0.readings[.unacknowledged] }
+        let held = (levels + points.values(of: .unacknowledged, at: [before])).max() ?? 0
+        let acknowledged = points.count(of: .acknowledged, from: run.start, to: end)
+        let goesRound = run.end - run.start > 2 * ClusterHistory.interval && run.count > held + acknowledged
+        guard goesRound || (delayed > 0 && run.count > max(held, 1)) else { return nil }
         let again = Words.count(run.count, "delivery was a repeat", "deliveries were repeats")
         return Finding(.poisonMessage, "Consumers give messages back again and again: \(again)", since: run.start)
     }

@@ -9,8 +9,11 @@ package struct QueueFacts: Sendable {
         package var prefetch: Int
         /// Since when it holds messages and has answered none.
         package var quietSince: Int?
+        /// Otherwise a message is settled when the socket has taken it.
+        package var acknowledges: Bool
 
-        package init(held: Int, prefetch: Int, quietSince: Int?) {
+        package init(held: Int, prefetch: Int, quietSince: Int?, acknowledges: Bool = true) {
+            self.acknowledges = acknowledges
             self.held = held
             self.prefetch = prefetch
             self.quietSince = quietSince
@@ -67,6 +70,8 @@ package struct QueueFacts: Sendable {
     package var ready = 0
     package var unacknowledged = 0
     package var delayed = 0
+    /// Of the entries that hold its messages: at least those of their bodies.
+    package var bytes = 0
     /// On their way to a dead letter exchange, or set aside where there is none.
     package var deadLetters = 0
     package var rates = Rates()

@@ -5,7 +5,7 @@ import Primitives
 import Topology
 
 /// `/api/warren/marks`: elections, alarms, restarts and changes of policies within the last `age` seconds, oldest
-/// first. With `vhost` and `queue`, the elections and policies are that queue's.
+/// first. With `vhost` and `queue`, the elections are that queue's and the policies its virtual host's.
 struct Marks {
     let view: NodeView
 

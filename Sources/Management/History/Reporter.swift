@@ -23,7 +23,8 @@ struct Reporter: Sendable {
     /// - Returns: what all nodes are told, and what this one keeps to itself.
     mutating func report(_ reading: NodeReading, seconds: (Instant) -> Int) -> (shared: Report, own: Report) {
         var (shared, own) = (Report(), Report(connectionEntries(reading)))
-        if lastReading == .zero {
+        // More than once, as not all links are up with the first report.
+        if reading.at - reading.startedAt < .seconds(30) || lastReading == .zero {
             shared.marks.append(Mark(.started, at: seconds(reading.startedAt), node: reading.node))
         }
         var elections: [GroupID: UInt64] = [:]
