@@ -19,7 +19,9 @@ enum ClusterCourse {
         var table = TextTable(["", "last \(Sparkline.age / 60) min", "highest"])
         for (name, line) in rows {
             let highest = line?.values.compactMap { $0 }.max()
-            table.append([name, line?.text() ?? "", highest.map(TopView.count) ?? ""])
+            table.append([
+                name, line?.text() ?? "", highest.map { 0 < $0 && $0 < 0.5 ? "< 1" : TopView.count($0) } ?? "",
+            ])
         }
         return table
     }

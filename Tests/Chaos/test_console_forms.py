@@ -21,15 +21,15 @@ def test_a_policy_is_made_of_keys_to_choose_and_edited_not_overwritten(cluster, 
     assert page.send("Policy") == "max-length has to be a number."
     page.press("max-length", "Policy")
     page.type(Keys.BACKSPACE * 3 + "10")
-    assert page.send("Policy") == "Policy console-form holds."
+    assert page.send("Policy").startswith("Policy console-form is saved.")
 
     page.press("overflow", "Policy")
     page.type("reject-publish")
-    assert page.send("Policy", name="console-form", pattern="^nothing$") == "Policy console-form holds."
+    assert page.send("Policy", name="console-form", pattern="^nothing$").startswith("Policy console-form is saved.")
     assert ask(own, 1)["definition"] == {"max-length": 10, "overflow": "reject-publish"}
     page.press("Edit policy console-form")
     page.press("Remove the line", "Policy")
-    assert page.send("Policy") == "Policy console-form holds."
+    assert page.send("Policy").startswith("Policy console-form is saved.")
     assert ask(own, 1)["definition"] == {"overflow": "reject-publish"}
 
     page.press("Delete policy console-form", confirms=True)

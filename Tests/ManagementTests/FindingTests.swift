@@ -106,8 +106,22 @@ import Testing
     }
 
     @Test mutating func aConsumerThatHasJustLeftMadeNoGets() {
-        (facts.ready, facts.rates.delivered) = (100, 4)
+        (facts.ready, facts.rates.delivered, facts.rates.acknowledged) = (100, 4, 4)
         had([.consumers: 1, .ready: 100])
         #expect(facts.findings.map(\.cause) == [.noConsumer])
+    }
+
+    @Test mutating func aLookIsNoConsumerAndNoAnswerIsNotSlow() {
+        (facts.ready, facts.rates.delivered) = (100, 4)
+        #expect(facts.findings.map(\.cause) == [.noConsumer])
+        consume(.init(held: 3, prefetch: 3, quietSince: 9_995))
+        #expect(facts.findings.map(\.cause) == [.notAcknowledging])
+    }
+
+    @Test mutating func aDeadLetterExchangeThatIsNotThereIsNamed() {
+        (facts.deadLetterExchange, facts.lacksDeadLetterExchange) = ("dlx", true)
+        had([.rejected: 10])
+        let sentence = "The queue drops 2/s that consumers rejected, as its dead letter exchange 'dlx' is not there"
+        #expect(said == [sentence + " since 9940"])
     }
 }

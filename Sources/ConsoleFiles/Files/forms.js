@@ -6,6 +6,7 @@ import { complaint } from "./format.js"
 import { refreshPage } from "./live.js"
 import { button } from "./page.js"
 import { pairsOf } from "./pairs.js"
+import { session } from "./session.js"
 /** @typedef {import("./api.js").Item} Item */
 /** @typedef {import("./dom.js").Child} Child */
 /** @typedef {import("./dom.js").Attributes} Attributes */
@@ -72,7 +73,7 @@ export function named(title, name, source, attributes = null) {
   return [field(title, name, { required: true, list: offers.id, onfocus, ...attributes }), offers]
 }
 
-export const hostField = () => named("Virtual host", "vhost", "vhosts", { value: "/" })
+export const hostField = () => named("Virtual host", "vhost", "vhosts", { value: session.home })
 
 /** @param {HTMLFormElement} form @param {string} name */
 export const control = (form, name) => /** @type {HTMLInputElement} */ (form.elements.namedItem(name))

@@ -44,10 +44,12 @@ function pointsOf(samples, isCounter, step) {
 
 /** @param {Item[]} marks */
 function happenings(marks) {
+  /** @type {Record<string, string>} */
+  const kindNames = { policy: "policy changes", restart: "nodes lost or started" }
   const kinds = [...new Set(marks.map(mark => mark.kind))].sort()
   return h("details", { class: "marks" },
     h("summary", null, "Marked:", kinds.map(kind =>
-      h("span", { class: "key " + kind }, kind === "policy" ? "policy changes" : kind + "s"))),
+      h("span", { class: "key " + kind }, kindNames[kind] ?? kind + "s"))),
     marks.slice(-50).reverse().map(mark => h("div", { class: "key " + mark.kind, key: mark.timestamp + mark.text },
       `${moment(mark.timestamp, "seconds")} ${mark.text}`)))
 }

@@ -21,7 +21,7 @@ const policyForm = (title, source, known) => editor(title, "Save " + title.toLow
 }, async ({ name, vhost, pattern, scope, priority, definition }) => {
   if (!Object.keys(definition).length) throw new Error("A policy needs a setting.")
   await put(`${source}/${path(vhost, name)}`, { pattern, "apply-to": scope, priority: Number(priority), definition })
-  return `Policy ${name} holds.`
+  return `Policy ${name} is saved. Where several match, only the one with the highest priority applies.`
 })
 
 /**

@@ -99,7 +99,8 @@ export const effects = (document, cluster, into) => Object.entries(sections).fla
  */
 export function readDocument(content) {
   const [first] = new Uint8Array(content)
-  const text = new TextDecoder({ 0xff: "utf-16le", 0xfe: "utf-16be" }[first] ?? "utf-8").decode(content)
+  const encoding = { 0xff: "utf-16le", 0xfe: "utf-16be" }[first] ?? "utf-8"
+  const text = new TextDecoder(encoding, { fatal: true }).decode(content)
   try { return JSON.parse(text) } catch { /* the slower way */ }
   return JSON.parse(text.replace(/("(?:[^"\\]|\\.)*")|(?:\/\/|#).*|\/\*[^]*?\*\//g, "$1")
     .replace(/("(?:[^"\\]|\\.)*")|,(?=\s*[\]}])/g, "$1"))

@@ -78,12 +78,13 @@ const rules = queue => facts(
   ["Delivery limit", queue.delivery_limit ?? (queue.leader ? "none" : "not known")],
   ["Lasts", queue.exclusive ? "as long as its connection" : queue.auto_delete && "until its last consumer leaves"])
 
-/** @param {string} own */
-const moveForm = own => form("Move all messages", "Move all messages",
+/** @param {string} own @param {() => void} onMove */
+const moveForm = (own, onMove) => form("Move all messages", "Move all messages",
   field("To queue", "destination", { required: true }), async ({ destination }, say) => {
     for (let moved = 0; ;) {
       const step = await post(own + "/move", { destination })
       moved += step.messages
+      onMove()
       if (!step.messages) return `${counted(moved, "message is", "messages are")} in ${destination} now.`
       say(`${number(moved)} messages moved …`)
     }
@@ -96,7 +97,7 @@ export function queuePage(vhost, name) {
   let asking = null
   // The parts of the page that ask at the same time share the answer.
   const load = () => asking ??= find(own).finally(() => { asking = null })
-  const viewer = messageViewer(own), moving = moveForm(own)
+  const viewer = messageViewer(own), moving = moveForm(own, viewer.clear)
   const publishing = publishForm(vhost, "amq.default", name), binding = bindingForm({ vhost, queue: name })
   return [
     heading(name, "queue in virtual host " + vhost),

@@ -1,6 +1,6 @@
 // Who is logged in, at which node of which cluster.
 
-import { get } from "./api.js"
+import { get, names } from "./api.js"
 /** @typedef {import("./api.js").Item} Item */
 
 export const session = {
@@ -13,6 +13,8 @@ export const session = {
    * @type {Item[]}
    */
   nodes: [],
+  /** The virtual host that forms begin with: `/`, or the user's first where he has not got that. */
+  home: "/",
   /** @type {string[]} */
   exchangeTypes: [],
   /** Since when the node does not answer; 0 while it does. */
@@ -34,6 +36,8 @@ export const loadNodes = async () => session.nodes = isMonitor() ? await get("no
 export async function beginSession() {
   const [user, cluster] = await Promise.all([get("whoami"), get("overview")])
   session.user = user
+  const hosts = await names("vhosts")
+  session.home = hosts.includes("/") ? "/" : hosts[0] ?? "/"
   session.node = cluster.node ?? ""
   session.exchangeTypes = cluster.exchange_types.map((/** @type {Item} */ type) => type.name)
   await loadNodes()

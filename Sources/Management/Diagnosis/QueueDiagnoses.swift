@@ -127,6 +127,9 @@ extension QueueFacts {
         if case .string(let overflow)? = arguments["overflow"] {
             refusesWhenFull = overflow.hasPrefix("reject-publish")
         }
-        if case .string(let exchange)? = arguments["dead-letter-exchange"] { deadLetterExchange = exchange }
+        if case .string(let exchange)? = arguments["dead-letter-exchange"] {
+            deadLetterExchange = exchange
+            lacksDeadLetterExchange = topology.exchange(exchange, vhost: queue.vhost) == nil
+        }
     }
 }

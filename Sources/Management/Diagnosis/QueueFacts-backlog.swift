@@ -8,14 +8,18 @@ extension QueueFacts {
     private static let backlogLeast = (messages: 10, seconds: 2.0)
 
     var backlog: [Finding] {
-        let quiet = consumers.filter { $0.held > 0 && now - ($0.quietSince ?? now) >= QueueFacts.patience }
+        // Whoever has not answered at all while a backlog grows is not just slow.
+        let isStuck = ready >= QueueFacts.backlogLeast.messages && rates.acknowledged == 0 && rates.redelivered == 0
+        let quiet = consumers.filter {
+            $0.held > 0 && now - ($0.quietSince ?? now) >= (isStuck ? 2 : QueueFacts.patience)
+        }
         let holding = [holders(quiet), strangers].compactMap { $0 }
         guard ready > 0, quiet.isEmpty || quiet.count < consumers.count(where: { $0.held > 0 }) else { return holding }
-        // Rates lag: deliveries to a consumer that has just left are no gets.
+        // Rates lag: what a consumer acknowledged that has just left were no gets. Nor is a look one.
         let hadConsumers = history.map { $0.points.values(of: .consumers, at: [$0.end - 10, $0.end - 5, $0.end]) }
-        if consumerCount == 0, rates.delivered == 0 || hadConsumers?.contains(where: { $0 > 0 }) == true {
+        if consumerCount == 0, rates.acknowledged == 0 || hadConsumers?.contains(where: { $0 > 0 }) == true {
             let many = ready == 1 ? "the message that waits" : "the \(Words.number(ready)) messages that wait"
-            let since = history?.points.start { $0[.consumers] == 0 && $0[.ready] > 0 && $0[.delivered] == 0 }
+            let since = history?.points.start { $0[.consumers] == 0 && $0[.ready] > 0 && $0[.acknowledged] == 0 }
             return [Finding(.noConsumer, "No consumer takes \(many)", since: since)] + holding
         }
         return holding + (pace.map { [$0] } ?? [])

@@ -36,9 +36,12 @@ extension QueueFacts {
         var (current, past) = ([Finding](), [Finding]())
         func tell(_ cause: Finding.Cause, _ drain: Drain?, _ sentence: (_ does: String) -> String) {
             guard let drain else { return }
-            let verbs = deadLetterExchange == nil ? ("drops", "has dropped") : ("dead-letters", "has dead-lettered")
+            let isGone = deadLetterExchange == nil || lacksDeadLetterExchange
+            let lack = lacksDeadLetterExchange ? deadLetterExchange : nil
+            let reason = lack.map { ", as its dead letter exchange '\($0)' is not there" } ?? ""
+            let verbs = isGone ? ("drops", "has dropped") : ("dead-letters", "has dead-lettered")
             let finding = Finding(
-                cause, sentence("\(drain.isSteady ? verbs.0 : verbs.1) \(drain.amount)"), since: drain.since)
+                cause, sentence("\(drain.isSteady ? verbs.0 : verbs.1) \(drain.amount)") + reason, since: drain.since)
             if drain.goesOn { current.append(finding) } else { past.append(finding) }
         }
         if let refusal {

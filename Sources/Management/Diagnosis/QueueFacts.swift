@@ -86,6 +86,8 @@ package struct QueueFacts: Sendable {
     /// A full queue refuses what is published, and drops nothing.
     package var refusesWhenFull = false
     package var deadLetterExchange: String?
+    /// There is no exchange of that name: dead letters are dropped.
+    package var lacksDeadLetterExchange = false
 
     /// Its history, and up to when that goes; nil where there is none.
     package var history: (points: [Point], end: Int)?
