@@ -55,7 +55,7 @@ export function exchangePage(vhost, name) {
       cards(
         ["Type", exchange.type], ["In", rate(stats?.publish_in_details.rate)],
         ["Out", rate(stats?.publish_out_details.rate)],
-        ["Unroutable", rate(stats?.unroutable_details.rate), stats && number(stats.unroutable) + " within a day"]),
+        ["Unroutable", rate(stats?.unroutable_details.rate), stats && number(stats.unroutable) + " so far"]),
       facts(
         ["Durable", yesOrNo(exchange.durable)], ["Internal", exchange.internal && "clients cannot publish to it"],
         ["Lasts", exchange.auto_delete && "until its last binding is taken away"],
