@@ -73,13 +73,7 @@ extension JSON {
     init(rate: Double) { self = ["rate": .number((rate * 10).rounded() / 10)] }
 
     /// The same read again; 0 where there is none.
-    var rate: Double {
-        switch self["rate"] {
-        case .number(let value): value
-        case .integer(let value): Double(value)
-        default: 0
-        }
-    }
+    var rate: Double { self["rate"]?.double ?? 0 }
 }
 
 /// Asks a node for the queues that it leads of these.

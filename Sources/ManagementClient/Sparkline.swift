@@ -57,14 +57,3 @@ package struct Sparkline: Sendable {
             })
     }
 }
-
-extension JSON {
-    /// A number of either kind.
-    var double: Double? {
-        switch self {
-        case .integer(let value): Double(value)
-        case .number(let value): value.isFinite ? value : nil
-        default: nil
-        }
-    }
-}

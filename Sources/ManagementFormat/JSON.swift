@@ -27,6 +27,15 @@ package enum JSON: Hashable, Sendable {
         }
     }
 
+    /// A number of either kind.
+    package var double: Double? {
+        switch self {
+        case .integer(let value): Double(value)
+        case .number(let value): value.isFinite ? value : nil
+        default: nil
+        }
+    }
+
     /// With integers in place of whole numbers of the other kind: where it does not matter which they are.
     package var withWholeNumbers: JSON {
         switch self {

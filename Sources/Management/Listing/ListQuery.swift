@@ -197,13 +197,7 @@ extension JSON {
         }
     }
 
-    fileprivate var number: Double {
-        switch self {
-        case .integer(let value): Double(value)
-        case .number(let value): value
-        default: 0
-        }
-    }
+    fileprivate var number: Double { double ?? 0 }
 }
 
 extension Array {
