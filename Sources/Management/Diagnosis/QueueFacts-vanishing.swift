@@ -12,7 +12,6 @@ extension QueueFacts {
         /// `15/s` or `3 messages`.
         var amount: String
         var since: Int?
-        var count: UInt64
         var goesOn: Bool
         /// At a rate, so that it is told in the present tense.
         var isSteady: Bool
@@ -22,13 +21,13 @@ extension QueueFacts {
         func messages(_ count: UInt64) -> String { Words.count(count, "message", "messages") }
         guard let (points, end) = history else {
             let count = endings[measure]
-            return count == 0 ? nil : Drain(amount: messages(count), count: count, goesOn: false, isSteady: false)
+            return count == 0 ? nil : Drain(amount: messages(count), goesOn: false, isSteady: false)
         }
         guard let run = points.lastRun(of: measure, pause: 60), end - run.end <= QueueFacts.memory else { return nil }
         let rate = points.rate(of: measure, at: end)
         let isSteady = run.end == end && rate >= 1
         return Drain(
-            amount: isSteady ? Words.rate(rate) : messages(run.count), since: run.start, count: run.count,
+            amount: isSteady ? Words.rate(rate) : messages(run.count), since: run.start,
             goesOn: end - run.end <= QueueFacts.lately, isSteady: isSteady)
     }
 

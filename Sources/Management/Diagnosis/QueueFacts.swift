@@ -40,14 +40,6 @@ package struct QueueFacts: Sendable {
         package var lostKey: String?
         /// Those that the queue is bound to it with.
         package var keys: [String]
-
-        package init(exchange: String, rate: Double, since: Int, lostKey: String?, keys: [String]) {
-            self.exchange = exchange
-            self.rate = rate
-            self.since = since
-            self.lostKey = lostKey
-            self.keys = keys
-        }
     }
 
     package struct Rates: Sendable {

@@ -1,0 +1,26 @@
+/// Numbers as sentences have them.
+enum Words {
+    /// `4,500`.
+    static func number(_ value: some BinaryInteger) -> String {
+        let digits = Array(String(value.magnitude))
+        let groups = stride(from: digits.count, to: 0, by: -3).map { String(digits[max($0 - 3, 0)..<$0]) }
+        return (value < 0 ? "-" : "") + groups.reversed().joined(separator: ",")
+    }
+
+    /// `15/s`, `0.4/s`.
+    static func rate(_ value: Double) -> String {
+        let tenths = Int(min(max(value, 0), 1e15) * 10 + 0.5)
+        return (tenths < 100 && tenths % 10 != 0 ? "\(tenths / 10).\(tenths % 10)" : number((tenths + 5) / 10)) + "/s"
+    }
+
+    /// `1 consumer holds`, `2 consumers hold`.
+    static func count(_ value: some BinaryInteger, _ one: String, _ many: String) -> String {
+        "\(number(value)) \(value == 1 ? one : many)"
+    }
+
+    /// `40 s`, `12 min`, `3 h`.
+    static func time(seconds: Double) -> String {
+        let seconds = Int(min(max(seconds, 1), 1e12))
+        return seconds < 120 ? "\(seconds) s" : seconds < 7_200 ? "\(seconds / 60) min" : "\(number(seconds / 3_600)) h"
+    }
+}
