@@ -29,6 +29,7 @@ package final class ClientConnection: Door {
     private static let outputRest = Interval.seconds(2)
 
     package static let name = "AMQP"
+    package var protocolName: String { "AMQP 0-9-1" }
 
     let gateway: GatewayConnection
     let broker: BrokerLoop

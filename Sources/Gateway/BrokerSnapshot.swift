@@ -8,6 +8,8 @@ package struct ConnectionSnapshot: Sendable {
     package var id: UInt64
     /// As RabbitMQ names it: `127.0.0.1:40000 -> 127.0.0.1:5672`.
     package var name: String
+    /// What the client speaks, as its door calls it: `AMQP 0-9-1`.
+    package var protocolName = ""
     /// The client's address.
     package var peerHost: String
     /// The client's port.
@@ -261,6 +263,7 @@ extension GatewayConnection {
             state: isOpen ? (isAlarmed ? "blocked" : "running") : "starting", channels: isOpen ? 1 : 0, frameMax: 0,
             channelMax: 1, heartbeat: 0, clientProperties: clientProperties, isEncrypted: endpoints.isEncrypted,
             mechanism: mechanism, connectedAt: connectedAt)
+        snapshot.protocolName = door?.protocolName ?? ""
         door?.describe(&snapshot)
         return snapshot
     }

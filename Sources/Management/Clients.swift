@@ -180,7 +180,7 @@ package struct ConnectionView: ResponseCodable, Sendable {
     package var user: String
     package var vhost: String
     package var type = "network"
-    package var `protocol` = "AMQP 0-9-1"
+    package var `protocol`: String
     package var auth_mechanism = "PLAIN"
     package var ssl = false
     package var state: String
@@ -206,6 +206,7 @@ package struct ConnectionView: ResponseCodable, Sendable {
         self.node = node
         user = snapshot.user
         vhost = snapshot.vhost
+        self.protocol = snapshot.protocolName
         state = snapshot.state
         ssl = snapshot.isEncrypted
         auth_mechanism = snapshot.mechanism

@@ -90,6 +90,7 @@ final class Visit: DoorConnection, DoorChannel {
         case refused
     }
 
+    let protocolName = "HTTP"
     fileprivate let channel: GatewayChannel
     /// Wait for the call under way; the first answer counts.
     fileprivate var confirmed: ((Fate) -> Void)?

@@ -138,6 +138,8 @@ private final class LineDoor: Door, DoorChannel {
         other.publish("three", key: "q")
         #expect(other.hear() == ["get-ok 1 of 0 [two]"])
         #expect(client.say("GET q", "GET q", "GET p") == ["MSG three", "EMPTY", "ERR no queue 'p' in vhost '/'"])
+        let spoken = [2, 3].map { cluster[$0].broker.connectionSnapshots().map(\.protocolName) }
+        #expect(spoken == [["lines"], ["AMQP 0-9-1"]])
     }
 
     @Test func confirmsWaitForTheQueue() throws {

@@ -119,11 +119,12 @@ import Topology
     }
 
     @Test func connections() throws {
-        let snapshot = ConnectionSnapshot(
+        var snapshot = ConnectionSnapshot(
             id: 1, name: "10.0.0.1:4 -> 10.0.0.2:5672", peerHost: "10.0.0.1", peerPort: 4, host: "10.0.0.2",
             port: 5_672, user: "guest", vhost: "/", state: "running", channels: 2, frameMax: 131_072,
             channelMax: 2_047, heartbeat: 60, clientProperties: ["connection_name": "mine"],
             receivedBytes: 7, sentBytes: 9)
+        snapshot.protocolName = "AMQP 0-9-1"
         try expect(
             ConnectionView(snapshot, node: "n"), #""auth_mechanism":"PLAIN""#, #""channel_max":2047"#,
             #""channels":2"#, #""client_properties":{"connection_name":"mine"}"#, #""connected_at":0"#,

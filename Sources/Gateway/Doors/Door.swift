@@ -2,6 +2,9 @@ package import Primitives
 
 /// What a door knows of one connection, as the gateway calls it. A call never stands for one message alone.
 package protocol DoorConnection: AnyObject {
+    /// For management, with the version that the client speaks; a ``Door``'s name unless it says more.
+    var protocolName: String { get }
+
     /// Ends the connection for a reason of the broker's: the node stops, the user is deleted.
     func shutDown(_ reason: String)
     /// Stops or resumes taking what the client says.
@@ -44,6 +47,10 @@ package protocol Door: DoorConnection, SendableMetatype {
     func becameWritable()
     /// The socket is gone: the door ends its channels and calls ``GatewayConnection/disconnected()``.
     func disconnected()
+}
+
+extension Door {
+    package var protocolName: String { Self.name }
 }
 
 /// What a door knows of one channel, as the gateway calls it.
