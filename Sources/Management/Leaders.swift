@@ -29,9 +29,7 @@ struct Leaders {
     private func answer(for visitor: Visitor) async throws -> Answer {
         let leads = try await view.lookAtQueues { queue, broker -> Lead? in
             guard visitor.sees(vhost: queue.vhost, in: broker.topology) else { return nil }
-            let known = broker.leader(of: queue.group)
-            // Without a term it is a guess.
-            let node = queue.isTransient || known.term > .zero ? known.node : nil
+            let node = broker.knownLeader(of: queue)
             let isLed = node.map { broker.isUp($0) } ?? false
             return Lead(
                 queue: queue.name, node: node.map { Nodes.name(of: $0, in: broker.topology) },
@@ -43,5 +41,13 @@ struct Leaders {
             if lead.isMissed { answer.without_leader.append(lead.queue) }
         }
         return answer
+    }
+}
+
+extension NodeBroker {
+    /// Nil where this node could only guess: it has heard of no term of a replicated queue.
+    func knownLeader(of queue: QueueRecord) -> NodeID? {
+        let known = leader(of: queue.group)
+        return queue.isTransient || known.term > .zero ? known.node : nil
     }
 }

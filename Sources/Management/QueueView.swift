@@ -147,9 +147,7 @@ struct QueueView: ResponseEncodable, Sendable {
         members = record.members.map(name)
         let up = record.members.filter { broker.isUp($0) }
         online = up.map(name)
-        let known = broker.leader(of: record.group)
-        // Without a term it is a guess.
-        leader = record.isTransient || known.term > .zero ? known.node.map(name) : nil
+        leader = broker.knownLeader(of: record).map(name)
         node = leader
         if !record.isTransient && up.count <= record.members.count / 2 {
             state = "minority"
