@@ -26,7 +26,9 @@ package struct ClusterReport: Sendable {
 
     /// Asks the API.
     package init(_ client: ManagementClient, showing extent: Extent) async throws(ManagementFailure) {
-        let overview = try await client.get(["overview"], query: ClusterCourse.query)
+        // The course is shown above the queues.
+        let query = if case .noQueues = extent { "" } else { ClusterCourse.query }
+        let overview = try await client.get(["overview"], query: query)
         let nodes = try await client.get(["nodes"]).array ?? []
         switch extent {
         case .allQueues:

@@ -4,10 +4,7 @@ package import QuorumQueue
 /// A copy of a queue at one moment, for whoever keeps its history.
 package struct QueueActivity: Sendable {
     package enum Role: Sendable {
-        case follower
-        /// It was elected within the time that was asked for.
-        case newLeader
-        case leader
+        case follower, leader
     }
 
     package var group: GroupID
@@ -31,14 +28,13 @@ extension Shard {
     package func activity(of group: GroupID, since moment: Instant, isWantedAtRest: Bool) -> QueueActivity? {
         guard let replica = replicas[group], let queue = replica.queue, !replica.isCatchingUp else { return nil }
         let elected = replica.isServing ? replica.leadership?.since : nil
-        let role: QueueActivity.Role = elected.map { $0 >= moment ? .newLeader : .leader } ?? .follower
-        guard queue.samples.lastActivity >= moment || role == .newLeader || (role == .leader && isWantedAtRest)
-        else { return nil }
+        let isWanted = elected.map { $0 >= moment || isWantedAtRest } ?? false
+        guard isWanted || queue.samples.lastActivity >= moment else { return nil }
         let earlier = queue.samples.lastActivity == .zero ? nil : queue.samples.earlier.traffic
         return inPlace(&queue.machine) { machine in
             QueueActivity(
-                group: group, role: role, traffic: machine.traffic, earlierTraffic: earlier,
-                ready: machine.messagesReady,
+                group: group, role: elected == nil ? .follower : .leader, traffic: machine.traffic,
+                earlierTraffic: earlier, ready: machine.messagesReady,
                 unacknowledged: machine.messagesUnacknowledged - machine.messagesBeingBuried,
                 consumers: machine.consumerCount)
         }
