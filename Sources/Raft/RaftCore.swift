@@ -212,8 +212,8 @@ public struct RaftCore: Sendable {
     public mutating func forbidLeading() { mayLead = false }
 
     /// The log lacks what it had acknowledged, as others can tell: this replica has no say until its process ends. One
-    /// that leads goes on until `quorumLost` or another leader ends it.
-    public mutating func forbidVoting() { (mayVote, mayLead) = (false, false) }
+    /// that leads goes on until `quorumLost` or another leader ends it; one that asks for votes cannot win.
+    public mutating func forbidVoting() { (mayVote, mayLead, isCandidacyOpen) = (false, false, false) }
 
     /// Lifts a restriction of `RestoredLog`, once damaged entries or identities have been repaired. `voting` says that
     /// the replica's promises are known again, and that its log is whole.

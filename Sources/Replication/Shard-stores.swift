@@ -259,11 +259,16 @@ extension Shard {
     package func holdBack(now: Instant) {
         self.now = now
         origin.isHeldBack = true
-        for replica in allReplicas where !replica.isVolatile {
-            replica.raft.forbidVoting()
-            copies.voteless.insert(replica.group)
-            if replica.isLeader { step(replica) { $0.quorumLost(into: &$1) } }
-        }
+        for replica in allReplicas { holdBack(replica) }
+    }
+
+    func holdBack(_ replica: Replica) {
+        guard !replica.isVolatile else { return }
+        replica.raft.forbidVoting()
+        // No commit makes good what the directory has forgotten.
+        replica.doubtWatch.isWaiting = false
+        copies.voteless.insert(replica.group)
+        if replica.isLeader { step(replica) { $0.quorumLost(into: &$1) } }
     }
 
     private static let reachInterval = Interval.seconds(60)

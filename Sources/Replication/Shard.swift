@@ -108,6 +108,7 @@ package final class Shard {
         }
         if !replica.isVoter { copies.outsiders.insert(replica.group) }
         if !replica.raft.mayVoteNow && !replica.isVolatile { copies.voteless.insert(replica.group) }
+        if isHeldBack { holdBack(replica) }
     }
 
     /// Where a group stands among the groups, or belongs.

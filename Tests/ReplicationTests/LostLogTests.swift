@@ -86,6 +86,30 @@ import Topology
         #expect(nodes.topology(of: 2)?.isServing == true || nodes.topology(of: 3)?.isServing == true)
     }
 
+    /// An older copy has forgotten more than its note says, and may have had any group before.
+    @Test func aNodeThatIsHeldBackGetsNoVoteByACommitNorInANewGroup() throws {
+        let nodes = nodes()
+        nodes[3].holdBack(now: nodes.now)
+        propose(16, nodes)
+        let name = try declareQueue(ledBy: NodeID(1), nodes)
+        nodes.advance(milliseconds: 1_000)
+        let queue = try #require(nodes[3].topology.queue("q", vhost: name)?.group)
+        #expect(try #require(nodes.topology(of: 3)?.applied) >= LostLogTests.lost)
+        #expect(nodes.topology(of: 3)?.mayVote == false)
+        #expect(nodes[3].replicaState(of: queue)?.mayVote == false)
+    }
+
+    @Test func aCandidateThatIsHeldBackDoesNotWinByAVoteOnItsWay() throws {
+        let nodes = ToyNodes()
+        nodes.stalled = [NodeID(2), NodeID(3)]
+        nodes.found()
+        for _ in 0..<1_000 where nodes.topology(of: 2)?.vote == nil { nodes.advance(milliseconds: 1) }
+        try #require(nodes.topology(of: 2)?.vote == NodeID(1) && nodes.topology(of: 1)?.role == .candidate)
+        nodes[1].holdBack(now: nodes.now)
+        nodes.release(NodeID(2))
+        #expect(nodes.topology(of: 1)?.role != .leader && nodes.topology(of: 1)?.commit == .zero)
+    }
+
     /// The leader of a group in which nothing happens learns that the answers count again.
     @Test func itsWordCountsAgainWithoutAnotherEntry() throws {
         let nodes = nodes()
