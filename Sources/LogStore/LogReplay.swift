@@ -44,8 +44,8 @@ struct LogReplay {
             removed.remove(group)
             groups[group, default: GroupReplay()].apply(item)
         case .entries, .hardState, .configuration, .truncate, .snapshotChunk, .snapshotCurrent:
-            // What a removal left behind means nothing.
-            if !removed.contains(group) { groups[group, default: GroupReplay()].apply(item) }
+            // Behind a removal, too: a creation that was written again stands behind the records of its copy.
+            groups[group, default: GroupReplay()].apply(item)
         }
     }
 
@@ -58,7 +58,7 @@ struct LogReplay {
     func recovered(
         isIdentityLost: Bool, payload: (RecoveredItem) -> Bytes?
     ) -> [(group: RecoveredGroup, controls: [ControlRecord], evidence: ControlRecord?)] {
-        groups.sorted { $0.key < $1.key }.map { group, replay in
+        groups.filter { !removed.contains($0.key) }.sorted { $0.key < $1.key }.map { group, replay in
             let created = replay.created.map(payload)
             let configuration = replay.configuration.map(payload)
             let contents = replay.contents(isIdentityLost: isIdentityLost, payload: payload)

@@ -15,8 +15,11 @@ struct DiskLog {
     private var terms: [GroupID: [LogIndex: Term]] = [:]
     private var snapshots: [GroupID: LogIndex] = [:]
     private var staged = Ring<(ticket: UInt64, records: [Record])>()
+    /// Groups whose last record is their removal.
+    private var removed: Set<GroupID>
 
     init(_ store: RecoveredStore) {
+        removed = Set(store.removedGroups)
         for group in store.groups {
             for entry in group.entries { terms[group.group, default: [:]][entry.index] = entry.term }
             snapshots[group.group] = group.snapshot?.index
@@ -33,6 +36,16 @@ struct DiskLog {
     /// Whether the committed entry at `index` is there, or in a snapshot.
     func has(_ group: GroupID, _ index: LogIndex, of term: Term) -> Bool {
         index <= snapshots[group] ?? .zero || self.term(of: group, at: index) == term
+    }
+
+    /// False for a record between a removal and a creation, which a start would take for one of the next copy.
+    mutating func admits(_ record: LogRecord) -> Bool {
+        switch record {
+        case .groupRemoved(let group, _): removed.insert(group)
+        case .groupCreated(let group, _): removed.remove(group)
+        default: return !removed.contains(record.group)
+        }
+        return true
     }
 
     mutating func stage(_ records: [Record], ticket: UInt64) { staged.append((ticket, records)) }
@@ -60,6 +73,9 @@ extension Checker {
     func stage(_ process: SimulatedProcess, _ output: ShardOutput) {
         var records: [DiskLog.Record] = []
         for record in output.records {
+            if disks[process.shard.store]?.admits(record) == false {
+                fail("nothing behind a removal", "\(process.node) writes for \(record.group), which it has removed")
+            }
             switch record {
             case .entry(let entry):
                 // What came with a snapshot is not of the replica's own log.

@@ -150,6 +150,36 @@ import Testing
         #expect(group.snapshot == nil && group.entries.isEmpty && group.mayLead)
     }
 
+    /// A copy left the node and came back, its creation was written again, and reclamation has taken the one before.
+    @Test func aCreationThatWasWrittenAgainBehindARemovalKeepsTheLog() throws {
+        let id = SnapshotReplayTests.group
+        let created = LogRecord.groupCreated(group: id, Bytes("again"))
+        var log = try LogFixture()
+        var others: [EntryLocation] = []
+        func fillSegment() throws -> UInt32 {
+            let segment = log.log.activeSegment
+            while log.log.activeSegment == segment {
+                try log.log.prepareSegments()
+                others += try log.append([.entry(entry(UInt64(others.count + 1), group: 8, size: 900))])
+            }
+            return segment
+        }
+        try log.append(entries(1...9) + [.groupRemoved(group: id, at: LogIndex(5))])
+        _ = try fillSegment()
+        try log.append([created])
+        let middle = try fillSegment()
+        let vote = LogRecord.hardState(group: id, term: Term(1), vote: NodeID(2))
+        try log.append([vote] + entries(1...5) + [created] + entries(6...8))
+        log.log.release(others.filter { $0.segment == middle }.map { SegmentRelease($0) })
+        for _ in 0..<100 {
+            _ = try log.log.reclaimStep { $0.map { $0.segment != middle } }
+            try log.flush()
+        }
+        try #require(log.log.takeRetiredSegments() == [middle])
+        let group = try recovered(log)
+        #expect(numbers(group.entries) == Array(1...8) && group.vote == NodeID(2))
+    }
+
     @Test func chunksWithoutTheirMarkMeanNothingAndOthersMayFollow() throws {
         var log = try LogFixture()
         try log.append(entries(1...5))
