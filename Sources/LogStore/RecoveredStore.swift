@@ -10,6 +10,8 @@ package struct RecoveredSnapshot: Sendable {
     package var bytes: Bytes
     /// The entries up to `index` that the state refers to: ascending, disjoint.
     package var live: [ClosedRange<LogIndex>]
+    /// See `SnapshotMark.replacesLog`.
+    package var replacesLog = false
 
     /// A snapshot with this content.
     package init(index: LogIndex, term: Term, bytes: Bytes, live: [ClosedRange<LogIndex>]) {

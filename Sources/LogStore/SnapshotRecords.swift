@@ -56,8 +56,9 @@ package struct SnapshotMark: Sendable {
     package var byteCount: Int
     /// The entries up to `index` that are still needed: ascending, disjoint, within 1 ... `index`.
     package var live: [ClosedRange<LogIndex>]
-    /// The log that was there up to `index` contradicts it, or may: should the snapshot be lost, what is left of that
-    /// log says nothing. Not in the record's bytes but in the frame's directory, which the next frame repeats.
+    /// A log that was there up to `index` contradicts it or an earlier snapshot, or may: should the snapshot be lost,
+    /// what is left of that log says nothing. Not in the record's bytes but in the frame's directory, which the next
+    /// frame repeats.
     package var replacesLog: Bool
 
     /// The mark of a snapshot of `byteCount` bytes.

@@ -85,7 +85,8 @@ struct SnapshotReplay {
             writer.write(part.bytes)
         }
         guard writer.count == mark.byteCount else { return nil }
-        let recovered = RecoveredSnapshot(index: mark.index, term: mark.term, bytes: writer.take(), live: mark.live)
+        var recovered = RecoveredSnapshot(index: mark.index, term: mark.term, bytes: writer.take(), live: mark.live)
+        recovered.replacesLog = item.item.replacesLog
         return FoundSnapshot(recovered: recovered, controls: controls + [ControlRecord(item)])
     }
 }

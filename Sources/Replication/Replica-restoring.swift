@@ -52,6 +52,7 @@ extension Shard {
         if noted != doubt || !losses.isEmpty { replica.isNoteStale = true }
         // What is of no account now must not be there when a snapshot covers its index.
         if let note, note.installation != nil || note.configurations != configurations { replica.isNoteStale = true }
+        replica.snapshots.replacesLog = recovered?.snapshot?.replacesLog ?? false
         replica.doubt = doubt
         replica.doubtWatch.term = replica.raft.term
         replica.doubtWatch.since = now

@@ -15,6 +15,8 @@ struct OwnSnapshots {
     /// The one on the disk is damaged, and another is to take its place as soon as that can be.
     var isNeeded = false
     var writing: OwnSnapshot?
+    /// A leader's snapshot has taken the place of a log here. Only the newest mark is kept, so all later ones say so.
+    var replacesLog = false
 }
 
 // Snapshots of this node's own replicas: the state without bodies goes into the node log, and the entries that the
@@ -68,16 +70,16 @@ extension Shard {
             if state == nil { output.events.append(.snapshotTooLarge(replica.group)) }
             return
         }
-        writeSnapshot(
-            SnapshotMark(
-                group: replica.group, index: index, term: snapshot.term, byteCount: state.count, live: snapshot.live),
-            state)
+        writeSnapshot(state, at: SnapshotName(index: index, term: snapshot.term), live: snapshot.live, of: replica)
         barriers.add(.snapshot(replica.group))
     }
 
     /// Stages a snapshot's chunks and the mark that makes it current, in one submission: after a crash both are there,
     /// or neither counts.
-    func writeSnapshot(_ mark: SnapshotMark, _ state: Bytes) {
+    func writeSnapshot(_ state: Bytes, at name: SnapshotName, live: [ClosedRange<LogIndex>], of replica: Replica) {
+        let mark = SnapshotMark(
+            group: replica.group, index: name.index, term: name.term, byteCount: state.count, live: live,
+            replacesLog: replica.snapshots.replacesLog)
         var offset = 0
         while offset < state.count {
             let end = min(offset + Shard.chunkSize, state.count)

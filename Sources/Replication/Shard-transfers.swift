@@ -291,13 +291,9 @@ extension Shard {
         replica.incomingSnapshot = incoming
         // The members at the snapshot's index are there before it counts.
         if incoming.configuration != nil || !replica.descriptors.isEmpty { writeNote(replica) }
-        let bytes = incoming.state
-        writeSnapshot(
-            SnapshotMark(
-                group: replica.group, index: name.index, term: name.term, byteCount: bytes.count,
-                live: Shard.ranges(live.map(\.index)),
-                // The transfer may have put entries over contradicting ones, and made them look like one log.
-                replacesLog: !keepsSuffix || replica.doubt != .none), bytes)
+        // The transfer may have put entries over contradicting ones, and made them look like one log.
+        if !keepsSuffix || replica.doubt != .none { replica.snapshots.replacesLog = true }
+        writeSnapshot(incoming.state, at: name, live: Shard.ranges(live.map(\.index)), of: replica)
         guard replica.raft.bug != .installsBeforeDurable else { return installDurable(replica) }
         barriers.add(.installation(replica.group))
     }

@@ -243,6 +243,7 @@ import Testing
         try log.append(entries(1...12))
         let truncation = LogRecord.truncate(group: SnapshotReplayTests.group, from: LogIndex(10))
         try log.append([truncation] + snapshot(at: 9, bytes: Array(10..<29), replacesLog: true))
+        #expect(try recovered(log).snapshot?.replacesLog == true)
         let group = try losingItsSnapshot(&log)
         #expect(!group.mayVote && !group.mayLead && group.lostThrough == LogIndex(14))
     }

@@ -364,4 +364,28 @@ import Topology
         let second = try installed(over: found)
         #expect(second.index == first.index && second.term == first.term && second.replacesLog)
     }
+
+    /// The branch that a leader's snapshot replaced may outlast its mark on the disk, and must not come back when a
+    /// later snapshot is damaged.
+    @Test func theSnapshotsBehindOneThatReplacedALogAreMarkedToo() {
+        let nodes = ToyNodes(ToyNodes.snapshotsOften)
+        func marks(_ node: UInt16) -> [Bool] {
+            (nodes.records[NodeID(node)] ?? []).compactMap { record in
+                if case .snapshotCurrent(let mark) = record { mark.replacesLog } else { nil }
+            }
+        }
+        nodes.found()
+        nodes.advance(milliseconds: 200)
+        nodes.cut(NodeID(3))
+        comeAndGo(nodes)
+        nodes.heal(NodeID(3))
+        comeAndGo(nodes)
+        let before = marks(3).count
+        nodes.restart()
+        nodes.readAll()
+        nodes.advance(milliseconds: 1_000)
+        comeAndGo(nodes)
+        #expect(before > 1 && marks(3).count > before && !marks(3).contains(false))
+        #expect(!marks(1).isEmpty && !marks(1).contains(true))
+    }
 }

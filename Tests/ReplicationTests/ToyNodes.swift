@@ -137,6 +137,7 @@ final class ToyNodes {
                 guard var group = groups[mark.group] else { continue }
                 let all = group.retained + group.entries
                 group.snapshot = RecoveredSnapshot(index: mark.index, term: mark.term, bytes: state, live: mark.live)
+                group.snapshot?.replacesLog = mark.replacesLog
                 group.retained = all.filter { entry in mark.live.contains { $0.contains(entry.index) } }
                 group.entries = all.filter { $0.index > mark.index }
                 groups[mark.group] = group
