@@ -121,6 +121,8 @@ struct GroupReplay {
         var damaged: [LogIndex] = []
         /// Entries are missing that were there.
         var hasGap = false
+        /// There are entries, and neither the first one nor a snapshot.
+        var lacksBeginning = false
         /// The log never went beyond this.
         var highestIndex = LogIndex.zero
         /// The mark that says so, when nothing else does: it is kept until there is another snapshot.
@@ -157,7 +159,8 @@ struct GroupReplay {
         guard split < entries.count else { return }
         let begins = entries[split].index == base.next
         // A log begins at index 1 or behind its snapshot.
-        if !begins && (contents.snapshot == nil || isIdentityLost) { contents.hasGap = true }
+        if !begins && isIdentityLost { contents.hasGap = true }
+        contents.lacksBeginning = !begins && !isIdentityLost && contents.snapshot == nil
         guard begins || (isIdentityLost && contents.snapshot == nil) else { return }
         var end = split + 1
         while end < entries.count && entries[end].index == entries[end - 1].index.next { end += 1 }

@@ -74,6 +74,7 @@ struct LogReplay {
                 mayLead: mayVote && contents.damaged.isEmpty && contents.missing.isEmpty)
             // Of a damaged configuration the reader of its bytes knows how far it leaves the log in doubt.
             if !isIdentityLost && !isComplete { recovered.lostThrough = contents.highestIndex }
+            if contents.lacksBeginning { recovered.strayThrough = contents.highestIndex }
             return (recovered, replay.controls + (contents.snapshot?.controls ?? []), contents.evidence)
         }
     }

@@ -54,6 +54,9 @@ package struct RecoveredGroup: Sendable {
     /// When the group has lost its vote only because a part of its log is missing whose extent is known: nothing behind
     /// this index ever was in it. Zero otherwise.
     package var lostThrough = LogIndex.zero
+    /// Entries up to this index were found without the first one or a snapshot, and are dropped. A transfer to an empty
+    /// log leaves such; where the reader knows of none, they are what is left of the log. Zero otherwise.
+    package var strayThrough = LogIndex.zero
 
     /// A group with this content.
     package init(

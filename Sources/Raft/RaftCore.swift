@@ -152,6 +152,9 @@ public struct RaftCore: Sendable {
     /// Whether its votes and acknowledgements count; see `RestoredLog.mayVote`.
     package var mayVoteNow: Bool { mayVote }
 
+    /// The whole log is known to be a leader's, or its beginning.
+    package var isAllVerified: Bool { verified >= log.lastIndex }
+
     /// Whether the leader of this term has shown this follower all that is committed in its log, and nothing else.
     package var hasAllCommitted: Bool {
         role == .follower && acknowledged != nil && verified == commit && leaderCommit == commit

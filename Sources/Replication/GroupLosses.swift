@@ -80,7 +80,8 @@ package struct GroupLosses: Sendable {
         // Nodes that this store does not know as members are not waited for, either.
         let unnamed = lost.filter { node in !note.losses.contains { $0.node == node } }.sorted()
         note.losses += unnamed.map { GroupDescriptor.Member(node: $0, store: .whole(of: $0), role: .learner) }
-        let isWhole = restored.mayVote && restored.mayLead && note.doubt.through <= restored.snapshotIndex
+        let doubted = max(note.doubt.through, recovered.strayThrough)
+        let isWhole = restored.mayVote && restored.mayLead && doubted <= restored.snapshotIndex
         prospect = isWhole ? .needsRecovery : .isDamaged
         record = .configuration(group: recovered.group, note.encoded())
     }

@@ -29,12 +29,16 @@ extension Shard {
         var doubt = LogDoubt(
             transferredThrough: noted.transferredThrough,
             lostThrough: max(noted.lostThrough, recovered?.lostThrough ?? .zero))
+        // A transfer is noted before its entries are written.
+        if let recovered, noted.transferredThrough == .zero {
+            doubt.lostThrough = max(doubt.lostThrough, recovered.strayThrough)
+        }
         // A crash came between a snapshot and the note that it settles everything: what it covers is committed. Where
         // the log behind it is not whole, a commit has to come first.
         if doubt.through <= restored.snapshotIndex && restored.mayVote { doubt = .none }
         // That terms fall is what an interrupted transfer may leave; they are no sign of anything else then.
         let isInOrder = restored.mayVote || (doubt != .none && recovered?.mayVoteOnceWhole ?? false)
-        if doubt.lostThrough > .zero { restored.mayVote = false }
+        restored.mayVote = isInOrder && doubt.lostThrough == .zero
         restored.isJoined = doubt == .none
         let log = TermLog(restored)
         let configurations =
@@ -64,6 +68,15 @@ extension Shard {
             noteReplay(replica, 0)
         }
         return replica
+    }
+
+    /// Brings the disk in line with a replica that was just made.
+    func writeRestored(_ replica: Replica) {
+        if replica.isNoteStale { writeNote(replica) }
+        guard replica.doubt.transferredThrough > .zero else { return }
+        // A transfer may have cut the log in two. What stands behind the cut can be of a branch that was given up, and
+        // a later start would take it for the continuation, once the log has grown up to it.
+        output.records.append(.truncate(group: replica.group, from: replica.raft.lastIndex.next))
     }
 
     private static func note(_ recovered: RecoveredGroup?) -> ReplicaNote? {

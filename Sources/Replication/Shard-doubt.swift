@@ -18,17 +18,20 @@ extension Shard {
     /// The same in a group that always has something to do.
     private static let busyPatience = Interval.seconds(10)
 
-    /// Settles the doubt, if what is committed does.
+    /// Settles the doubt, if what is known of the log does.
     ///
     /// Either everything is committed up to where it reaches. Or an entry is of a later term than all that is in doubt:
     /// whoever led that term was elected without the vote of this replica, by others that had all that could be
     /// committed by its word; and nothing of what was in the log before stands behind that entry.
+    ///
+    /// Where nothing was lost it takes no commit: appends have gone over the whole log. Their leader may end before it
+    /// commits them, and leave this replica the only one that can be elected.
     func settleDoubt(_ replica: Replica) {
         guard replica.doubt != .none, replica.incomingSnapshot == nil else { return }
         if replica.raft.commit < replica.doubt.through {
-            guard replica.doubtWatch.isWaiting, knowsMembers(replica),
-                let term = replica.raft.term(at: replica.raft.commit), term > replica.doubtWatch.term
-            else { return }
+            let isOutlived = replica.raft.term(at: replica.raft.commit) ?? .zero > replica.doubtWatch.term
+            let isGoneOver = replica.doubt.lostThrough == .zero && replica.raft.isAllVerified
+            guard replica.doubtWatch.isWaiting, knowsMembers(replica), isOutlived || isGoneOver else { return }
             // The disk may hold entries that a later start would take for the continuation of the log.
             output.records.append(.truncate(group: replica.group, from: replica.raft.lastIndex.next))
         }

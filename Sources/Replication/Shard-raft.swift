@@ -69,6 +69,8 @@ extension Shard {
             noteCommit(replica)
             enqueue(replica)
             activate(replica)
+        } else if persisted != nil && replica.doubtWatch.isWaiting {
+            settleDoubt(replica)
         }
         readIndexAnswered(
             replica, readable: readable.map { ($0.context, $0.index) }, failed: failedReads)

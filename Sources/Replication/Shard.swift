@@ -128,7 +128,7 @@ package final class Shard {
         let replica = makeReplica(recovered.group, founding, RestoredLog(recovered), recovered)
         addReplica(replica)
         noteLeaderless(replica)
-        if replica.isNoteStale { writeNote(replica) }
+        writeRestored(replica)
         scheduleFirstCampaign(replica)
     }
 
@@ -161,7 +161,7 @@ package final class Shard {
         if !isMetadataCurrent || known != nil { noteMissed(replica) }
         write(.groupCreated(group: group, founding.encoded()), of: replica)
         output.events.append(.replicaCreated(group))
-        if replica.isNoteStale { writeNote(replica) }
+        writeRestored(replica)
         if group == .topology && !replica.isVoter { copies.rejoiningSince = now }
         if replica.isVoter && founding.preferredLeader == node {
             campaignAtOnce(replica)

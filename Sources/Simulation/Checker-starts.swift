@@ -23,6 +23,14 @@ extension Checker {
         if !forgetful.contains(store.storeID) { checkPromises(of: node, store) }
     }
 
+    /// A process has made its replicas of what it recovered: on a disk that was never damaged each has its vote.
+    func restored(_ process: SimulatedProcess) {
+        guard !simulation.isSuspect(process.node), !forgetful.contains(process.shard.store) else { return }
+        for group in process.shard.replicaGroups where process.shard.replicaState(of: group)?.mayVote == false {
+            fail("a crash costs no vote", "\(process.node) starts without a vote in \(group)")
+        }
+    }
+
     private func checkPromises(of node: NodeID, _ store: RecoveredStore) {
         let metadata = Checker.metadata(in: store)
         for (group, promise) in promises(of: store.storeID) {
@@ -35,9 +43,7 @@ extension Checker {
                 continue
             }
             let noted = found.configuration.flatMap { try? ReplicaNote(decoding: $0) }?.doubt ?? .none
-            // The first transfer to an empty log that a crash interrupts looks like a log that lost its beginning.
-            let isTransfer = found.lostThrough > .zero && noted.transferredThrough > .zero
-            if !found.mayLead && !isTransfer && !simulation.isSuspect(node) {
+            if !found.mayLead && !simulation.isSuspect(node) {
                 fail("recovery", "\(node) found damage in \(group)")
             }
             if found.term < promise.term {

@@ -23,6 +23,8 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case damageCut = "damage-cut"
     /// A store that has lost records votes and leads as if nothing had happened.
     case lostRecordsVote = "lost-records-vote"
+    /// A start takes what the first transfer to an empty log has left for a log that lost its beginning.
+    case transferTakenForLoss = "transfer-taken-for-loss"
     /// After a failed fdatasync the next one counts for what the first was to bring to the disk.
     case failedSyncRetried = "failed-sync-retried"
     /// A start does not write the last frame once more: what the page cache shows counts as durable.

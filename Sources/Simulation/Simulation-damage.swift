@@ -299,4 +299,12 @@ extension RecoveredStore {
             groups[position].mayLead = groups[position].damaged.isEmpty && groups[position].missing.isEmpty
         }
     }
+
+    /// For a planted bug: an empty log to which a snapshot was on its way has lost its beginning.
+    mutating func takeTransfersForLosses() {
+        for (position, group) in groups.enumerated() where group.lastIndex == .zero {
+            guard let note = group.configuration.flatMap({ try? ReplicaNote(decoding: $0) }) else { continue }
+            groups[position].lostThrough = max(group.lostThrough, note.doubt.transferredThrough)
+        }
+    }
 }

@@ -184,11 +184,13 @@ package final class Simulation {
         guard failure == nil else { return log.close() }
         var recovered = store
         if plant == .lostRecordsVote { recovered.forgetLoss() }
+        if plant == .transferTakenForLoss { recovered.takeTransfersForLosses() }
         let process = SimulatedProcess(
             self, node: node, peers: nodes.filter { $0 != node }, disk: disk(of: node), log: log, recovered: recovered,
             random: entropy)
         running[Int(node.rawValue) - 1] = process
         trace.note(node, "start", UInt64(recovered.incarnation.rawValue), UInt64(recovered.report.records))
+        checker.restored(process)
         if let owner = process.shard.storeOwner, owner != node {
             fail("store owner", "\(node) is kept from its own disk, which is said to be \(owner)'s")
         }

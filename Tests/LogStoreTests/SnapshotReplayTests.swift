@@ -111,11 +111,33 @@ import Testing
         #expect(try numbers(recovered(log).entries) == Array(1...39))
     }
 
-    @Test func aLogThatBeginsNowhereHasLostRecords() throws {
+    @Test func aTransferToAnEmptyLogThatCameToNothingIsNoLoss() throws {
         var log = try LogFixture()
         try log.append(entries(4...6))
         let group = try recovered(log)
-        #expect(!group.mayVote && !group.mayLead)
+        #expect(group.entries.isEmpty && group.mayVote && group.lostThrough == .zero)
+        #expect(group.strayThrough == LogIndex(6))
+    }
+
+    /// The same entries as a transfer leaves them, and the mark that tells the difference.
+    @Test func aLogThatBeginsBehindItsDamagedFirstSnapshotHasLostRecords() throws {
+        var log = try LogFixture()
+        try log.append(snapshot(at: 3) + entries(4...6))
+        try log.attest()
+        try damageChunk(log)
+        let group = try recovered(log)
+        #expect(group.entries.isEmpty && !group.mayVote && !group.mayLead && group.lostThrough == LogIndex(6))
+    }
+
+    /// Why a replica whose transfer was interrupted cuts behind the end of its log.
+    @Test(arguments: [false, true]) func whatATransferCutOffComesBackUnlessItIsTruncated(isTruncated: Bool) throws {
+        var log = try LogFixture()
+        try log.append(entries(1...3) + entries(4...4, term: 3))
+        try log.append(entries(2...2, term: 2))
+        #expect(try numbers(recovered(log).entries) == [1, 2])
+        if isTruncated { try log.append([.truncate(group: SnapshotReplayTests.group, from: LogIndex(3))]) }
+        try log.append(entries(3...3, term: 2))
+        #expect(try numbers(recovered(log).entries) == (isTruncated ? [1, 2, 3] : [1, 2, 3, 4]))
     }
 
     @Test func aNewEntryDropsOlderTermsBehindItAndNoOthers() throws {

@@ -181,6 +181,37 @@ import Topology
         #expect(nodes.topology(of: 3)?.role == .follower)
     }
 
+    /// Entries without their beginning are a transfer's only where one is noted.
+    @Test(arguments: [LogDoubt.none, LogDoubt(transferredThrough: LogIndex(9))])
+    func strayEntriesCostTheVoteUnlessATransferLeftThem(doubt: LogDoubt) {
+        var found = group(note: ReplicaNote(doubt).encoded(), mayVote: true)
+        found.strayThrough = LogIndex(6)
+        #expect(ToyNodes(groups: [NodeID(3): [found]]).topology(of: 3)?.mayVote == (doubt != .none))
+    }
+
+    /// The new leader has brought its whole log, and ends before it can tell of a commit: nobody else can be elected.
+    @Test func aLogThatALeaderHasGoneOverMayLeadWithoutACommit() throws {
+        var found = group(note: ReplicaNote(LogDoubt(transferredThrough: LogIndex(1))).encoded(), mayVote: true)
+        (found.term, found.vote) = (.zero, nil)
+        let nodes = ToyNodes(groups: [NodeID(3): [found]])
+        nodes.found()
+        nodes.cut(NodeID(1))
+        // The vote waits for the disk, so that the leader's own can be stopped before its first entry.
+        nodes.stalled.insert(NodeID(3))
+        for _ in 0..<1_000 where nodes.topology(of: 3)?.vote == nil { nodes.advance(milliseconds: 1) }
+        try #require(nodes.topology(of: 3)?.vote == NodeID(2))
+        nodes.stalled.insert(NodeID(2))
+        nodes.release(NodeID(3))
+        let state = try #require(nodes.topology(of: 3))
+        try #require(state.durable == LogIndex(1) && state.commit == .zero)
+        nodes.cut(NodeID(2))
+        nodes.heal(NodeID(1))
+        // Healing has told node 1 that node 2 is there.
+        nodes.cut(NodeID(2))
+        nodes.advance(milliseconds: 5_000)
+        #expect(nodes.topology(of: 3)?.isServing == true)
+    }
+
     /// A crash may come between the snapshot that settles everything and the note of that; nothing else may ever be
     /// committed again.
     @Test func whatASnapshotCoversIsNotInDoubt() throws {
@@ -314,23 +345,41 @@ import Topology
         #expect(nodes[3].votelessCopies == 0)
     }
 
-    /// The replica's own entry of an old branch lies under one that a transfer brought: with its end committed here
-    /// all is well, without another start.
-    @Test func fallingTermsOfAnInterruptedTransferAreMadeGood() throws {
-        var found = group(note: ReplicaNote(LogDoubt(transferredThrough: LogIndex(3))).encoded(), mayVote: true)
+    /// The replica's own entry of an old branch lies under one of an earlier term.
+    private func withFallingTerms(_ doubt: LogDoubt) -> ToyNodes {
+        var found = group(note: ReplicaNote(doubt).encoded(), mayVote: true)
         found.term = Term(3)
         found.entries = [(1, 1), (2, 3), (3, 2)].map { index, term in
             EntryLocation(
                 group: .topology, index: LogIndex(index), term: Term(term), segment: 1, offset: 0, length: 100,
                 checksum: 0)
         }
-        let nodes = ToyNodes(groups: [NodeID(3): [found]])
-        #expect(nodes.topology(of: 3)?.mayVote == false)
+        return ToyNodes(groups: [NodeID(3): [found]])
+    }
+
+    @Test func fallingTermsOfAnInterruptedTransferCostNoVote() throws {
+        let nodes = withFallingTerms(LogDoubt(transferredThrough: LogIndex(3)))
+        let state = try #require(nodes.topology(of: 3))
+        #expect(state.mayVote && !state.isJoined && state.lastIndex == LogIndex(2))
         nodes.found()
         nodes.advance(milliseconds: 200)
         propose(6, nodes)
         nodes.advance(milliseconds: 500)
-        #expect(nodes.topology(of: 3)?.mayVote == true)
+        #expect(nodes.topology(of: 3)?.isJoined == true)
+    }
+
+    @Test(arguments: [LogDoubt.none, LogDoubt(transferredThrough: LogIndex(3), lostThrough: LogIndex(3))])
+    func termsThatFallForAnotherReasonCostTheVote(doubt: LogDoubt) {
+        #expect(withFallingTerms(doubt).topology(of: 3)?.mayVote == false)
+    }
+
+    /// What a later start could take for the continuation of the log goes before the log grows.
+    @Test func anInterruptedTransferIsCutOffAtTheStart() {
+        let nodes = withFallingTerms(LogDoubt(transferredThrough: LogIndex(3)))
+        let cuts = nodes[3].flush(now: nodes.now, wall: .zero).records.compactMap { record -> LogIndex? in
+            if case .truncate(.topology, let from) = record { from } else { nil }
+        }
+        #expect(cuts == [LogIndex(3)])
     }
 
     /// The same where the transfer's entries have terms that may follow: the log seems whole, the snapshot finds its

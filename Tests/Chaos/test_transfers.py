@@ -1,0 +1,56 @@
+"""A node that is killed while a snapshot is on its way to it has lost nothing, and is a part of a majority."""
+import os
+import signal
+
+import pika
+import pytest
+
+from conftest import CLUSTER, connect, run, wait_for
+from test_chaos import leader
+from test_disks import log_of
+
+PERSISTENT = pika.BasicProperties(delivery_mode=2)
+MARK = b"a message that the snapshot refers to"
+MIB = 1 << 20
+
+
+def has_a_part(node):
+    return any(MARK in segment.read_bytes() for segment in (CLUSTER / f"node-{node}" / "data").glob("segment-*"))
+
+
+def test_an_interrupted_first_transfer_costs_no_vote(alone):
+    run("Cluster/node", 3, "kill")
+    bodies = [MARK + b" %d " % number + os.urandom(MIB) for number in range(100)]
+    with connect(1) as connection:
+        channel = connection.channel()
+        channel.confirm_delivery()
+        channel.queue_declare("q", durable=True)
+        # Enough for a snapshot, so that the others' logs do not begin at the beginning.
+        for _ in range(24):
+            channel.basic_publish("", "q", os.urandom(MIB), PERSISTENT)
+        channel.queue_purge("q")
+        for body in bodies:
+            channel.basic_publish("", "q", body, PERSISTENT)
+    gone = leader("q")
+
+    run("Cluster/node", 3, "start", "--no-wait")
+    process = int(run("Cluster/node", 3, "pid").stdout)
+
+    def is_stopped_in_the_transfer():
+        os.kill(process, signal.SIGSTOP)
+        if has_a_part(3):
+            return True
+        os.kill(process, signal.SIGCONT)
+        return False
+
+    wait_for(is_stopped_in_the_transfer, seconds=60, what="a part of the snapshot")
+    run("Cluster/node", 3, "kill")
+    if "snapshot installed" in log_of(3):
+        pytest.skip("the transfer was over between two looks")
+    run("Cluster/node", gone, "kill")
+    run("Cluster/node", 3, "start", "--no-wait")
+
+    wait_for(lambda: "snapshot installed" in log_of(3), seconds=60, what="a leader that sends the snapshot again")
+    with connect(3 - gone) as connection:
+        channel = connection.channel()
+        assert [channel.basic_get("q", auto_ack=True)[2] == body for body in bodies] == [True] * len(bodies)
