@@ -115,9 +115,10 @@ extension Checker {
             "\(process.node) acknowledges \(reply.index)\(term) in \(group), and its disk has \(found)")
     }
 
-    /// What a leader was told to be there stays, as long as it leads.
+    /// What a leader was told to be there stays, as long as it leads. A disk that was put back has it no more.
     func checkTruncation(_ process: SimulatedProcess, _ group: GroupID, _ index: LogIndex) {
-        guard let state = process.shard.replicaState(of: group), state.mayVote else { return }
+        guard let state = process.shard.replicaState(of: group), state.mayVote, !forgetful.contains(process.shard.store)
+        else { return }
         let name = Acknowledger(group: group, term: state.term, copy: copy(of: group, in: process))
         if let acknowledged = acknowledgements[name], acknowledged >= index {
             fail(
