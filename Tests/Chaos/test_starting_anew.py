@@ -1,0 +1,71 @@
+"""A node that starts anew by itself comes back whatever its other threads do meanwhile, unless it was told to stop."""
+import contextlib
+import http.client
+import os
+import pathlib
+import shutil
+import subprocess
+
+import pytest
+from conftest import OFFSET, run, wait_for
+from test_disks import log_of
+from test_identity import await_new_number, declare, publish
+from test_rejoin import after, directory
+
+PROGRAM = "/proc/self/exe"
+
+
+@pytest.fixture
+def older(alone):
+    """Node 2 is down, and its directory is a copy that lacks half of the 200 messages."""
+    declare(1, "q")
+    publish(1, "q", 100)
+    run("Cluster/node", 2, "stop")
+    copy = directory(2) + ".copy"
+    shutil.copytree(directory(2), copy)
+    run("Cluster/node", 2, "start")
+    publish(2, "q", 100)
+    run("Cluster/node", 2, "stop")
+    await_new_number(2)
+    shutil.rmtree(directory(2))
+    shutil.move(copy, directory(2))
+    return len(log_of(2))
+
+
+@contextlib.contextmanager
+def started_up_to(place, scratch):
+    """Starts node 2 and keeps one of its threads at a place of `gate.c`; gives the number of the process."""
+    library, gate = scratch / "gate.so", scratch / "gate"
+    source = pathlib.Path(__file__).with_name("gate.c")
+    subprocess.run([shutil.which("clang") or "cc", "-shared", "-fPIC", "-o", library, source, "-ldl"], check=True)
+    os.mkfifo(gate)
+    run("Cluster/node", 2, "start", "--no-wait", env={"LD_PRELOAD": str(library), "GATE": str(gate), "GATE_AT": place})
+
+    def opened():
+        with contextlib.suppress(OSError):
+            return os.open(gate, os.O_WRONLY | os.O_NONBLOCK)
+
+    descriptor = wait_for(opened, seconds=60, what=f"node 2 at {place}")
+    gate.unlink()
+    try:
+        yield int(run("Cluster/node", 2, "pid").stdout)
+    finally:
+        os.close(descriptor)
+
+
+def answered_connection():
+    """A connection to node 2's management API that was accepted and stays open; None while nobody listens."""
+    connection = http.client.HTTPConnection("127.0.0.1", 15673 + OFFSET, timeout=20)
+    with contextlib.suppress(ConnectionRefusedError):
+        connection.request("GET", "/api/overview")
+        connection.getresponse().read()
+        return connection.sock
+
+
+def test_a_socket_of_the_last_moment_ends_with_the_program(older, tmp_path):
+    """Were it the listener, the new program would find its port taken."""
+    with started_up_to(PROGRAM, tmp_path):
+        connection = wait_for(answered_connection, what="the management API")
+    after(2, older, "node 2 has all of its", seconds=30)
+    with connection:
+        assert connection.recv(1) == b""
