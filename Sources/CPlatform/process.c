@@ -25,9 +25,7 @@ static void close_with_program(void) {
 
 int warren_restart(char *const *arguments) {
     close_with_program();
-    // What is ignored or blocked now would stay so until the new program has looked after it.
-    const int handled[] = {SIGTERM, SIGINT, SIGHUP, SIGPIPE};
-    for (size_t i = 0; i < sizeof(handled) / sizeof(handled[0]); i++) signal(handled[i], SIG_DFL);
+    // What is blocked now would stay so in the new program.
     sigset_t none;
     sigemptyset(&none);
     pthread_sigmask(SIG_SETMASK, &none, NULL);

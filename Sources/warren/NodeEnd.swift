@@ -1,6 +1,7 @@
 import CPlatform
 import Glibc
 import Logging
+import ServiceLifecycle
 
 /// Why a node's process ends without having been told to.
 enum NodeEnd: Sendable {
@@ -9,10 +10,15 @@ enum NodeEnd: Sendable {
     /// It goes on when it is started anew, which it does by itself.
     case restart(String)
 
-    func perform(_ logger: Logger) -> Never {
+    /// Returns only when the node was to start anew and is stopping: its next start finds on the disk what to do.
+    func perform(_ logger: Logger) {
         switch self {
         case .failure(let reason): logger.critical("the node cannot go on: \(reason)")
         case .restart(let reason):
+            // A handler would take a stop and be gone with the program. What is ignored stays so in the next one.
+            for stop in [SIGTERM, SIGINT] { signal(stop, SIG_DFL) }
+            signal(SIGHUP, SIG_IGN)
+            guard !Task.isShuttingDownGracefully else { return logger.warning("left to the next start: \(reason)") }
             logger.warning("the node starts anew: \(reason)")
             var arguments: [UnsafeMutablePointer<CChar>?] = CommandLine.arguments.map { strdup($0) }
             arguments.append(nil)

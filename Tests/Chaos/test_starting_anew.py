@@ -4,12 +4,13 @@ import http.client
 import os
 import pathlib
 import shutil
+import signal
 import subprocess
 
 import pytest
 from conftest import OFFSET, run, wait_for
 from test_disks import log_of
-from test_identity import await_new_number, declare, publish
+from test_identity import await_new_number, count, declare, publish
 from test_rejoin import after, directory
 
 PROGRAM = "/proc/self/exe"
@@ -69,3 +70,24 @@ def test_a_socket_of_the_last_moment_ends_with_the_program(older, tmp_path):
     after(2, older, "node 2 has all of its", seconds=30)
     with connection:
         assert connection.recv(1) == b""
+
+
+@pytest.mark.parametrize("harmless", [signal.SIGHUP, signal.SIGPIPE], ids=lambda number: number.name)
+def test_a_signal_that_ends_no_node_ends_none_that_starts_anew(older, tmp_path, harmless):
+    """Certificates are renewed at any time, and other threads go on writing to connections that were closed."""
+    with started_up_to(PROGRAM, tmp_path) as process:
+        os.kill(process, harmless)
+    after(2, older, "node 2 has all of its", seconds=30)
+
+
+def test_a_node_that_is_stopping_does_not_start_anew(older, tmp_path):
+    """The next start does what it had left itself to do."""
+    with started_up_to("next-start", tmp_path) as process:
+        os.kill(process, signal.SIGTERM)
+        after(2, older, "[warren] stopping")
+    wait_for(lambda: run("Cluster/node", 2, "pid", check=False).returncode != 0
+             and "[warren] stopped" in log_of(2)[older:], what="the end of the process")
+    assert "the node starts anew" not in log_of(2)[older:]
+    run("Cluster/node", 2, "start")
+    after(2, older, "what this data directory held is set aside")
+    assert count(2, "q") == 200
