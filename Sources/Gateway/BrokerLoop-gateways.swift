@@ -68,6 +68,8 @@ extension BrokerLoop {
 
     private func take(_ message: GatewayMessage, from sender: NodeID) {
         switch message {
+        // What a link brought last may be told behind its loss, and then nothing would take it back.
+        case .resources where !node.isLinked(sender), .usage where !node.isLinked(sender): break
         case .resources(let resources): take(resources, of: sender)
         case .directReply(let message): take(message, from: sender)
         case .usage(let counts): usage.learn(counts, of: sender)

@@ -42,6 +42,8 @@ package protocol BrokerNode: AnyObject {
     func sendToGateway(_ gateway: GatewayID, _ payload: Bytes)
     /// Whether the node is up as far as this one knows; true for itself.
     func isUp(_ node: NodeID) -> Bool
+    /// Whether a link to another node stands, so that `NodeNews.linkReset` is yet to come.
+    func isLinked(_ node: NodeID) -> Bool
     /// Asks for `BrokerLoop.flush()` at the end of this tick of the event loop.
     func setNeedsFlush()
     /// The last commands for a queue that this node leads hold a traced message.
@@ -58,8 +60,9 @@ package protocol BrokerNode: AnyObject {
     func schedule(after delay: Interval, _ action: @escaping () -> Void)
 }
 
-// For nodes that are alone, and keep no journals.
+// For those that have no links of their own, and keep no journals.
 extension BrokerNode {
+    package func isLinked(_ node: NodeID) -> Bool { isUp(node) }
     package func confirmMetadata(_ completion: @escaping (Bool) -> Void) { completion(true) }
     package func trace(_ trace: String, in group: GroupID) {}
     package func alarmChanged(_ alarm: NodeAlarm, isRaised: Bool) {}

@@ -24,7 +24,8 @@ package enum NodeNews: Sendable {
     case deadLettersWait(GroupID)
     case nodeUp(NodeID)
     case nodeDown(NodeID)
-    /// The link to a node is gone, with what was on its way. Nothing of the next link comes before this.
+    /// The link to a node is gone, with what was on its way. Nothing of the next link comes before this, but what the
+    /// lost one brought in the same tick comes behind it.
     case linkReset(NodeID)
     /// The link to a node can take more again.
     case linkDrained(NodeID)

@@ -73,6 +73,7 @@ extension SimulatedBroker: BrokerNode {
     }
 
     func isUp(_ node: NodeID) -> Bool { process.shard.isUp(node) }
+    func isLinked(_ node: NodeID) -> Bool { process.shard.isLinked(node) }
     func setNeedsFlush() { process.setNeedsFlush() }
     var instant: Instant { process.now }
     var wallTime: WallTime { process.wall }

@@ -213,6 +213,13 @@ import Topology
         #expect(client.hear() == ["connection.blocked"] && !client.isReading)
     }
 
+    @Test func theLastReportOfALostNodeRaisesNoAlarm() {
+        let cluster = cluster(3)
+        cluster.lose(2, at: 1)
+        observe(cluster, 2, AlarmTests.low)
+        #expect(cluster[1].broker.alarmedNodes == [] && cluster[3].broker.alarmedNodes == [NodeID(2)])
+    }
+
     @Test func whatWasLostIsToldAgain() {
         let cluster = cluster(2)
         observe(cluster, 2, AlarmTests.low)

@@ -311,6 +311,12 @@ final class FakeCluster {
         self[a].brokers.take(.linkReset(self[b].nodeID))
         self[b].brokers.take(.linkReset(self[a].nodeID))
     }
+
+    /// A node loses its link to another for good, and is told of that before what the link has brought.
+    func lose(_ lost: Int, at node: Int) {
+        self[node].unlinked.insert(self[lost].nodeID)
+        self[node].brokers.take(.linkReset(self[lost].nodeID))
+    }
 }
 
 /// One node of a `FakeCluster`.
@@ -399,6 +405,9 @@ final class FakeNode: BrokerNode {
     func sendToGateway(_ gateway: GatewayID, _ payload: Bytes) { cluster.post(payload, from: nodeID, to: gateway) }
 
     func isUp(_ node: NodeID) -> Bool { true }
+
+    var unlinked: Set<NodeID> = []
+    func isLinked(_ node: NodeID) -> Bool { !unlinked.contains(node) }
 
     /// Answers whether the copy of the topology is as new as any.
     var isCurrent: () -> Bool = { true }

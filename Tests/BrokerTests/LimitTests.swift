@@ -33,6 +33,16 @@ import Topology
         #expect(connect(cluster, node: 2).connection.stage == .open)
     }
 
+    @Test func theLastReportOfALostNodeTakesNoPlace() {
+        let cluster = FakeCluster(nodes: 3)
+        cluster.change(.setLimit(.connections, of: .virtualHost("/"), 1))
+        let first = connect(cluster, node: 2)
+        cluster.lose(2, at: 1)
+        cluster.tick(200)
+        #expect(first.connection.stage == .open && connect(cluster, node: 3).connection.stage == .closing)
+        #expect(connect(cluster).connection.stage == .open)
+    }
+
     @Test func whoClosesLeavesOnePlace() {
         let cluster = FakeCluster()
         cluster.change(.setLimit(.connections, of: .virtualHost("/"), 2))

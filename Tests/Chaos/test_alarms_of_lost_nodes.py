@@ -1,0 +1,33 @@
+"""A node that runs out of memory or disk is likely to die of it, and must not hold the others' publishers back then."""
+import os
+import signal
+import time
+
+from conftest import CLUSTER, connect, run, wait_for
+from test_disks import alarmed, log_of
+from test_rejoin import after
+
+
+def test_an_alarm_ends_with_its_node(alone):
+    """Node 1 reads the last report and the end of the link in one go."""
+    run("Cluster/node", 2, "stop")
+    with open(CLUSTER / "node-2" / "warren.conf", "a") as file:
+        file.write("\ndisk_free_limit.absolute = 1PB\n")
+    run("Cluster/node", 2, "start", "--no-wait")
+    wait_for(lambda: alarmed(1), what="the alarm on node 1")
+    busy, dying = (int(run("Cluster/node", node, "pid").stdout) for node in (1, 2))
+    offset = len(log_of(1))
+    os.kill(busy, signal.SIGSTOP)
+    # Nodes report once a second, and close the link to a silent one a little later.
+    time.sleep(1.15)
+    os.kill(dying, signal.SIGKILL)
+    wait_for(lambda: run("Cluster/node", 2, "pid", check=False).returncode != 0, what="the end of node 2")
+    os.kill(busy, signal.SIGCONT)
+    after(1, offset, "n2 is given up")
+    with connect(1, blocked_connection_timeout=10) as connection:
+        channel = connection.channel()
+        channel.queue_declare("q", durable=True)
+        channel.confirm_delivery()
+        for _ in range(5):
+            channel.basic_publish("", "q", b"behind it")
+    wait_for(lambda: not alarmed(1) and not alarmed(3), what="the end of the alarm")
