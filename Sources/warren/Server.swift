@@ -14,6 +14,7 @@ import Replication
 import ServiceLifecycle
 import Settings
 import Topology
+import UnixSignals
 
 /// A node from start to stop: wires the modules together.
 struct Server: Service {
@@ -62,6 +63,8 @@ struct Server: Service {
             view: view, listeners: certificates.managementListeners(configuration),
             certificates: certificates.all, trustedOrigins: configuration.managementOptions.trustedOrigins,
             connectionLimit: managementLimit, logger: logger)
+        // Before the node can start anew: a handler that came later would undo that the signal is ignored then.
+        let hangups = await UnixSignalsSequence(trapping: .sighup)
         try await withThrowingTaskGroup(of: Void.self) { tasks in
             tasks.addTask {
                 do {
@@ -78,7 +81,7 @@ struct Server: Service {
             if let definitions {
                 tasks.addTask { await load(definitions, view, onFailure: { end.yield(.failure($0)) }) }
             }
-            tasks.addTask { await certificates.watch(on: loop, logger: logger) }
+            tasks.addTask { await certificates.watch(hangups, on: loop, logger: logger) }
             try await gracefulShutdown()
             logger.info("stopping")
             try await stop(node, on: loop)

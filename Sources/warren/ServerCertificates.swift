@@ -32,9 +32,9 @@ struct ServerCertificates {
     }
 
     /// Reads the files every few seconds, and at once at SIGHUP; returns when the task is cancelled.
-    func watch(on eventLoop: any EventLoop, logger: Logger) async {
+    func watch(_ hangups: UnixSignalsSequence, on eventLoop: any EventLoop, logger: Logger) async {
         for certificates in all { certificates.watch(on: eventLoop, logger: logger) }
-        for await _ in await UnixSignalsSequence(trapping: .sighup) {
+        for await _ in hangups {
             for certificates in all { certificates.reload(logger: logger) }
         }
     }

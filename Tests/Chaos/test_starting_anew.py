@@ -33,20 +33,24 @@ def older(alone):
     return len(log_of(2))
 
 
-@contextlib.contextmanager
-def started_up_to(place, scratch):
-    """Starts node 2 and keeps one of its threads at a place of `gate.c`; gives the number of the process."""
+def start_with_gate(place, scratch):
+    """Starts node 2 with a gate at a place of `gate.c`."""
     library, gate = scratch / "gate.so", scratch / "gate"
     source = pathlib.Path(__file__).with_name("gate.c")
     subprocess.run([shutil.which("clang") or "cc", "-shared", "-fPIC", "-o", library, source, "-ldl"], check=True)
     os.mkfifo(gate)
     run("Cluster/node", 2, "start", "--no-wait", env={"LD_PRELOAD": str(library), "GATE": str(gate), "GATE_AT": place})
+    return gate
 
+
+@contextlib.contextmanager
+def held_at(gate):
+    """Keeps the thread that comes to the gate there; gives the number of the process."""
     def opened():
         with contextlib.suppress(OSError):
             return os.open(gate, os.O_WRONLY | os.O_NONBLOCK)
 
-    descriptor = wait_for(opened, seconds=60, what=f"node 2 at {place}")
+    descriptor = wait_for(opened, seconds=60, what="node 2 at the gate")
     gate.unlink()
     try:
         yield int(run("Cluster/node", 2, "pid").stdout)
@@ -65,7 +69,7 @@ def answered_connection():
 
 def test_a_socket_of_the_last_moment_ends_with_the_program(older, tmp_path):
     """Were it the listener, the new program would find its port taken."""
-    with started_up_to(PROGRAM, tmp_path):
+    with held_at(start_with_gate(PROGRAM, tmp_path)):
         connection = wait_for(answered_connection, what="the management API")
     after(2, older, "node 2 has all of its", seconds=30)
     with connection:
@@ -75,14 +79,26 @@ def test_a_socket_of_the_last_moment_ends_with_the_program(older, tmp_path):
 @pytest.mark.parametrize("harmless", [signal.SIGHUP, signal.SIGPIPE], ids=lambda number: number.name)
 def test_a_signal_that_ends_no_node_ends_none_that_starts_anew(older, tmp_path, harmless):
     """Certificates are renewed at any time, and other threads go on writing to connections that were closed."""
-    with started_up_to(PROGRAM, tmp_path) as process:
+    def is_whole():
         os.kill(process, harmless)
-    after(2, older, "node 2 has all of its", seconds=30)
+        return "node 2 has all of its" in log_of(2)[older:]
+
+    with held_at(start_with_gate(PROGRAM, tmp_path)) as process:
+        wait_for(answered_connection, what="the management API").close()
+        os.kill(process, harmless)
+    wait_for(is_whole, seconds=30, what="a whole node")
 
 
 def test_a_node_that_is_stopping_does_not_start_anew(older, tmp_path):
     """The next start does what it had left itself to do."""
-    with started_up_to("next-start", tmp_path) as process:
+    # A node attends to a stop once it has started, so it is refused no earlier.
+    for node in (1, 3):
+        run("Cluster/node", node, "pause")
+    gate = start_with_gate("next-start", tmp_path)
+    wait_for(answered_connection, what="the management API").close()
+    for node in (1, 3):
+        run("Cluster/node", node, "resume")
+    with held_at(gate) as process:
         os.kill(process, signal.SIGTERM)
         after(2, older, "[warren] stopping")
     wait_for(lambda: run("Cluster/node", 2, "pid", check=False).returncode != 0
