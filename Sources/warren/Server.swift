@@ -112,30 +112,14 @@ struct Server: Service {
         _ node: NIOLoopBound<RunningNode>, on loop: any EventLoop, beside group: any EventLoopGroup
     ) async {
         let loops = Array(group.makeIterator()) + Array(MultiThreadedEventLoopGroup.singleton.makeIterator())
-        var trimming = HeapTrimming(limit: configuration.broker.resourceLimits.memory)
+        var memory = MemoryReturn(limit: configuration.broker.resourceLimits.memory, loops: loops)
         var turn = 0
-        // Half of what the start runs of the program and its libraries is never run again, and need not stay mapped.
-        let startTurns = 40
-        var isStarting = true
-        var busy = processorSeconds()
-        var wasQuiet = false
         while !Task.isCancelled && !Task.isShuttingDownGracefully {
             var reading = ResourceReading(measuring: configuration.dataDirectory)
             if turn % 4 == 0, let used = reading.memoryUsed {
-                let load = processorSeconds() - busy
-                busy += load
-                let isQuiet = load < 0.1
-                if isStarting && turn >= startTurns && isQuiet {
-                    isStarting = false
-                    warren_release_program()
-                }
-                if isQuiet != wasQuiet { warren_keep_free_memory(isQuiet ? 0 : 1) }
-                wasQuiet = isQuiet
-                if trimming.isDue(resident: used, load: load) {
-                    warren_trim_heap()
-                    for loop in loops { loop.execute { warren_trim_thread() } }
+                memory.giveBack(resident: used) {
                     reading = ResourceReading(measuring: configuration.dataDirectory)
-                    trimming.trimmed(resident: reading.memoryUsed ?? used)
+                    return reading.memoryUsed ?? used
                 }
             }
             turn += 1
@@ -222,13 +206,6 @@ extension ConfiguredNode {
 
 /// The text of a small file; nil when it cannot be read.
 private func readText(_ path: String) -> String? { try? String(contentsOfFile: path, encoding: .utf8) }
-
-/// What the process has used of the processors so far.
-private func processorSeconds() -> Double {
-    var time = timespec()
-    clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &time)
-    return Double(time.tv_sec) + Double(time.tv_nsec) / 1e9
-}
 
 extension ResourceReading {
     /// This process's memory and the free space of a directory's file system, now.
