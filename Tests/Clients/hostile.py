@@ -28,6 +28,7 @@ CLUSTER = pathlib.Path(os.environ.get("WARREN_CLUSTER_DIR", ROOT / ".cluster"))
 NODES = (1, 2, 3)
 HANDSHAKE_TIMEOUT = 10
 CLOSE_TIMEOUT = 5
+ATTEMPTS = 6
 
 
 def amqp_port(node):
@@ -550,15 +551,22 @@ def main():
     began_quiet = time.monotonic()
     before = lowest_resident(processes, options.quiet_for)
     ended_quiet = time.monotonic()
-    # Heaps keep some of what their threads once needed, and no more the next time; a leak grows every time. Only memory
-    # gets another attempt: everything else is judged over all of them.
-    attempts, left, after = [], 0, before
-    while len(attempts) < 3:
-        before = after
+    # The ends of the threads' heaps and their buffers hold some MiB more after one attack and fewer after the next; a
+    # leak grows every time. Growth is a share of the least behind any attempt, so a leak does not stretch its measure.
+    # Only memory gets another attempt: everything else is judged over all of them.
+    attempts, left, sets = [], 0, [before]
+
+    def growth_to(after):
+        least = {node: max(1, min(one[node] for one in sets[1:] or sets)) for node in NODES}
+        return max(1 + (after[node] - sets[-1][node]) / least[node] for node in NODES)
+
+    while len(attempts) < ATTEMPTS:
         attempts.append(run(options.inputs, options.seed + len(attempts)))
         left += tidy(existing)
-        after = lowest_resident(processes, 30, lambda low: all(low[node] <= before[node] * 1.05 for node in NODES))
-        if all(after[node] <= before[node] * 1.10 for node in NODES):
+        after = lowest_resident(processes, 30, lambda low: growth_to(low) <= 1.05)
+        growth = growth_to(after)
+        sets.append(after)
+        if growth <= 1.10:
             break
     stop.set()
     observer.join(20)
@@ -574,15 +582,15 @@ def main():
     ended_nodes = [node for node, pid in processes.items() if not lives(pid)]
     if ended_nodes:
         problems.append(f"nodes {ended_nodes} ended")
-    growth = max((after[node] / before[node] for node in NODES if node not in ended_nodes), default=0)
     if growth > 1.10:
         problems.append(f"a resident set is {growth:.2f} times what it was")
-    if peak > max(before.values()) + (512 << 20):
+    if peak > max(sets[-2].values()) + (512 << 20):
         problems.append(f"a resident set of {peak >> 20} MiB meanwhile")
     if loud > 2 * quiet and not options.untimed:
         problems.append(f"another client's p99 is {loud / quiet:.1f} times what it was")
     for node in NODES:
-        print(f"node {node}: {before[node] / (1 << 20):.1f} MiB before, {after[node] / (1 << 20):.1f} MiB after")
+        first, *later = (f"{one[node] / (1 << 20):.1f}" for one in sets)
+        print(f"node {node}: {first} MiB before, {', '.join(later)} MiB after")
     lasted = sum(ended - began for _, began, ended, _ in attempts)
     print(f"{len(attempts)} x {count} inputs in {lasted:.0f} s, at most {peak / (1 << 20):.1f} MiB, {left} leftovers deleted")
     print(f"another client's p99: {quiet * 1e3:.2f} ms before, {loud * 1e3:.2f} ms meanwhile ({loud / quiet:.2f} times)")
