@@ -1,12 +1,11 @@
 """What clients took goes back to the system when they have gone, also when the node grows no more."""
 import pathlib
 
-from conftest import CLUSTER, connect, wait_for
+from conftest import connect, run, wait_for
 
 
-def resident(node, kind="RssAnon"):
+def resident(pid, kind="RssAnon"):
     """KiB; by default those that no file is behind."""
-    pid = int((CLUSTER / f"node-{node}" / "pid").read_text())
     lines = pathlib.Path(f"/proc/{pid}/status").read_text().splitlines()
     return next(int(line.split()[1]) for line in lines if line.startswith(kind))
 
@@ -22,20 +21,21 @@ def holder(node):
 
 
 def test_memory_comes_back_wave_by_wave(alone):
+    pid = int(run("Cluster/node", 2, "pid").stdout)
     owner = connect(2, heartbeat=0)
     owner.channel().queue_declare("held", durable=True)
     # What comes back of the program once the start has let it go is growth, too.
-    program = resident(2, "RssFile")
-    wait_for(lambda: resident(2, "RssFile") < 0.8 * program, 60, "the end of the start")
-    start = resident(2)
+    program = resident(pid, "RssFile")
+    wait_for(lambda: resident(pid, "RssFile") < 0.8 * program, 60, "the end of the start")
+    start = resident(pid)
     waves = [[holder(2) for _ in range(50)] for _ in range(4)]
     # It stays, so that what the others leave is not at the heap's end, which the allocator cuts by itself.
     last = holder(2)
-    taken = resident(2) - start
+    taken = resident(pid) - start
     assert taken > 15_000
     for connections, left in zip(waves, (0.9, 0.65, 0.4, 0.15), strict=True):
         for connection in connections:
             connection.close()
-        wait_for(lambda left=left: resident(2) < start + left * taken, 60, f"{left} of {taken} KiB")
+        wait_for(lambda left=left: resident(pid) < start + left * taken, 60, f"{left} of {taken} KiB")
     last.close()
     owner.close()
