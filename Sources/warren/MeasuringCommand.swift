@@ -57,5 +57,10 @@ private func untilSignalled<Value: Sendable>(
         for await _ in signals { work.cancel() }
     }
     defer { watch.cancel() }
-    return try await work.value
+    do {
+        return try await work.value
+    } catch BenchError.setupFailed where work.isCancelled {
+        // A request that is broken off looks like one that the broker did not answer.
+        throw CancellationError()
+    }
 }

@@ -1,0 +1,83 @@
+"""Ctrl-C at a measuring command, at the moments that chance seldom hits: it blames nobody and leaves nothing down."""
+import contextlib
+import http.server
+import os
+import signal
+import socket
+import subprocess
+import threading
+
+import pytest
+
+from conftest import NODES, OFFSET, ROOT
+
+WARREN = os.environ.get("WARREN_BINARY", ROOT / ".build/release/warren")
+AMQP = ",".join(f"amqp://guest:guest@127.0.0.1:{5671 + node + OFFSET}/" for node in NODES)
+
+
+@contextlib.contextmanager
+def warren(*arguments):
+    with subprocess.Popen(
+            [WARREN, *map(str, arguments)], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+def interrupt(process):
+    """The exit status and all that it said."""
+    process.send_signal(signal.SIGINT)
+    output, _ = process.communicate(timeout=100)
+    return process.returncode, output
+
+
+def script(path, text):
+    path.write_text(f"#!/bin/sh\n{text}\n")
+    path.chmod(0o755)
+    return path
+
+
+@contextlib.contextmanager
+def holding(word):
+    """Addresses of a management API that is content with everything, but never answers the first request with this
+    word in its path; and the event that it has come."""
+    is_asked, first = threading.Event(), threading.Lock()
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def answer(self):
+            self.rfile.read(int(self.headers.get("content-length", 0)))
+            if word in self.path and first.acquire(blocking=False):
+                is_asked.set()
+                self.rfile.read()
+                return
+            self.send_response(204)
+            self.end_headers()
+
+        do_GET = do_PUT = do_DELETE = answer
+
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        threading.Thread(target=server.serve_forever).start()
+        try:
+            yield ",".join([f"http://127.0.0.1:{server.server_port}"] * len(NODES)), is_asked
+        finally:
+            server.shutdown()
+
+
+@pytest.mark.parametrize("word", ["ready-to-serve-clients", "events"])
+def test_a_request_of_the_probe_that_is_broken_off_is_no_fault_of_the_node(cluster, word):
+    with holding(word) as (nodes, is_asked), warren(
+            "failover", "--amqp", AMQP, "--node", nodes, "--leader-command", ROOT / "Cluster/leader",
+            "--restart-command", ROOT / "Cluster/node") as probe:
+        assert is_asked.wait(60)
+        assert interrupt(probe) == (130, "")
+
+
+def test_a_handshake_that_fails_behind_the_signal_is_no_fault_of_the_broker():
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.settimeout(60)
+        with warren("bench", "--amqp", f"amqp://127.0.0.1:{listener.getsockname()[1]}/") as bench:
+            connection, _ = listener.accept()
+            listener.close()
+            with connection:
+                assert interrupt(bench) == (130, "")
