@@ -14,6 +14,8 @@ final class LeaderFault: @unchecked Sendable {
     private let process: Int32
     private let command: [String]
     private var armed: ArmedCommand?
+    /// The process has got a signal that ends it.
+    private var isEnding = false
 
     private static let stopLimit = 30.0
 
@@ -55,6 +57,7 @@ final class LeaderFault: @unchecked Sendable {
         guard kill(process, signal) == 0 else {
             throw .faultFailed("no signal \(signal) to process \(process): \(errorText(errno))")
         }
+        isEnding = fault != .pause
     }
 
     /// Waits until the fault has done its work: a command has struck, a process that stops is gone.
@@ -62,7 +65,10 @@ final class LeaderFault: @unchecked Sendable {
     /// - Throws: `faultFailed`.
     func settle() async throws {
         try await armed?.confirm()
-        guard fault == .stop else { return }
+        if fault == .stop { try await awaitEnd() }
+    }
+
+    private func awaitEnd() async throws {
         let deadline = Instant.now() + Interval(inSeconds: Self.stopLimit)
         while isRunning {
             guard Instant.now() < deadline else {
@@ -82,11 +88,13 @@ final class LeaderFault: @unchecked Sendable {
         return !state[name...].dropFirst(2).hasPrefix("Z")
     }
 
-    /// Undoes what can be undone, whether the fault was made or not. A dead node is brought back by others.
+    /// Undoes what can be undone, whether the fault was made or not. A node that ends is gone when this returns,
+    /// so that others can bring it back.
     ///
     /// - Throws: `faultFailed`.
     func heal() async throws {
         if fault == .pause { _ = kill(process, SIGCONT) }
+        if isEnding { try await awaitEnd() }
         try await armed?.end()
     }
 }

@@ -81,3 +81,26 @@ def test_a_handshake_that_fails_behind_the_signal_is_no_fault_of_the_broker():
             listener.close()
             with connection:
                 assert interrupt(bench) == (130, "")
+
+
+@contextlib.contextmanager
+def stopping_leader(tmp_path, restart):
+    """The probe, once it has told a process to stop that takes two seconds for it and stands in for the leader."""
+    slow = "trap 'kill $!; echo stopping; sleep 2; exit' TERM; sleep 200 & wait"
+    with subprocess.Popen(["sh", "-c", slow], stdout=subprocess.PIPE, text=True) as leader:
+        try:
+            with warren(
+                    "failover", "--amqp", AMQP, "--fault", "stop",
+                    "--leader-command", script(tmp_path / "leader", f"echo 1 {leader.pid}"),
+                    "--restart-command", script(tmp_path / "restart", restart.format(pid=leader.pid))) as probe:
+                assert leader.stdout.readline() == "stopping\n"
+                yield probe
+        finally:
+            leader.terminate()
+
+
+def test_a_node_that_still_stops_is_started_when_it_is_gone(cluster, tmp_path):
+    """A start finds nothing to do while the node is there."""
+    with stopping_leader(tmp_path, f"cut -d' ' -f3 /proc/{{pid}}/stat >{tmp_path}/state") as probe:
+        assert interrupt(probe) == (130, "")
+    assert (tmp_path / "state").read_text() == "Z\n"
