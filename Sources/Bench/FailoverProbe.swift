@@ -10,7 +10,7 @@ package struct FailoverProbe: Sendable {
 
     /// A probe.
     ///
-    /// - Parameter progress: gets one line per trial when it ends.
+    /// - Parameter progress: gets one line per trial when it ends, and one for a node that an error leaves down.
     /// - Throws: as `FailoverOptions.validate`.
     package init(
         options: FailoverOptions, progress: @escaping @Sendable (String) -> Void = { _ in }
@@ -60,7 +60,7 @@ package struct FailoverProbe: Sendable {
         while true {
             let trial = FailoverTrial(number: number, run: run, options: options, eventLoop: eventLoop)
             do {
-                return (trial, try await trial.run())
+                return (trial, try await trial.run(warn: progress))
             } catch BenchError.leaderMoved(let why) where attempt < Self.attempts {
                 progress("trial \(number) begins again: \(why)")
                 attempt += 1

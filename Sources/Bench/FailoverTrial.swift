@@ -40,8 +40,9 @@ final class FailoverTrial: @unchecked Sendable {
 
     /// Does all of it. Whatever happens, the node is brought back and the queue is deleted.
     ///
+    /// - Parameter warn: is told what could not be put right behind an error, for which there is no report.
     /// - Throws: `BenchError`, among them `leaderMoved`: another trial may do better; `CancellationError`.
-    func run() async throws -> FailoverTrialReport {
+    func run(warn: (String) -> Void) async throws -> FailoverTrialReport {
         var clients: Clients?
         do {
             try await declare()
@@ -62,7 +63,8 @@ final class FailoverTrial: @unchecked Sendable {
             try await measure(made, leader, fault, watch)
             try await finish(made)
         } catch {
-            await Task { await self.cleanUp(clients) }.value
+            let problem = await Task { await self.cleanUp(clients) }.value
+            if let problem { warn(problem) }
             throw error
         }
         await deleteQueue()
@@ -167,7 +169,7 @@ final class FailoverTrial: @unchecked Sendable {
         try await pause(seconds: options.tail)
         try await eventLoop.submit { board.ledger.enter(.restored) }.get()
         report.stages = try await watch?.stages(of: queue, fault: WallClock().microseconds(at: faultAt))
-        try await restart()
+        if let problem = try await restart() { report.problems.append(problem) }
         try await awaitWholeness()
         try await pause(seconds: options.afterRestart)
     }
@@ -238,20 +240,19 @@ final class FailoverTrial: @unchecked Sendable {
         guard flows else { throw BenchError.setupFailed("no traffic flows through \(queue) before the fault") }
     }
 
-    private func restart() async throws {
-        guard let node = downNode else { return }
+    /// - Returns: why the node is not back.
+    private func restart() async throws -> String? {
+        guard let node = downNode else { return nil }
         let began = Instant.now()
         // To be finished even if the run is cancelled meanwhile.
         let answer = try await Task { [options, fault] in
             try await fault?.heal()
             return try await ChildCommand.run(options.restartCommand + [String(node), "start"])
         }.value
-        guard answer.status == 0 else {
-            report.problems.append("node \(node) does not come back: \(answer.lastLine)")
-            return
-        }
+        guard answer.status == 0 else { return "node \(node) does not come back: \(answer.lastLine)" }
         downNode = nil
         report.restart = Instant.now() - began
+        return nil
     }
 
     private func finish(_ clients: Clients) async throws {
@@ -294,13 +295,20 @@ final class FailoverTrial: @unchecked Sendable {
 
     // MARK: Afterwards
 
-    private func cleanUp(_ clients: Clients?) async {
+    /// - Returns: why the node is not back.
+    private func cleanUp(_ clients: Clients?) async -> String? {
         try? await eventLoop.submit {
             clients?.publisher.link.close()
             clients?.consumer.link.close()
         }.get()
-        try? await restart()
+        let problem: String?
+        do {
+            problem = try await restart()
+        } catch {
+            problem = "\(error)"
+        }
         await deleteQueue()
+        return problem
     }
 
     private func deleteQueue() async {

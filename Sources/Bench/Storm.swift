@@ -10,7 +10,8 @@ package struct Storm: Sendable {
 
     /// A storm.
     ///
-    /// - Parameter progress: gets one line per fault when it begins, and one per round when it is over.
+    /// - Parameter progress: gets one line per fault when it begins, one per round when it is over, and what could not
+    ///   be healed behind an error.
     /// - Throws: as `StormOptions.validate`.
     package init(options: StormOptions, progress: @escaping @Sendable (String) -> Void = { _ in }) throws(BenchError) {
         try options.validate()
@@ -55,7 +56,7 @@ package struct Storm: Sendable {
         } catch {
             // To be finished even if the run is cancelled.
             await Task { [crew] in
-                _ = try? await director.heal()
+                for problem in (try? await director.heal()) ?? [] { progress(problem) }
                 _ = await office.close(within: 5)
                 await crew?.close()
                 await queues.delete(on: eventLoop)

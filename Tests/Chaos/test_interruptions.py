@@ -104,3 +104,20 @@ def test_a_node_that_still_stops_is_started_when_it_is_gone(cluster, tmp_path):
     with stopping_leader(tmp_path, f"cut -d' ' -f3 /proc/{{pid}}/stat >{tmp_path}/state") as probe:
         assert interrupt(probe) == (130, "")
     assert (tmp_path / "state").read_text() == "Z\n"
+
+
+def test_the_probe_tells_of_a_node_that_it_leaves_down(cluster, tmp_path):
+    with stopping_leader(tmp_path, "echo its disk is gone; exit 1") as probe:
+        assert interrupt(probe) == (130, "node 1 does not come back: its disk is gone\n")
+
+
+def test_the_storm_tells_of_what_it_cannot_heal(cluster, tmp_path):
+    for directory in ("Chaos", "Cluster"):
+        (tmp_path / directory).mkdir()
+    script(tmp_path / "Cluster/node", "exit 0")
+    script(tmp_path / "Cluster/status", "exit 0")
+    script(tmp_path / "Chaos/heal", "echo the rules stay; exit 1")
+    with warren("storm", "--amqp", AMQP, "--scripts", tmp_path, "--faults", "kill", "--metadata", 0) as storm:
+        assert " node " in storm.stdout.readline()
+        status, output = interrupt(storm)
+    assert status == 130 and output.endswith("Chaos/heal --quiet: the rules stay\n"), output
