@@ -1,5 +1,7 @@
 # Shared by the scripts of Cluster/, Chaos/ and Tests/: places, ports, the build. Sourced, not run.
 set -euo pipefail
+# Left to itself, bash forgets a Ctrl-C that comes while a command ends without it (its manual, SIGNALS).
+trap 'trap - INT; kill -INT $$' INT
 
 ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 CLUSTER_DIR=${WARREN_CLUSTER_DIR:-$ROOT/.cluster}

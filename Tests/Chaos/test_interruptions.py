@@ -121,3 +121,11 @@ def test_the_storm_tells_of_what_it_cannot_heal(cluster, tmp_path):
         assert " node " in storm.stdout.readline()
         status, output = interrupt(storm)
     assert status == 130 and output.endswith("Chaos/heal --quiet: the rules stay\n"), output
+
+
+def test_a_script_ends_although_its_command_outlives_the_signal(tmp_path):
+    command = script(tmp_path / "command", "trap '' INT; kill -INT 0")
+    done = subprocess.run(
+        ["bash", "-c", 'source "$0"; "$1"; echo went on', ROOT / "Cluster/common.sh", command], capture_output=True,
+        text=True, start_new_session=True, timeout=60)
+    assert (done.returncode, done.stdout) == (-signal.SIGINT, "")
