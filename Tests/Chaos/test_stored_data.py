@@ -1,0 +1,67 @@
+"""What a release stored opens whole: one of everything that a user can store, as that release showed it."""
+import difflib
+import json
+import os
+import pathlib
+import shutil
+import subprocess
+import sys
+import time
+
+import pytest
+
+from conftest import CLUSTER, NODES, OFFSET, ask, run, wait_for
+from test_identity import FAKETIME
+from test_rejoin import directory
+
+STORED = pathlib.Path(__file__).with_name("stored")
+# The releases, and when their data were written, in seconds since 1970.
+RELEASES = {"04d94fc": 1_797_954_910}
+DAY = 86_400
+
+pytestmark = pytest.mark.skipif(not os.path.exists(FAKETIME), reason="libfaketime is not installed")
+
+
+def start(shift):
+    """Starts the nodes with clocks that are so many seconds ahead."""
+    for node in NODES:
+        run("Cluster/node", node, "start", "--no-wait",
+            env={"LD_PRELOAD": FAKETIME, "FAKETIME": f"{shift:+}", "FAKETIME_DONT_FAKE_MONOTONIC": "1"})
+    for node in NODES:
+        run("Cluster/node", node, "wait")
+    wait_for(
+        lambda: all(flag["state"] == "enabled" for node in NODES for flag in ask("feature-flags", node)),
+        what="this release's features")
+
+
+def lines(document):
+    return json.dumps(document, indent=1, sort_keys=True).splitlines()
+
+
+@pytest.mark.parametrize("then", ["nothing", "kill", "stop"])
+@pytest.mark.parametrize("release", RELEASES)
+def test_stored_data_open_whole(alone, release, then):
+    """Also what this release has made of them, once it has begun with its own formats."""
+    for node in NODES:
+        run("Cluster/node", node, "kill")
+        shutil.rmtree(directory(node))
+    subprocess.run(["tar", "-C", CLUSTER, "--no-same-owner", "-xJf", STORED / release / "data.tar.xz"], check=True)
+    # A day later the short delays are over, and the messages with the longest expiration, 49 days, are still there.
+    shift = RELEASES[release] + DAY - int(time.time())
+    start(shift)
+    if then != "nothing":
+        for node in NODES:
+            run("Cluster/node", node, then)
+        start(shift)
+
+    look = subprocess.run(
+        [sys.executable, "-B", STORED / "look.py", str(5672 + OFFSET), str(15672 + OFFSET)], capture_output=True)
+    assert look.returncode == 0, look.stderr.decode()
+    found = json.loads(look.stdout)
+    expected = json.loads((STORED / release / "expected.json").read_bytes())
+    assert expected.pop("features").items() <= found.pop("features").items()
+    # 04d94fc put a message whose delay was over before all that was published earlier. The ledger has the right order.
+    published = json.loads((STORED / release / "ledger.json").read_bytes())["/ all"]
+    expected["messages"]["/ all"].sort(key=lambda message: published.index(message["body"]))
+    difference = "\n".join(difflib.unified_diff(lines(expected), lines(found), "expected", "found", lineterm=""))
+    assert not difference, difference
