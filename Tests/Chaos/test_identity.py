@@ -54,6 +54,18 @@ def await_new_number(node):
     wait_for(lambda: int(time.time()) > last, what="a number that no start has had")
 
 
+def keep_copy(node):
+    """Stops a node and copies its directory, for `put_back`."""
+    run("Cluster/node", node, "stop")
+    shutil.copytree(directory(node), directory(node) + ".copy")
+
+
+def put_back(node):
+    """The copy takes the place of the directory of a node that is down."""
+    shutil.rmtree(directory(node))
+    shutil.move(directory(node) + ".copy", directory(node))
+
+
 def metadata_leader():
     return wait_for(
         lambda: next((node["id"] for node in ask("nodes", 1) if node["cluster_leader"]), None), what="a leader")
@@ -171,9 +183,7 @@ def test_a_disk_that_is_back_is_ready_when_its_copies_vote(alone):
 def test_a_directory_that_was_put_back_is_noticed(alone, others):
     declare(1, "q")
     publish(1, "q", 300)
-    run("Cluster/node", 2, "stop")
-    copy = directory(2) + ".copy"
-    shutil.copytree(directory(2), copy)
+    keep_copy(2)
     run("Cluster/node", 2, "start")
     publish(2, "q", 300)
     if others == "restart":
@@ -186,8 +196,7 @@ def test_a_directory_that_was_put_back_is_noticed(alone, others):
             run("Cluster/node", node, "kill")
     run("Cluster/node", 2, "kill")
     await_new_number(2)
-    shutil.rmtree(directory(2))
-    shutil.move(copy, directory(2))
+    put_back(2)
     offset = len(log_of(2))
     # The first two would be a majority, and one of them has forgotten half of the messages.
     for node in (2, 1, 3) if others == "restart" else (2,):
@@ -205,16 +214,13 @@ def test_a_directory_that_was_put_back_is_noticed(alone, others):
 def test_a_witness_that_was_stopped_notices_an_older_copy(alone):
     """It stops right after it has heard the node get on; the only other one that knows stays down."""
     declare(1, "q")
-    run("Cluster/node", 1, "stop")
-    copy = directory(1) + ".copy"
-    shutil.copytree(directory(1), copy)
+    keep_copy(1)
     run("Cluster/node", 1, "start")
     publish(1, "q", 300)
     for node in (3, 1, 2):
         run("Cluster/node", node, "stop")
     await_new_number(1)
-    shutil.rmtree(directory(1))
-    shutil.move(copy, directory(1))
+    put_back(1)
     offset = len(log_of(1))
     for node in (3, 1):
         run("Cluster/node", node, "start", "--no-wait")
@@ -229,9 +235,7 @@ def test_an_older_copy_does_not_lead_before_the_others_are_there(alone, mistake)
         pytest.skip("libfaketime is not installed")
     declare(1, "q")
     publish(1, "q", 100)
-    run("Cluster/node", 1, "stop")
-    copy = directory(1) + ".copy"
-    shutil.copytree(directory(1), copy)
+    keep_copy(1)
     run("Cluster/node", 1, "start", env={
         "LD_PRELOAD": FAKETIME, "FAKETIME": "+6h", "FAKETIME_DONT_FAKE_MONOTONIC": "1"} if mistake == "clock" else {})
     publish(1, "q", 100)
@@ -245,8 +249,7 @@ def test_an_older_copy_does_not_lead_before_the_others_are_there(alone, mistake)
     run("Cluster/node", 3, "kill")
     if mistake == "start":
         await_new_number(1)
-    shutil.rmtree(directory(1))
-    shutil.move(copy, directory(1))
+    put_back(1)
     if mistake == "start":
         offset = len(log_of(2))
         run("Cluster/node", 2, "start", "--no-wait")
@@ -271,8 +274,7 @@ def test_most_nodes_that_were_put_back_wait_for_an_operator(alone):
     declare(1, "q")
     publish(1, "q", 100)
     for node in (1, 2):
-        run("Cluster/node", node, "stop")
-        shutil.copytree(directory(node), directory(node) + ".copy")
+        keep_copy(node)
         run("Cluster/node", node, "start")
     started = int(time.time())
     publish(3, "q", 100)
@@ -289,8 +291,7 @@ def test_most_nodes_that_were_put_back_wait_for_an_operator(alone):
         await_new_number(node)
     offsets = {node: len(log_of(node)) for node in (1, 2)}
     for node in (1, 2):
-        shutil.rmtree(directory(node))
-        shutil.move(directory(node) + ".copy", directory(node))
+        put_back(node)
         run("Cluster/node", node, "start", "--no-wait")
     for node in (1, 2):
         after(node, offsets[node], "this node has no vote before that is settled")

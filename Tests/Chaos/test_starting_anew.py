@@ -10,8 +10,8 @@ import subprocess
 import pytest
 from conftest import OFFSET, run, wait_for
 from test_disks import log_of
-from test_identity import await_new_number, count, declare, publish
-from test_rejoin import after, directory
+from test_identity import await_new_number, count, declare, keep_copy, publish, put_back
+from test_rejoin import after
 
 PROGRAM = "/proc/self/exe"
 
@@ -21,15 +21,12 @@ def older(alone):
     """Node 2 is down, and its directory is a copy that lacks half of the 200 messages."""
     declare(1, "q")
     publish(1, "q", 100)
-    run("Cluster/node", 2, "stop")
-    copy = directory(2) + ".copy"
-    shutil.copytree(directory(2), copy)
+    keep_copy(2)
     run("Cluster/node", 2, "start")
     publish(2, "q", 100)
     run("Cluster/node", 2, "stop")
     await_new_number(2)
-    shutil.rmtree(directory(2))
-    shutil.move(copy, directory(2))
+    put_back(2)
     return len(log_of(2))
 
 
