@@ -59,7 +59,7 @@ struct HTTPExchange: Sendable {
             return try await withTaskCancellationHandler {
                 try await promise.futureResult.get()
             } onCancel: {
-                promise.fail(HTTPExchangeFailure.closed)
+                promise.fail(HTTPExchangeFailure.cancelled)
             }
         } catch {
             throw error as? HTTPExchangeFailure ?? .broken(HTTPExchangeFailure.reason(error))
@@ -80,6 +80,8 @@ enum HTTPExchangeFailure: Error, CustomStringConvertible {
     case notAsked(String)
     case silent(TimeAmount)
     case closed
+    /// Whoever asked has stopped waiting.
+    case cancelled
     case tooLong
     case broken(String)
 
@@ -89,6 +91,7 @@ enum HTTPExchangeFailure: Error, CustomStringConvertible {
         case .notAsked(let reason): "was not asked: \(reason)"
         case .silent(let limit): "accepted and has not answered for \(HTTPExchangeFailure.seconds(limit)) s"
         case .closed: "closed the connection without an answer"
+        case .cancelled: "was not waited for"
         case .tooLong: "answers with more than \(HTTPExchange.answerLimit) bytes"
         case .broken(let reason): "gives no answer: \(reason)"
         }
@@ -98,7 +101,7 @@ enum HTTPExchangeFailure: Error, CustomStringConvertible {
     var mayBeDone: Bool {
         switch self {
         case .notAccepted, .notAsked: false
-        case .silent, .closed, .tooLong, .broken: true
+        case .silent, .closed, .cancelled, .tooLong, .broken: true
         }
     }
 
