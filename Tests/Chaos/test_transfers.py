@@ -1,13 +1,14 @@
 """A node that is killed while a snapshot is on its way to it has lost nothing, and is a part of a majority."""
 import os
 import signal
+import subprocess
 
 import pika
 import pytest
 
-from conftest import CLUSTER, connect, run, wait_for
+from conftest import CLUSTER, ROOT, connect, run, wait_for
 from test_chaos import leader
-from test_disks import log_of
+from test_disks import log_of, needs_root
 
 PERSISTENT = pika.BasicProperties(delivery_mode=2)
 MARK = b"a message that the snapshot refers to"
@@ -18,7 +19,24 @@ def has_a_part(node):
     return any(MARK in segment.read_bytes() for segment in (CLUSTER / f"node-{node}" / "data").glob("segment-*"))
 
 
-def test_an_interrupted_first_transfer_costs_no_vote(alone):
+def vote_on_a_full_disk(node, voted_for):
+    """The start has to cut the log where the transfer broke it, and then to note a vote; the node is killed then."""
+    with subprocess.Popen([ROOT / "Chaos/fill-disk", str(node), "--for", "120"], stdout=subprocess.PIPE) as filling:
+        try:
+            assert b"is full" in filling.stdout.readline()
+            run("Cluster/node", node, "start", "--no-wait")
+            wait_for(lambda: run("Cluster/leader", "q", check=False).stdout.startswith(f"{voted_for} "),
+                     seconds=60, what="a leader of the queue")
+            run("Cluster/node", node, "kill")
+        finally:
+            filling.send_signal(signal.SIGINT)
+            filling.communicate(timeout=20)
+
+
+@pytest.mark.parametrize("disk", ["free", pytest.param("full", marks=needs_root)])
+def test_an_interrupted_first_transfer_costs_no_vote(alone, disk):
+    if disk == "full":
+        run("Chaos/fill-disk", 3, "--for", 1)
     run("Cluster/node", 3, "kill")
     bodies = [MARK + b" %d " % number + os.urandom(MIB) for number in range(100)]
     with connect(1) as connection:
@@ -48,6 +66,8 @@ def test_an_interrupted_first_transfer_costs_no_vote(alone):
     if "snapshot installed" in log_of(3):
         pytest.skip("the transfer was over between two looks")
     run("Cluster/node", gone, "kill")
+    if disk == "full":
+        vote_on_a_full_disk(3, voted_for=3 - gone)
     run("Cluster/node", 3, "start", "--no-wait")
 
     wait_for(lambda: "snapshot installed" in log_of(3), seconds=60, what="a leader that sends the snapshot again")
