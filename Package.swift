@@ -66,6 +66,7 @@ let package = Package(
         .systemLibrary(name: "CLZ4", pkgConfig: "liblz4", providers: [.apt(["liblz4-dev"])]),
         .systemLibrary(name: "CPCRE2", pkgConfig: "libpcre2-8", providers: [.apt(["libpcre2-dev"])]),
         .systemLibrary(name: "CCrypto", pkgConfig: "libcrypto", providers: [.apt(["libssl-dev"])]),
+        .target(name: "CHeap"),
         .target(name: "CPlatform"),
         .target(name: "CRelease"),
         module("Primitives", ["CLZ4", "CPlatform"]),
@@ -108,9 +109,9 @@ let package = Package(
         module(
             "Management",
             [
-                "AMQP", "ConsoleFiles", "CPlatform", "Gateway", "History", "LogStore", "ManagementFormat", "PeerLink",
-                "Primitives", "QuorumQueue", "Replication", "Topology", hummingbird, hummingbirdCore, nioCore, nioHTTP1,
-                nioPosix, nioSSL, logging,
+                "AMQP", "CHeap", "ConsoleFiles", "CPlatform", "Gateway", "History", "LogStore", "ManagementFormat",
+                "PeerLink", "Primitives", "QuorumQueue", "Replication", "Topology", hummingbird, hummingbirdCore,
+                nioCore, nioHTTP1, nioPosix, nioSSL, logging,
             ]),
         .executableTarget(
             name: "warren",

@@ -20,9 +20,16 @@ struct Nodes {
             try await view.sampled(.node, for: request) { _ in try await node(context) }
         }
         group.get("nodes/:name/memory") { _, context in
-            let total: JSON = ["rss": .integer(Int64(clamping: try await node(context).mem_used ?? 0))]
-            return JSONAnswer(value: ["memory": ["strategy": "rss", "total": total]])
+            let node = try await node(context)
+            return JSONAnswer(value: NodeMemory(resident: node.mem_used ?? 0, heap: try await heap(of: node)).json)
         }
+    }
+
+    /// Nil for a node that is down, silent or of a release that does not know the question.
+    private func heap(of node: NodeStatus) async throws -> HeapUse? {
+        guard node.running, let id = node.id.map({ NodeID(rawValue: $0) }) else { return nil }
+        if try await view.look({ $0.nodeID }) == id { return HeapQuestion().answer(view) }
+        return try await view.ask(id, HeapQuestion(), within: NodeView.patience) ?? nil
     }
 
     /// The node that a path names.

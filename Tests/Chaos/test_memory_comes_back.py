@@ -1,7 +1,7 @@
 """What clients took goes back to the system when they have gone, also when the node grows no more."""
 import pathlib
 
-from conftest import connect, run, wait_for
+from conftest import ask, connect, run, wait_for
 
 
 def resident(pid, kind="RssAnon"):
@@ -39,3 +39,26 @@ def test_memory_comes_back_wave_by_wave(alone):
         wait_for(lambda left=left: resident(pid) < start + left * taken, 60, f"{left} of {taken} KiB")
     last.close()
     owner.close()
+
+
+def test_any_node_tells_what_a_heap_has_in_use(alone):
+    names = {node["id"]: node["name"] for node in ask("nodes")}
+
+    def in_use(node, asked):
+        memory = ask(f"nodes/{names[node]}/memory", asked)["memory"]
+        return memory["total"]["allocated"] - memory["allocated_unused"]
+
+    owner = connect(2, heartbeat=0)
+    owner.channel().queue_declare("held", durable=True)
+    start, others = in_use(2, asked=2), in_use(1, asked=1)
+    holders = [holder(2) for _ in range(100)]
+    assert in_use(2, asked=2) > start + 9_000_000
+    assert in_use(2, asked=1) > start + 9_000_000
+    assert in_use(1, asked=2) < others + 3_000_000
+    for connection in [owner, *holders]:
+        connection.close()
+    wait_for(lambda: in_use(2, asked=2) < start + 3_000_000, what="a heap without the messages")
+
+    run("Cluster/node", 3, "kill")
+    memory = ask(f"nodes/{names[3]}/memory")["memory"]
+    assert "allocated_unused" not in memory and list(memory["total"]) == ["rss"]

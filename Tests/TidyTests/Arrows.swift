@@ -2,7 +2,7 @@
 enum Arrows {
     /// The targets from the bottom up: one may import those before it.
     static let order = [
-        "CCrypto", "CLZ4", "CPCRE2", "CPlatform", "CRelease", "Primitives", "AMQP", "Raft", "QuorumQueue",
+        "CCrypto", "CHeap", "CLZ4", "CPCRE2", "CPlatform", "CRelease", "Primitives", "AMQP", "Raft", "QuorumQueue",
         "QueueClient", "Topology", "LogStore", "PeerLink", "Replication", "Gateway", "AMQPServer", "Settings",
         "History", "ConsoleFiles", "ManagementFormat", "Management", "ManagementClient", "Simulation", "AMQPClient",
         "Bench", "warren",
