@@ -9,7 +9,7 @@ import threading
 
 import pytest
 
-from conftest import NODES, OFFSET, ROOT
+from conftest import CLUSTER, NODES, OFFSET, ROOT, ask, connect, run
 
 WARREN = os.environ.get("WARREN_BINARY", ROOT / ".build/release/warren")
 AMQP = ",".join(f"amqp://guest:guest@127.0.0.1:{5671 + node + OFFSET}/" for node in NODES)
@@ -129,3 +129,13 @@ def test_a_script_ends_although_its_command_outlives_the_signal(tmp_path):
         ["bash", "-c", 'source "$0"; "$1"; echo went on', ROOT / "Cluster/common.sh", command], capture_output=True,
         text=True, start_new_session=True, timeout=60)
     assert (done.returncode, done.stdout) == (-signal.SIGINT, "")
+
+
+def test_a_fresh_cluster_keeps_nothing_of_one_that_was_half_wiped(alone):
+    with connect(1) as connection:
+        connection.channel().queue_declare("old", durable=True)
+    run("Cluster/down")
+    for node in NODES:
+        (CLUSTER / f"node-{node}" / "warren.conf").unlink()
+    run("Cluster/up", "--fresh")
+    assert ask("queues") == []
