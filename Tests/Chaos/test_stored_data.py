@@ -11,6 +11,7 @@ import time
 import pytest
 
 from conftest import CLUSTER, NODES, OFFSET, ask, run, wait_for
+from test_disks import log_of
 from test_identity import FAKETIME
 from test_rejoin import directory
 
@@ -29,6 +30,10 @@ def start(shift):
             env={"LD_PRELOAD": FAKETIME, "FAKETIME": f"{shift:+}", "FAKETIME_DONT_FAKE_MONOTONIC": "1"})
     for node in NODES:
         run("Cluster/node", node, "wait")
+    for node in NODES:
+        # The others would make good what one cannot read.
+        store = ask(f"nodes/{ask('overview', node)['node']}/recovery", node)["store"]
+        assert store["records"] > 0 and store["damaged_records"] == store["lost_frames"] == 0, (node, store)
     wait_for(
         lambda: all(flag["state"] == "enabled" for node in NODES for flag in ask("feature-flags", node)),
         what="this release's features")
@@ -60,8 +65,14 @@ def test_stored_data_open_whole(alone, release, then):
     found = json.loads(look.stdout)
     expected = json.loads((STORED / release / "expected.json").read_bytes())
     assert expected.pop("features").items() <= found.pop("features").items()
-    # 04d94fc put a message whose delay was over before all that was published earlier. The ledger has the right order.
-    published = json.loads((STORED / release / "ledger.json").read_bytes())["/ all"]
-    expected["messages"]["/ all"].sort(key=lambda message: published.index(message["body"]))
+    published = json.loads((STORED / release / "ledger.json").read_bytes())
+    if release == "04d94fc":
+        # It put a message whose delay was over before all that was published earlier.
+        expected["messages"]["/ all"].sort(key=lambda message: published["/ all"].index(message["body"]))
     difference = "\n".join(difflib.unified_diff(lines(expected), lines(found), "expected", "found", lineterm=""))
     assert not difference, difference
+    there = found["messages"] | {"/ keeps-its-dead": found["dead letters sent back"]}
+    for queue, bodies in published.items():
+        assert sorted(message["body"] for message in there[queue]) == sorted(bodies), queue
+    for node in ask("nodes"):
+        assert not node.get("set_aside") and "rejoins" not in log_of(node["id"])
