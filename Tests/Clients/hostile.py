@@ -150,6 +150,16 @@ def management(node, path):
         return json.load(answer)
 
 
+def heaps_in_use() -> dict[int, int]:
+    """Bytes, of each node whose release and C library tell them."""
+    used = {}
+    for node in NODES:
+        memory = management(node, f"nodes/{management(node, 'overview')['node']}/memory")["memory"]
+        if "allocated_unused" in memory:
+            used[node] = memory["total"]["allocated"] - memory["allocated_unused"]
+    return used
+
+
 def kept(node, clients):
     """How many of these clients have a socket at the node still."""
     port = f"{amqp_port(node):04X}"
@@ -170,18 +180,30 @@ def until(seconds, condition):
 # --- The other client: publishes with confirms, acknowledges what comes back.
 
 
-def probe(node, latencies, stop, errors):
+def await_confirm_and_delivery(client: Client) -> None:
+    """In either order. A confirm alone is also what a message gets that goes nowhere."""
+    missing = {(60, 80), (60, 60)}
+    while missing:
+        kind, _, payload = client.frame()
+        said = struct.unpack(">HH", payload[:4]) if kind == 1 else None
+        if said and said not in missing:
+            raise RuntimeError(f"method {said[0]}.{said[1]} in place of a confirm or a delivery")
+        missing.discard(said)
+
+
+def probe(node, queue, latencies, busy, stop, errors):
     try:
         client = Client(node).open()
-        queue = f"hostile-probe-{os.getpid()}".encode()
         client.send(open_channel(1), declare(1, queue, 2))
         client.wait(50, 11)
         client.send(method(1, 85, 10, b"\0"), consume(1, queue, 2))
         client.wait(60, 21)
         while not stop.is_set():
+            if not busy.wait(0.1):
+                continue
             began = time.monotonic()
             client.send(*publish(1, b"", queue, b"x" * 200))
-            client.wait(60, 80)
+            await_confirm_and_delivery(client)
             latencies.append((began, time.monotonic() - began))
             time.sleep(max(0, 0.01 - (time.monotonic() - began)))
         client.send(method(1, 50, 40, struct.pack(">H", 0) + short(queue) + b"\0"))
@@ -192,7 +214,8 @@ def probe(node, latencies, stop, errors):
 
 
 def percentile(values, part):
-    return statistics.quantiles(values, n=1_000)[int(part * 1_000) - 1]
+    """Not a number where the other client has given up, which it reports."""
+    return statistics.quantiles(values, n=1_000)[int(part * 1_000) - 1] if len(values) > 1 else float("nan")
 
 
 # --- What a hostile client does. Each returns how many inputs it was.
@@ -527,38 +550,48 @@ def main():
     resource.setrlimit(resource.RLIMIT_NOFILE, (min(hard, 65_536), hard))
 
     processes = pids()
-    existing = declared()
+    queue = f"hostile-probe-{os.getpid()}"
+    existing = declared() | {("queues", "/", queue)}
     manager = multiprocessing.Manager()
     report, latencies = manager.list(), manager.list()
-    stop = multiprocessing.Event()
-    observer = multiprocessing.Process(target=probe, args=(1, latencies, stop, report))
+    # The other client rests while memory is judged: a node gives it back when it has little to do.
+    busy, stop = multiprocessing.Event(), multiprocessing.Event()
+    observer = multiprocessing.Process(target=probe, args=(1, queue.encode(), latencies, busy, stop, report))
     observer.start()
 
     def run(inputs, seed):
         done = multiprocessing.Value("q", 0)
         began = time.monotonic()
         attacker = multiprocessing.Process(target=attack, args=(seed, inputs, options.rate, done, report))
+        busy.set()
         attacker.start()
         peak = 0
         while attacker.is_alive():
             attacker.join(0.5)
             peak = max(peak, *(resident(pid) for pid in processes.values()))
+        busy.clear()
         return done.value, began, time.monotonic(), peak
 
     # Once of everything, so that what is compared afterwards has seen it all.
     run(max(2_000, options.inputs // 5), options.seed + 1)
     tidy(existing)
     began_quiet = time.monotonic()
-    before = lowest_resident(processes, options.quiet_for)
+    busy.set()
+    time.sleep(options.quiet_for)
+    busy.clear()
     ended_quiet = time.monotonic()
-    # The ends of the threads' heaps and their buffers hold some MiB more after one attack and fewer after the next; a
-    # leak grows every time. Growth is a share of the least behind any attempt, so a leak does not stretch its measure.
-    # Only memory gets another attempt: everything else is judged over all of them.
+    used = heaps_in_use() if all(map(lives, processes.values())) else {}
+    before = lowest_resident(processes, options.quiet_for)
+    # The ends of the threads' heaps hold some MiB more after one attack and fewer after the next, so the resident set
+    # gets another attempt. Its growth is a share of the least behind any, so a leak does not stretch its measure.
+    # Everything else is judged over all of them, the bytes in use too: a leak gains nothing by a lucky attempt.
     attempts, left, sets = [], 0, [before]
 
+    def least(node: int) -> int:
+        return max(1, min(one[node] for one in sets[1:] or sets))
+
     def growth_to(after):
-        least = {node: max(1, min(one[node] for one in sets[1:] or sets)) for node in NODES}
-        return max(1 + (after[node] - sets[-1][node]) / least[node] for node in NODES)
+        return max(1 + (after[node] - sets[-1][node]) / least(node) for node in NODES)
 
     while len(attempts) < ATTEMPTS:
         attempts.append(run(options.inputs, options.seed + len(attempts)))
@@ -570,6 +603,17 @@ def main():
             break
     stop.set()
     observer.join(20)
+    used_after = {}
+
+    def leaking() -> list[int]:
+        return [node for node in used_after if used_after[node] - used[node] > least(node) / 10]
+
+    def is_back() -> bool:
+        used_after.update(heaps_in_use())
+        return not leaking()
+
+    if all(map(lives, processes.values())):
+        until(30, is_back)
 
     samples = list(latencies)
     quiet = percentile([took for at, took in samples if began_quiet < at < ended_quiet], 0.99)
@@ -584,13 +628,16 @@ def main():
         problems.append(f"nodes {ended_nodes} ended")
     if growth > 1.10:
         problems.append(f"a resident set is {growth:.2f} times what it was")
+    if leaks := leaking():
+        problems.append(f"the heaps of nodes {leaks} did not come back to within a tenth of their resident sets")
     if peak > max(sets[-2].values()) + (512 << 20):
         problems.append(f"a resident set of {peak >> 20} MiB meanwhile")
     if loud > 2 * quiet and not options.untimed:
         problems.append(f"another client's p99 is {loud / quiet:.1f} times what it was")
     for node in NODES:
         first, *later = (f"{one[node] / (1 << 20):.1f}" for one in sets)
-        print(f"node {node}: {first} MiB before, {', '.join(later)} MiB after")
+        heap = ", then ".join(f"{one[node] / (1 << 20):.1f} MiB" for one in (used, used_after) if node in one)
+        print(f"node {node}: {first} MiB before, {', '.join(later)} MiB after; heap in use: {heap or 'not told'}")
     lasted = sum(ended - began for _, began, ended, _ in attempts)
     print(f"{len(attempts)} x {count} inputs in {lasted:.0f} s, at most {peak / (1 << 20):.1f} MiB, {left} leftovers deleted")
     print(f"another client's p99: {quiet * 1e3:.2f} ms before, {loud * 1e3:.2f} ms meanwhile ({loud / quiet:.2f} times)")
