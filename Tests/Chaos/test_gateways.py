@@ -10,7 +10,7 @@ from conftest import NODES, OFFSET, ask, connect, exchange, run, wait_for
 from test_chaos import PERSISTENT, drain
 from test_disks import needs_root
 from test_faults import start
-from test_identity import FAKETIME, metadata_leader
+from test_identity import FAKETIME, metadata_leader, wrong_clock
 
 pytestmark = needs_root
 
@@ -207,8 +207,7 @@ def test_one_wrong_clock_ends_no_lives(queue):
     """Messages have a quarter of an hour, and a node whose clock is 20 minutes ahead begins to lead them."""
     wrong, name = 3, f"{queue}-mortal"
     run("Cluster/node", wrong, "stop")
-    run("Cluster/node", wrong, "start", env={
-        "LD_PRELOAD": FAKETIME, "FAKETIME": "+20m", "FAKETIME_DONT_FAKE_MONOTONIC": "1"})
+    run("Cluster/node", wrong, "start", env=wrong_clock("+20m"))
     try:
         channel = connect(1).channel()
         channel.confirm_delivery()

@@ -20,6 +20,11 @@ from test_rejoin import after, directory
 FAKETIME = "/usr/lib/x86_64-linux-gnu/faketime/libfaketime.so.1"
 
 
+def wrong_clock(shift):
+    """The environment of a node whose time of day is off by `shift`, such as "-1h"; its monotonic clock is right."""
+    return {"LD_PRELOAD": FAKETIME, "FAKETIME": shift, "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
+
+
 def publish(node, queue, count, size=100, vhost="/"):
     """Publishes with confirms, each message with its number in front."""
     connection = connect(node, virtual_host=vhost)
@@ -236,8 +241,7 @@ def test_an_older_copy_does_not_lead_before_the_others_are_there(alone, mistake)
     declare(1, "q")
     publish(1, "q", 100)
     keep_copy(1)
-    run("Cluster/node", 1, "start", env={
-        "LD_PRELOAD": FAKETIME, "FAKETIME": "+6h", "FAKETIME_DONT_FAKE_MONOTONIC": "1"} if mistake == "clock" else {})
+    run("Cluster/node", 1, "start", env=wrong_clock("+6h") if mistake == "clock" else {})
     publish(1, "q", 100)
     known = pathlib.Path(directory(2)) / "known-stores"
     now = time.time()
@@ -341,8 +345,7 @@ def test_a_new_machine_whose_clock_is_behind_gets_in(alone):
     run("Cluster/node", 2, "kill")
     shutil.rmtree(directory(2))
     offset = len(log_of(2))
-    run("Cluster/node", 2, "start", "--no-wait", env={
-        "LD_PRELOAD": FAKETIME, "FAKETIME": "-1h", "FAKETIME_DONT_FAKE_MONOTONIC": "1"})
+    run("Cluster/node", 2, "start", "--no-wait", env=wrong_clock("-1h"))
     after(2, offset, "node 2 has all of its")
     wait_for(lambda: leader("q") is not None, what="a leader")
     assert count(2, "q") == 10

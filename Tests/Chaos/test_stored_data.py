@@ -12,7 +12,7 @@ import pytest
 
 from conftest import CLUSTER, NODES, OFFSET, ask, run, wait_for
 from test_disks import log_of
-from test_identity import FAKETIME
+from test_identity import FAKETIME, wrong_clock
 from test_rejoin import directory
 
 STORED = pathlib.Path(__file__).with_name("stored")
@@ -26,8 +26,7 @@ pytestmark = pytest.mark.skipif(not os.path.exists(FAKETIME), reason="libfaketim
 def start(shift):
     """Starts the nodes with clocks that are so many seconds ahead."""
     for node in NODES:
-        run("Cluster/node", node, "start", "--no-wait",
-            env={"LD_PRELOAD": FAKETIME, "FAKETIME": f"{shift:+}", "FAKETIME_DONT_FAKE_MONOTONIC": "1"})
+        run("Cluster/node", node, "start", "--no-wait", env=wrong_clock(f"{shift:+}"))
     for node in NODES:
         run("Cluster/node", node, "wait")
     for node in NODES:
