@@ -63,11 +63,20 @@ def test_a_request_without_a_consumer_of_replies_is_406(channel, queue):
         closing(channel)
 
 
-def test_a_reply_to_somebody_who_left_is_dropped(channel, request_through, publish):
+def test_a_reply_to_somebody_who_left_is_dropped(channel, request_through, publish, queue):
     Consumer(channel, REPLY_TO, auto_ack=True)
     address = request_through().properties.reply_to
     channel.close()
-    publish(address, b"answer")
+    # The next requester has the same connection and channel number, and must not get its predecessor's reply.
+    successor = channel.connection.channel(channel.channel_number)
+    consumer = Consumer(successor, REPLY_TO, auto_ack=True)
+    requests = queue()
+    successor.basic_publish("", requests, b"question", pika.BasicProperties(reply_to=REPLY_TO))
+    new_address = get(successor, requests, auto_ack=True).properties.reply_to
+    publish(address, b"dropped")
+    publish(new_address, b"answer")
+    consumer.wait(1)
+    assert [message.body for message in consumer.rest()] == [b"answer"]
 
 
 def test_a_server_can_ask_whether_the_requester_is_there(channel, request_through, connect):

@@ -8,6 +8,7 @@ from broker import path, wait_for
 def news(broker, http, channel, name):
     """Waits for as many events as are expected that have `name` in their headers; no others may come between them."""
     if http.request("GET", path("exchanges", "/", "amq.rabbitmq.event"))[0] == 404:
+        assert not broker.is_warren, "Warren has no exchange amq.rabbitmq.event"
         pytest.skip("rabbitmq_event_exchange is not enabled")
     queue = channel.queue_declare("", exclusive=True).method.queue
     channel.queue_bind(queue, "amq.rabbitmq.event", "#")

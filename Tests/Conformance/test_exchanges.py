@@ -329,8 +329,15 @@ def test_alternate_exchanges_can_follow_each_other(channel, queue, exchange, pub
     assert received(channel, name)
 
 
-def test_a_missing_alternate_exchange_drops_messages(exchange, publish, name):
-    publish("k", b"x", exchange=exchange("direct", arguments={"alternate-exchange": name}))
+def test_a_missing_alternate_exchange_drops_messages(channel, exchange, queue, publish, name):
+    main = exchange("direct", arguments={"alternate-exchange": name})
+    publish("k", b"dropped", exchange=main)
+    target = queue()
+    channel.exchange_declare(name, "fanout")
+    channel.queue_bind(target, name)
+    publish("k", b"routed", exchange=main)
+    assert bodies(take(channel, target, 1)) == [b"routed"]
+    assert is_empty(channel, target)
 
 
 def test_mandatory_message_that_no_alternate_exchange_routes_comes_back(exchange, publish):
@@ -386,11 +393,12 @@ def test_further_routing_keys_must_be_an_array_in(channel, queue, header):
 
 
 @pytest.fixture
-def shared(channel, queue, fresh):
+def shared(broker, channel, queue, fresh):
     """Declares an exchange that gives each message to one of its queues; gives its name and three queues."""
     def declare(kind, key):
         name = fresh("exchange")
         if outcome(channel.connection.channel().exchange_declare, name, kind) != "ok":
+            assert not broker.is_warren, f"Warren refuses the exchange type {kind}"
             pytest.skip(f"no exchange type {kind}")
         queues = [queue() for _ in range(3)]
         for each in queues:

@@ -30,7 +30,11 @@ def test_mandatory_message_with_a_queue_stays(channel, queue):
 
 def test_message_without_a_queue_is_dropped_and_confirmed(channel, name):
     channel.confirm_delivery()
-    channel.basic_publish("", name, b"x")
+    channel.basic_publish("", name, b"dropped")
+    channel.queue_declare(name, durable=True)
+    channel.basic_publish("", name, b"routed")
+    assert bodies(take(channel, name, 1)) == [b"routed"]
+    assert is_empty(channel, name)
 
 
 def test_return_comes_before_its_confirm(broker, name):
