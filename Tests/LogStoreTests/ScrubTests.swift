@@ -314,15 +314,15 @@ import Testing
         let writer = DiskLogWriter(
             log: log, onCompletion: { _ in }, onFailure: { _ in }, scrub: configuration,
             onScrub: { reports.yield($0) })
-        // Pass after pass, as long as nobody repairs it.
+        // Every pass reports the unrepaired damage. The fourth report proves that three passes are complete.
         var iterator = found.makeAsyncIterator()
-        for _ in 0..<3 {
+        for _ in 0..<4 {
             let report = try #require(await iterator.next())
             #expect(report.entries == [location])
         }
         writer.shutdown()
         let totals = writer.scrubTotals
-        #expect(totals.passes >= 2 && totals.segments >= 6 && totals.bytes > 6 * (16 << 10))
+        #expect(totals.passes >= 3 && totals.segments >= 6 && totals.bytes > 6 * (16 << 10))
     }
 
     @Test func aScrubUnderWayDoesNotHoldUpTheStop() async throws {
