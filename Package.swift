@@ -11,8 +11,10 @@ let instrumentation: [SwiftSetting] = fuzzer == nil ? [] : [.unsafeFlags(["-sani
 let exclusivity: [SwiftSetting] =
     Context.environment["WARREN_CHECK_ACCESSES"] == nil
     ? [.unsafeFlags(["-enforce-exclusivity=unchecked"], .when(configuration: .release))] : []
+/// `Cluster/package` compiles the server without planted bugs and sabotage. Every other build has these test hooks.
+let testHooks: [SwiftSetting] = Context.environment["WARREN_NO_TEST_HOOKS"] == nil ? [.define("TEST_HOOKS")] : []
 let settings: [SwiftSetting] =
-    strictness + instrumentation + exclusivity + [
+    strictness + instrumentation + exclusivity + testHooks + [
         .enableUpcomingFeature("ExistentialAny"),
         .enableUpcomingFeature("InternalImportsByDefault"),
         .enableUpcomingFeature("MemberImportVisibility"),

@@ -83,7 +83,7 @@ package struct Handshake: Sendable {
             "consumer_cancel_notify": true, "connection.blocked": true, "consumer_priorities": true,
             "authentication_failure_close": true, "per_consumer_qos": true, "direct_reply_to": true,
         ]
-        let properties: FieldTable = [
+        var properties: FieldTable = [
             "capabilities": .table(capabilities),
             "cluster_name": .string(cluster),
             "copyright": "",
@@ -92,6 +92,7 @@ package struct Handshake: Sendable {
             "product": .string(configuration.product),
             "version": .string(configuration.version),
         ]
+        if let build = configuration.build { properties["build"] = .string(build.rawValue) }
         return ConnectionStart(
             versionMajor: 0, versionMinor: 9, serverProperties: properties,
             mechanisms: Bytes(mechanisms.map(\.rawValue).joined(separator: " ")), locales: Bytes("en_US"))

@@ -1,15 +1,21 @@
-/// A mistake that a simulation puts into a broker, to show that it finds it.
-package enum BrokerBug: Sendable {
-    /// What this node's copy of the metadata has no way for counts as unrouted.
-    case trustsOwnMetadata
-    /// A queue's refusal does not reach the publisher.
-    case forgetsRefusals
-    /// A transaction takes messages from their queue before what it publishes is stored elsewhere.
-    case settlesBeforeStored
-    /// A dead letter is settled before all its queues have it.
-    case buriesEarly
-    /// The conditions of a deletion are judged by the counts of a moment ago.
-    case deletesUnsealed
-    /// A change of the metadata is answered when one node has it.
-    case answersAlone
-}
+#if TEST_HOOKS
+    /// A rule of the gateway that the simulator breaks on purpose.
+    package enum BrokerBug: Sendable {
+        /// A message counts as unroutable when this node's possibly stale metadata have no route for it.
+        case trustsOwnMetadata
+        /// A queue's refusal of a message is not passed on to the publisher.
+        case forgetsRefusals
+        /// A transaction settles its deliveries before its publishes are stored.
+        case settlesBeforeStored
+        /// A dead letter is settled before all of its target queues have stored it.
+        case buriesEarly
+        /// A conditional delete checks stale counts instead of sealing the queue.
+        case deletesUnsealed
+        /// A metadata change is acknowledged before the other nodes have applied it.
+        case answersAlone
+    }
+#else
+    package import Primitives
+
+    package typealias BrokerBug = NoBug
+#endif

@@ -58,8 +58,13 @@ package struct BrokerConfiguration: Sendable {
     /// Where the exchange is that news of the cluster go to.
     package var eventVirtualHost = "/"
 
-    /// Makes the broker lie once; for tests of the checkers.
-    package var sabotage: SabotageKind?
+    /// How the server was compiled, which clients learn from its server properties. Nil leaves the property out.
+    package var build: BuildKind?
+
+    #if TEST_HOOKS
+        /// `test.sabotage`: the delivery fault that the broker commits once.
+        package var sabotage: SabotageKind?
+    #endif
 
     /// The defaults.
     package init() {}

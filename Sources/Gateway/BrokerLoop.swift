@@ -46,10 +46,11 @@ package final class BrokerLoop {
     private(set) lazy var deadLetters = DeadLetterPublisher(self)
     private(set) lazy var notices = NoticePublisher(self)
     package internal(set) var tracing = Tracing()
-    /// Only in tests of the checkers.
-    let sabotage: Sabotage?
-    /// Only in simulations.
-    package var bug: BrokerBug?
+    /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
+    package var planted = BugSwitch<BrokerBug>()
+    #if TEST_HOOKS
+        let sabotage: Sabotage?
+    #endif
     private var nextClientGeneration: UInt32 = 0
     package var mail = GatewayMail()
     /// Changes of the topology that must happen and could not be proposed yet.
@@ -78,7 +79,9 @@ package final class BrokerLoop {
         alarms = Alarms(monitor: ResourceMonitor(configuration.resourceLimits))
         largeBodies = LargeBodies(memory: configuration.resourceLimits.memory, loops: configuration.eventLoops)
         self.connectionCount = connectionCount
-        sabotage = configuration.sabotage.map { Sabotage($0) }
+        #if TEST_HOOKS
+            sabotage = configuration.sabotage.map { Sabotage($0) }
+        #endif
         random = SeededRandom(seed: seed)
         self.now = now
     }

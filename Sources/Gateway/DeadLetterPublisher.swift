@@ -124,7 +124,7 @@ final class DeadLetterPublisher {
             if !way.histories.isEmpty { source.letters[id.number]?.memory = LetterMemory(head, in: way.histories) }
             for queue in way.queues where !known.takers.contains(queue) {
                 let taken = { [self] (isStored: Bool) in isStored ? answered(id, by: queue) : notTaken(id) }
-                let isAwaited = broker.bug != .buriesEarly
+                let isAwaited = !broker.planted(.buriesEarly)
                 let isSent = targets.target(queue, broker).publish(
                     head, envelope.body, priority: letter.properties.priority, trace: trace, isAwaited ? taken : nil)
                 if !isSent {

@@ -1,4 +1,4 @@
-import Primitives
+package import Primitives
 package import Replication
 package import Topology
 
@@ -14,8 +14,8 @@ package final class MetadataRequests {
     private var questions: [UInt64: (Bool) -> Void] = [:]
     /// Who waits for the question that leaves with the tick: it is the same for all.
     private var uncertain: [(Bool) -> Void] = []
-    /// Only in simulations.
-    package var bug: BrokerBug?
+    /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
+    package var planted = BugSwitch<BrokerBug>()
 
     /// - Parameter node: must outlive this.
     package init(
@@ -67,7 +67,7 @@ package final class MetadataRequests {
             answers.append { completion(.success(one.outcome)) }
         }
         guard !answers.isEmpty else { return }
-        if bug == .answersAlone { return answers.forEach { $0() } }
+        if planted(.answersAlone) { return answers.forEach { $0() } }
         // What is answered holds everywhere: its client may go on through another node.
         questions[shard.awaitFollowers(now: node.instant)] = { [whenAllKnow] _ in
             whenAllKnow { for answer in answers { answer() } }

@@ -1,10 +1,15 @@
-/// A rule of the machine that is broken on purpose, for the simulator to find. Nothing but its plant ever sets one.
-package enum QueueBug: Hashable, Sendable {
-    /// Consumers are served in an order of the process's own, as when a `Dictionary` is iterated, whose hashing has
-    /// another seed in every process.
-    case servesByHash(seed: UInt64)
-    /// The newest commands of a session are applied again when they come again.
-    case repeatsNewest
-    /// A command of a session that is not open opens it.
-    case opensUnknownSessions
-}
+#if TEST_HOOKS
+    /// A rule of the queue state machine that the simulator breaks on purpose.
+    package enum QueueBug: Hashable, Sendable {
+        /// Each process serves consumers in a different order, as it would by iterating over a `Dictionary`.
+        case servesByHash(seed: UInt64)
+        /// The newest commands of a session are applied again when they are resent.
+        case repeatsNewest
+        /// A command for a session that is not open opens the session.
+        case opensUnknownSessions
+    }
+#else
+    package import Primitives
+
+    package typealias QueueBug = NoBug
+#endif

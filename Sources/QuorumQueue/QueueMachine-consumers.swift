@@ -236,13 +236,14 @@ extension QueueMachine {
         return add(Consumer(id: id, options: ConsumerOptions(), prefetch: 1, isAttached: false), at: place)
     }
 
-    /// A bug on purpose, for the simulator to find: what consumers hold is dealt out anew. Nothing but the simulator's
-    /// plant ever calls it.
-    package mutating func forgetDeliveries() {
-        for slot in consumers.indices where !consumers[slot].isGone { takeAll(from: slot, .unused) }
-        putBack(.unused)
-        for slot in consumers.indices where !consumers[slot].isGone { tidy(slot) }
-        var lost: [QueueEffect] = []
-        serve(into: &lost)
-    }
+    #if TEST_HOOKS
+        /// A planted bug: redistributes all unsettled deliveries, as a snapshot without them would.
+        package mutating func forgetDeliveries() {
+            for slot in consumers.indices where !consumers[slot].isGone { takeAll(from: slot, .unused) }
+            putBack(.unused)
+            for slot in consumers.indices where !consumers[slot].isGone { tidy(slot) }
+            var lost: [QueueEffect] = []
+            serve(into: &lost)
+        }
+    #endif
 }

@@ -7,7 +7,7 @@ extension QueueMachine.Turn {
         _ command: Command, ordinal: Int, to machine: inout QueueMachine, into effects: inout [QueueEffect]
     ) {
         if isRefused { return }
-        if place == nil, command != .open, machine.bug == .opensUnknownSessions {
+        if place == nil, command != .open, machine.planted(.opensUnknownSessions) {
             place = machine.revive(id, lastApplied: sequence - 1)
         }
         guard let place else {
@@ -78,7 +78,7 @@ extension QueueMachine.Turn {
         if sequence > expected {
             accepted = Int(sequence - expected)
             machine.sessions[place].lastApplied = sequence - 1
-        } else if machine.bug == .repeatsNewest && sequence == expected {
+        } else if machine.planted(.repeatsNewest) && sequence == expected {
             accepted = count
         }
         machine.touch(place)
@@ -163,16 +163,17 @@ extension QueueMachine {
         }
     }
 
-    /// What a planted bug does with a command of a session that is not open.
+    /// Reopens a closed session. Only the planted bug `opensUnknownSessions` calls it.
     fileprivate mutating func revive(_ id: SessionID, lastApplied: UInt64) -> Int {
         let place = place(of: id)
         sessions.insert(Session(id: id, lastApplied: lastApplied), at: place)
         return place
     }
 
-    /// A bug on purpose, for the simulator to find: closes every session, as if nobody had ever opened one. Nothing but
-    /// the simulator's plant ever calls it.
-    package mutating func forgetSessions() {
-        for place in sessions.indices.reversed() { close(at: place) }
-    }
+    #if TEST_HOOKS
+        /// A planted bug: closes every session, as a snapshot without sessions would.
+        package mutating func forgetSessions() {
+            for place in sessions.indices.reversed() { close(at: place) }
+        }
+    #endif
 }

@@ -60,8 +60,8 @@ public struct QueueMachine: Sendable {
     var returning: [MessageRun] = []
     /// The same for those whose consumers have failed, where others come back with them.
     var failing: [MessageRun] = []
-    /// A bug on purpose; no part of the state.
-    package var bug: QueueBug?
+    /// The simulator's deliberate bugs; not part of the replicated state. `planted(…)` is always false in a server.
+    package var planted = BugSwitch<QueueBug>()
 
     /// The highest session that a gateway opened.
     struct GatewayRecord: Sendable {
@@ -191,7 +191,7 @@ public struct QueueMachine: Sendable {
     /// several get one message each in turn.
     mutating func serve(into effects: inout [QueueEffect]) {
         if rules.singleActiveConsumer { return serveActive(into: &effects) }
-        while hasMessage(), let next = service.popFirst(bug) {
+        while hasMessage(), let next = service.popFirst(planted) {
             let slot = Int(next.slot)
             guard consumers[slot].isEligible else {
                 consumers[slot].isQueued = false

@@ -1,44 +1,49 @@
-/// A rule that is broken on purpose, for the simulator to find. Those of the core are broken in it, the others by
-/// whoever drives it.
-package enum RaftBug: Sendable {
-    /// Entries of earlier terms are committed by counting copies (figure 8 of the Raft paper).
-    case countsEarlierTerms
-    /// A configuration is proposed before an entry of the leader's term is committed.
-    case changesBeforeBarrier
-    /// A configuration is proposed while the one before is not committed.
-    case changesTwice
-    /// Learners count when an entry is committed.
-    case countsLearners
-    /// A replica that was let go goes on counting, for whoever comes in its place.
-    case countsDismissed
-    /// What a process has acknowledged counts for the next one on its node.
-    case trustsRestarted
-    /// A leader counts itself although its configuration does not name it.
-    case countsItselfRemoved
-    /// The write of an entry that was overwritten counts for the entry in its place (ra #516).
-    case countsOverwrittenWrites
-    /// A leader counts its own entries before they are durable (etcd #14370).
-    case countsUnwritten
-    /// A voter that hears its leader helps to elect another.
-    case ignoresLeader
-    /// A campaign begins with a new term and no question first.
-    case skipsPreVote
-    /// An append takes the place of all that follows where it joins, also of what is equal and of what is newer.
-    case truncatesMatching
-    /// A follower commits what its leader has, whether its own entries there are known to be the leader's or not.
-    case commitsUnverified
-    /// A vote is granted whatever the candidate's log lacks.
-    case votesBlindly
-    /// An append joins an entry of any term.
-    case joinsBlindly
-    /// Leadership is handed over to whoever has not the whole log, and voters take the old leader's word for it.
-    case transfersBlindly
-    /// A read is answered before a quorum has confirmed the leader.
-    case readsWithoutEcho
-    /// A learner is made a voter before it has caught up.
-    case promotesAtOnce
-    /// A leader applies what is not committed.
-    case appliesUncommitted
-    /// A leader's snapshot counts as installed before it is durable.
-    case installsBeforeDurable
-}
+#if TEST_HOOKS
+    /// A consensus rule that the simulator breaks on purpose, either in `RaftCore` or in the code that drives it.
+    package enum RaftBug: Sendable {
+        /// A leader commits entries of earlier terms by counting replicas (figure 8 of the Raft paper).
+        case countsEarlierTerms
+        /// A leader proposes a configuration before it has committed an entry of its own term.
+        case changesBeforeBarrier
+        /// A leader proposes a configuration while the previous one is uncommitted.
+        case changesTwice
+        /// Learners count towards the commit quorum.
+        case countsLearners
+        /// A removed replica keeps counting for the replica that replaces it.
+        case countsDismissed
+        /// A leader keeps a follower's acknowledgements after the follower has restarted.
+        case trustsRestarted
+        /// A leader counts itself although its configuration does not include it.
+        case countsItselfRemoved
+        /// The completed write of an overwritten entry counts for the entry that replaced it (ra #516).
+        case countsOverwrittenWrites
+        /// A leader counts its own entries before they are durable (etcd #14370).
+        case countsUnwritten
+        /// A voter that still hears its leader helps to elect another one.
+        case ignoresLeader
+        /// A candidate increments its term without a pre-vote.
+        case skipsPreVote
+        /// An append truncates everything after its previous index, including matching and newer entries.
+        case truncatesMatching
+        /// A follower adopts the leader's commit index beyond the entries that it has verified.
+        case commitsUnverified
+        /// A voter grants its vote without comparing logs.
+        case votesBlindly
+        /// A follower accepts an append without comparing the previous entry's term.
+        case joinsBlindly
+        /// Leadership is transferred to a replica with an incomplete log, and voters accept that.
+        case transfersBlindly
+        /// A leader answers a read before a quorum has confirmed its leadership.
+        case readsWithoutEcho
+        /// A learner is promoted before it has caught up.
+        case promotesAtOnce
+        /// A leader applies uncommitted entries.
+        case appliesUncommitted
+        /// A follower reports a snapshot as installed before it is durable.
+        case installsBeforeDurable
+    }
+#else
+    package import Primitives
+
+    package typealias RaftBug = NoBug
+#endif

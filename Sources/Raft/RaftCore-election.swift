@@ -18,7 +18,7 @@ extension RaftCore {
     public mutating func campaign(into ready: inout RaftReady) {
         guard canCampaign, leader == nil, role != .leader else { return }
         if role == .candidate && durableHardState != hardState { return }
-        if bug == .skipsPreVote { return becomeCandidate(isTransfer: false, into: &ready) }
+        if planted(.skipsPreVote) { return becomeCandidate(isTransfer: false, into: &ready) }
         preVotes = Ballot(term: term.next)
         setRole(.preCandidate, into: &ready)
         for node in configuration.voters where node != id {
@@ -64,7 +64,7 @@ extension RaftCore {
             mayVote && isNamed && message.term > term
             && isUpToDate(lastIndex: message.lastIndex, lastTerm: message.lastTerm)
             && !isPreferred(to: message, from: node)
-        let isGranted = isEligible && (leader == nil || bug == .ignoresLeader)
+        let isGranted = isEligible && (leader == nil || planted(.ignoresLeader))
         refusedPreVote = isEligible && !isGranted ? RefusedPreVote(node: node, message: message) : nil
         if isGranted && role == .preCandidate {
             // The other asks with a better claim: leave the field, or both would vote for themselves.
@@ -156,21 +156,21 @@ extension RaftCore {
     /// not, and from then on nothing that this replica says counts for whoever comes in its place.
     var isNamed: Bool {
         if ownPosition != nil { return true }
-        let named = bug == .countsDismissed ? configurationLog.all[...] : configurationLog.inForce(from: commit)
+        let named = planted(.countsDismissed) ? configurationLog.all[...] : configurationLog.inForce(from: commit)
         return named.contains { $0.configuration.voters.contains(id) || $0.configuration.learners.contains(id) }
     }
 
     /// Whether what this replica acknowledges is its leader's to count: the leader goes by the newest members. They may
     /// name the copy that comes in this one's place.
     var isCounted: Bool {
-        guard bug != .countsDismissed else { return isNamed }
+        guard !planted(.countsDismissed) else { return isNamed }
         return ownPosition != nil || configuration.learners.contains(id)
     }
 
     mutating func onVote(_ message: Vote, from node: NodeID, into ready: inout RaftReady) {
         forgetLeaderThatCampaigns(node, term: message.term, into: &ready)
         if message.term > term {
-            if leader != nil && !message.isTransfer && bug != .ignoresLeader {
+            if leader != nil && !message.isTransfer && !planted(.ignoresLeader) {
                 // Stickiness: while the leader is heard, not even the term moves (thesis, section 4.2.3).
                 send(.voteReply(VoteReply(term: term, isGranted: false)), to: node, into: &ready)
                 makeKnown(to: node, into: &ready)
@@ -181,7 +181,7 @@ extension RaftCore {
         let isGranted =
             mayVote && isNamed && message.term == term && (vote == node || (vote == nil && leader == nil))
             && (isUpToDate(lastIndex: message.lastIndex, lastTerm: message.lastTerm)
-                || (message.isTransfer && bug == .transfersBlindly))
+                || (message.isTransfer && planted(.transfersBlindly)))
         if isGranted && vote == nil {
             hardState.vote = node
             ready.hardState = hardState

@@ -31,8 +31,8 @@ extension RaftCore {
         _ next: RaftConfiguration, into ready: inout RaftReady
     ) throws(ConfigurationRefusal) -> LogIndex {
         guard role == .leader, transferTarget == nil else { throw .notLeading }
-        guard commit >= termStart || bug == .changesBeforeBarrier else { throw .notCommittedInTerm }
-        guard configurationIndex <= commit || bug == .changesTwice else { throw .changeUnderWay }
+        guard commit >= termStart || planted(.changesBeforeBarrier) else { throw .notCommittedInTerm }
+        guard configurationIndex <= commit || planted(.changesTwice) else { throw .changeUnderWay }
         guard configuration.isOneStep(to: next) else { throw .notOneStep }
         guard next.voters.allSatisfy({ configuration.voters.contains($0) || isCounted($0) }) else {
             throw .notCaughtUp
@@ -46,7 +46,7 @@ extension RaftCore {
 
     /// Whether a learner has all entries that say who it is: before that it might deny others its vote.
     private func isCounted(_ learner: NodeID) -> Bool {
-        bug == .promotesAtOnce || progress(of: learner).map { $0.counted >= configurationIndex } ?? false
+        planted(.promotesAtOnce) || progress(of: learner).map { $0.counted >= configurationIndex } ?? false
     }
 
     /// The link to `node` was lost, and with it whatever was on the way: start again after what it has acknowledged.
@@ -62,7 +62,7 @@ extension RaftCore {
     /// the other one was; a whole store costs one round trip. Sends nothing; `retransmit` does.
     /// - Parameter isSameStore: false on another data directory, which the other one has promised nothing for.
     public mutating func peerRestarted(_ node: NodeID, isSameStore: Bool = true) {
-        guard let peer = peerPosition(node), bug != .trustsRestarted else { return }
+        guard let peer = peerPosition(node), !planted(.trustsRestarted) else { return }
         peers[peer].restarted(isSameStore: isSameStore, base: log.baseIndex)
     }
 
@@ -357,7 +357,7 @@ extension RaftCore {
         var best = commit
         if countsItself { consider(ownIndex, for: &best) }
         for peer in peers where counts(peer) { consider(peer.counted, for: &best) }
-        guard best > commit, best >= termStart || bug == .countsEarlierTerms else { return }
+        guard best > commit, best >= termStart || planted(.countsEarlierTerms) else { return }
         commit = best
         ready.commit = best
         guard ownPosition != nil || configurationIndex > commit else {
@@ -368,11 +368,11 @@ extension RaftCore {
     }
 
     /// The last entry for which this leader counts itself.
-    private var ownIndex: LogIndex { bug == .countsUnwritten ? log.lastIndex : durableIndex }
+    private var ownIndex: LogIndex { planted(.countsUnwritten) ? log.lastIndex : durableIndex }
 
-    private var countsItself: Bool { ownPosition != nil || bug == .countsItselfRemoved }
+    private var countsItself: Bool { ownPosition != nil || planted(.countsItselfRemoved) }
 
-    private func counts(_ peer: Progress) -> Bool { peer.isVoter || bug == .countsLearners }
+    private func counts(_ peer: Progress) -> Bool { peer.isVoter || planted(.countsLearners) }
 
     /// Raises `best` to `index` if a quorum has it.
     private func consider(_ index: LogIndex, for best: inout LogIndex) {
@@ -385,7 +385,7 @@ extension RaftCore {
     /// Sends `timeoutNow` once the target has everything.
     mutating func continueTransfer(into ready: inout RaftReady) {
         guard role == .leader, !isTransferSent, let transferTarget, let peer = peerPosition(transferTarget),
-            peers[peer].match == log.lastIndex || bug == .transfersBlindly
+            peers[peer].match == log.lastIndex || planted(.transfersBlindly)
         else { return }
         isTransferSent = true
         send(.timeoutNow(term), to: transferTarget, into: &ready)

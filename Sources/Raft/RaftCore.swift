@@ -104,8 +104,8 @@ public struct RaftCore: Sendable {
     var readRound: UInt64 = 0
     var confirmedRound: UInt64 = 0
 
-    /// A bug on purpose, for the simulator to find. Nothing but the simulator's plant ever sets it.
-    package var bug: RaftBug?
+    /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
+    package var planted = BugSwitch<RaftBug>()
 
     /// A replica as recovered: a follower that knows no leader.
     /// - Parameter configuration: the one that the group was created with.
@@ -254,7 +254,7 @@ public struct RaftCore: Sendable {
     /// the truncation and not yet the return. Several completions may be reported by their last.
     public mutating func durable(term: Term, through index: LogIndex, into ready: inout RaftReady) {
         guard durableHardState.term == self.term, index > durableIndex,
-            log.term(at: index) == term || (bug == .countsOverwrittenWrites && index <= log.lastIndex)
+            log.term(at: index) == term || (planted(.countsOverwrittenWrites) && index <= log.lastIndex)
         else { return }
         advanceDurable(to: index, into: &ready)
     }
@@ -377,7 +377,7 @@ extension RaftCore {
     /// Whether a log that ends at (`lastTerm`, `lastIndex`) holds all that is committed, as far as this log can tell
     /// (Raft paper, 5.4.1). Both sides speak of the log in memory: votes leave and are granted after it is durable.
     func isUpToDate(lastIndex: LogIndex, lastTerm: Term) -> Bool {
-        lastTerm > log.lastTerm || (lastTerm == log.lastTerm && lastIndex >= log.lastIndex) || bug == .votesBlindly
+        lastTerm > log.lastTerm || (lastTerm == log.lastTerm && lastIndex >= log.lastIndex) || planted(.votesBlindly)
     }
 
     func peerPosition(_ node: NodeID) -> Int? {

@@ -49,8 +49,6 @@ struct QueueTimers {
     var leases = DeadlineQueue<GroupID>()
     /// When to see whether somebody still reads an image.
     var images = DeadlineQueue<GroupID>()
-    /// False with a bug on purpose: queues that go by themselves take consumers until they are deleted.
-    var sealsLeases = true
 
     var next: Instant { min(sessions.next, machines.next, leases.next, images.next) }
 }

@@ -125,7 +125,7 @@ extension Shard {
                 lookAgain(at: replica, at: now + configuration.topologyTimeout)
             }
         }
-        if !machine.isSealed && topology.isEnabled(.queueRules3) && timers.sealsLeases {
+        if !machine.isSealed && topology.isEnabled(.queueRules3) && !planted(.endsLeasesUnsealed) {
             replica.leadership?.lease?.end = .sealing
             return proposeOwn(replica) { $0.sealUnused() }
         }

@@ -47,7 +47,7 @@ package struct GroupConfiguration: Hashable, Sendable {
     package var descriptor: GroupDescriptor
 }
 
-// What a checker or an operator may look at, and the one switch that breaks a rule on purpose.
+// The state that the simulator's checks and the management API may inspect.
 extension Shard {
     /// The groups that have a replica here, ascending.
     package var replicaGroups: [GroupID] { groups }
@@ -81,7 +81,7 @@ extension Shard {
     /// Has the leader of a group let a member go that the others can do without, and take it in again at once: for
     /// simulations of the machinery.
     package func dismiss(_ member: NodeID, from group: GroupID) {
-        guard let replica = replicas[group], replica.isServing || replica.raft.bug == .changesBeforeBarrier,
+        guard let replica = replicas[group], replica.isServing || replica.raft.planted(.changesBeforeBarrier),
             replica.descriptor.member(member) != nil, canSpare(member, replica)
         else { return }
         var next = replica.descriptor
@@ -100,25 +100,6 @@ extension Shard {
         }
         step(replica) { _ = $0.transfer(to: member, into: &$1) }
     }
-
-    /// Puts a bug in; see `RaftBug`.
-    package func plant(_ bug: RaftBug) {
-        for group in groups { replicas[group]?.raft.bug = bug }
-    }
-
-    /// Puts a bug in; see `QueueBug`.
-    package func plant(_ bug: QueueBug) {
-        for group in groups { replicas[group]?.queue?.machine.bug = bug }
-    }
-
-    /// Takes any store of a node for the member, from now on.
-    package func takeAnyStore() { stores.takesAny = true }
-
-    /// Has queues that go by themselves deleted whoever comes meanwhile, from now on: a bug on purpose.
-    package func endLeasesUnsealed() { timers.sealsLeases = false }
-
-    /// Takes all that are left of a majority for heard, with empty logs, until they say something: a bug on purpose.
-    package func forgetSurvivors() { for peer in peerNodes { survivors.logEnds[peer] = [:] } }
 
     /// Whether a data directory of a node is refused for good.
     package func refuses(_ store: StoreID, of node: NodeID) -> Bool { isRetired(store, of: node) }
@@ -182,7 +163,7 @@ extension Shard {
 extension Replica {
     /// Up to where entries may be applied: the commit index, unless a planted bug says otherwise.
     var applicableIndex: LogIndex {
-        raft.bug == .appliesUncommitted && isLeader ? raft.lastIndex : raft.commit
+        raft.planted(.appliesUncommitted) && isLeader ? raft.lastIndex : raft.commit
     }
 }
 

@@ -18,7 +18,7 @@ extension Shard {
     /// linked says nothing.
     func isMember(_ node: NodeID, of replica: Replica) -> Bool {
         guard let member = replica.descriptor.member(node), let store = peers[node]?.store else { return false }
-        return member.store == store || stores.takesAny
+        return member.store == store || planted(.acceptsAnyStore)
     }
 
     /// A member that appends reach, as far as anybody knows.
@@ -177,7 +177,7 @@ extension Shard {
             return returnLeadership(of: replica)
         }
         greet(replica)
-        guard replica.raft.configurationIndex <= replica.raft.commit || replica.raft.bug == .changesTwice else {
+        guard replica.raft.configurationIndex <= replica.raft.commit || replica.raft.planted(.changesTwice) else {
             return
         }
         if let next = nextDescriptor(of: replica, intention) {
@@ -335,7 +335,7 @@ extension Shard {
     func hasCaughtUp(_ peer: NodeID, _ replica: Replica) -> Bool {
         guard let progress = replica.raft.progress(of: peer) else { return false }
         let counted = isMember(peer, of: replica) ? progress.counted : progress.match
-        if replica.raft.bug == .promotesAtOnce { return true }
+        if replica.raft.planted(.promotesAtOnce) { return true }
         let commit = replica.raft.commit
         var catchUp = replica.followers.catchUps[peer] ?? CatchUp(counted: counted, commit: commit, now: now)
         let isComplete = catchUp.isComplete(

@@ -24,8 +24,6 @@ struct StoreWatch {
     var nextLook = Instant.distantFuture
     /// When the metadata are told next how far the nodes' logs have come.
     var nextReaches = Instant.zero
-    /// A bug on purpose, for the simulator to find: any store of a node is taken for the member.
-    var takesAny = false
 
     var next: Instant { min(nextLook, nextReaches) }
 }

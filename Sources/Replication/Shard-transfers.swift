@@ -294,7 +294,7 @@ extension Shard {
         // The transfer may have put entries over contradicting ones, and made them look like one log.
         if !keepsSuffix || replica.doubt != .none { replica.snapshots.replacesLog = true }
         writeSnapshot(incoming.state, at: name, live: Shard.ranges(live.map(\.index)), of: replica)
-        guard replica.raft.bug != .installsBeforeDurable else { return installDurable(replica) }
+        guard !replica.raft.planted(.installsBeforeDurable) else { return installDurable(replica) }
         barriers.add(.installation(replica.group))
     }
 

@@ -54,6 +54,9 @@ package final class Shard {
     var timers = QueueTimers()
     var reports = Reports()
 
+    /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
+    var planted = BugSwitch<ShardBug>()
+
     /// This node.
     package var node: NodeID { identity.node }
     /// This start of it.

@@ -152,8 +152,12 @@ extension ServerConfiguration {
             return nil
         },
         "test.sabotage": { configuration, value in
-            guard let kind = SabotageKind(rawValue: value) else { return "drop, duplicate or swap" }
-            configuration.broker.sabotage = kind
+            guard ["drop", "duplicate", "swap"].contains(value) else { return "drop, duplicate or swap" }
+            #if TEST_HOOKS
+                configuration.broker.sabotage = SabotageKind(rawValue: value)
+            #else
+                configuration.warnings.append("test.sabotage has no effect: the packaged server has no test hooks")
+            #endif
             return nil
         },
     ]

@@ -2,6 +2,7 @@ import Gateway
 import Primitives
 import QuorumQueue
 import Raft
+import Replication
 
 /// A bug that the simulator can put into a cluster, to show that it would find it.
 package enum PlantedBug: String, CaseIterable, Sendable {
@@ -131,6 +132,16 @@ extension PlantedBug {
         case .snapshotAckBeforeFsync: .installsBeforeDurable
         case .dismissedCopyCounts: .countsDismissed
         case .olderCopyTrusted: .trustsRestarted
+        default: nil
+        }
+    }
+
+    /// The corresponding bug of the shard, if there is one.
+    var shardBug: ShardBug? {
+        switch self {
+        case .emptyStoreVotes: .acceptsAnyStore
+        case .leaseNotSealed: .endsLeasesUnsealed
+        case .survivorsNotHeard: .skipsSurvivorReports
         default: nil
         }
     }

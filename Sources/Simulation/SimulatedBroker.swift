@@ -19,9 +19,9 @@ final class SimulatedBroker {
         loop = BrokerLoop(
             node: self, configuration: configuration,
             logger: Logger(label: "broker", factory: { _ in SwiftLogNoOpLogHandler() }), seed: seed, now: process.now)
-        loop.bug = process.simulation.plant?.brokerBug
+        loop.planted.activeBug = process.simulation.plant?.brokerBug
         requests = MetadataRequests(process.shard, node: self)
-        requests.bug = loop.bug
+        requests.planted = loop.planted
     }
 
     /// The process is over: the broker lets go of everything, so that nothing of it is left in memory.

@@ -225,9 +225,7 @@ final class SimulatedProcess {
     private func plantBugs() {
         if let bug = simulation.plant?.raftBug { shard.plant(bug) }
         if let bug = simulation.plant?.queueBug(of: node) { shard.plant(bug) }
-        if simulation.plant == .emptyStoreVotes { shard.takeAnyStore() }
-        if simulation.plant == .leaseNotSealed { shard.endLeasesUnsealed() }
-        if simulation.plant == .survivorsNotHeard { shard.forgetSurvivors() }
+        if let bug = simulation.plant?.shardBug { shard.plant(bug) }
     }
 
     func perform(_ output: ShardOutput) {

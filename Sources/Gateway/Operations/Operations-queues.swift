@@ -33,7 +33,7 @@ extension Operations {
             try checkCurrent()
             guard let record = topology.queue(name, vhost: vhost) else { return answer(.success(nil)) }
             try access.checkExclusive(record)
-            if !conditions.isEmpty, topology.isEnabled(.queueRules2), broker.bug != .deletesUnsealed {
+            if !conditions.isEmpty, topology.isEnabled(.queueRules2), !broker.planted(.deletesUnsealed) {
                 deleteSealed(record, conditions, answer)
             } else if isCounted || !conditions.isEmpty {
                 deleteCounted(record, conditions, answer)

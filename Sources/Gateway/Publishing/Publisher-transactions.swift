@@ -68,7 +68,7 @@ extension Publisher {
             held = HeldPublishes()
             done()
         }
-        guard shares.count < 2 else { return commit(isOne: broker.bug == .settlesBeforeStored) }
+        guard shares.count < 2 else { return commit(isOne: broker.planted(.settlesBeforeStored)) }
         guard !held.publishes.isEmpty, !settlements.isEmpty else { return commit(isOne: true) }
         // So it is with one that may refuse, which this node may not have heard yet.
         broker.confirmMetadata { [self, channel] isKnown in

@@ -7,7 +7,7 @@ extension Publisher {
     /// Whether somebody relies on hearing where the message went that is complete, and this node may not know.
     func mustConfirmNowhere(_ age: MetadataAge?) -> Bool {
         (mode != .unconfirmed || publish.mandatory) && !broker.certainty.covers(age ?? broker.metadataAge)
-            && broker.bug != .trustsOwnMetadata
+            && !broker.planted(.trustsOwnMetadata)
     }
 
     /// Routes the message again, by a copy of the metadata that is as new as the message.

@@ -184,7 +184,7 @@ package final class QueueSession: QueueUser {
 
     func outcome(_ outcome: Outcome, of sequence: UInt64) {
         if case .rejected = outcome {
-            if let tag = publishes.tag(of: sequence), channel.broker.bug != .forgetsRefusals {
+            if let tag = publishes.tag(of: sequence), !channel.broker.planted(.forgetsRefusals) {
                 publisher.ledger.refuse(tag)
             }
             return
@@ -201,13 +201,15 @@ package final class QueueSession: QueueUser {
     func delivered(consumer: UInt32, firstNumber: UInt64, _ history: MessageHistory, _ bodies: MessageBodies) {
         var unused = firstNumber..<firstNumber + UInt64(bodies.count)
         if let source = consumers[consumer] {
-            guard let sabotage = channel.broker.sabotage else {
-                return source.deliver(firstNumber: firstNumber, history, bodies)
-            }
-            for (number, body) in zip(unused, bodies) {
-                sabotage.deliver(body, number, history, to: source, consumer, at: self)
-            }
-            return
+            #if TEST_HOOKS
+                if let sabotage = channel.broker.sabotage {
+                    for (number, body) in zip(unused, bodies) {
+                        sabotage.deliver(body, number, history, to: source, consumer, at: self)
+                    }
+                    return
+                }
+            #endif
+            return source.deliver(firstNumber: firstNumber, history, bodies)
         }
         for body in bodies where consumer == 0 {
             guard let get = pendingGet else { break }

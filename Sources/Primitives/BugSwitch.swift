@@ -1,0 +1,37 @@
+#if TEST_HOOKS
+    /// Selects a deliberate bug, so that the simulator can prove that its checks detect it.
+    ///
+    /// A type that can host such a bug stores one of these as `planted`, and every site asks `planted(.someBug)`. The
+    /// packaged server is compiled without `TEST_HOOKS`. There the call is the constant `false` and nothing can set a
+    /// bug, so a reader of a safety rule can ignore every `planted` term.
+    @usableFromInline
+    package struct BugSwitch<Bug: Equatable & Sendable>: Sendable {
+        /// The active bug. Only the simulator sets it.
+        @usableFromInline package var activeBug: Bug?
+
+        /// Creates a switch with no active bug.
+        @inlinable package init() {}
+
+        /// Returns whether `bug` is the active bug.
+        @inlinable @inline(__always) package func callAsFunction(_ bug: Bug) -> Bool { activeBug == bug }
+    }
+#else
+    /// The packaged server's form of the switch for planted bugs: it has no state and always answers `false`.
+    @usableFromInline
+    package struct BugSwitch<Bug>: Sendable {
+        /// Creates the switch.
+        @inlinable package init() {}
+
+        /// Returns `false`.
+        @inlinable @inline(__always) package func callAsFunction(_ bug: Bug) -> Bool { false }
+    }
+
+    /// Replaces each module's enumeration of bugs, so that not even their names reach the packaged server.
+    @usableFromInline @dynamicMemberLookup
+    package struct NoBug: Sendable {
+        @inlinable init() {}
+
+        /// Accepts the name of any bug.
+        @inlinable @inline(__always) package static subscript(dynamicMember name: StaticString) -> NoBug { NoBug() }
+    }
+#endif

@@ -1,0 +1,38 @@
+#if TEST_HOOKS
+    import Primitives
+    package import QuorumQueue
+    package import Raft
+
+    /// A rule of the shard that the simulator breaks on purpose.
+    package enum ShardBug: Sendable {
+        /// Any data directory of a node is accepted as that node's member of a group.
+        case acceptsAnyStore
+        /// An auto-delete or expiring queue accepts consumers until the metadata delete it.
+        case endsLeasesUnsealed
+        /// After the loss of a majority, survivors that have not reported yet count as having empty logs.
+        case skipsSurvivorReports
+    }
+
+    extension Shard {
+        /// Activates a bug in every existing replica.
+        package func plant(_ bug: RaftBug) {
+            for group in groups { replicas[group]?.raft.planted.activeBug = bug }
+        }
+
+        /// Activates a bug in the state machine of every existing queue.
+        package func plant(_ bug: QueueBug) {
+            for group in groups { replicas[group]?.queue?.machine.planted.activeBug = bug }
+        }
+
+        /// Activates a bug in the shard itself.
+        package func plant(_ bug: ShardBug) {
+            planted.activeBug = bug
+            guard bug == .skipsSurvivorReports else { return }
+            for peer in peerNodes { survivors.logEnds[peer] = [:] }
+        }
+    }
+#else
+    package import Primitives
+
+    package typealias ShardBug = NoBug
+#endif
