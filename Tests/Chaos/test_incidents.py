@@ -215,3 +215,27 @@ def test_a_minority(queue):
     told(queue, "minority", sentence, 1, began)
     run("Cluster/node", 2, "start")
     told(queue, "none", "The queue is empty, and nothing comes in", 1)
+
+
+def test_a_second_outage_has_its_own_start(alone, queue):
+    """A node that returns without a restart leaves no mark in the history, so its earlier loss is its last mark."""
+    def marked_as_lost():
+        marks = ask("warren/marks?age=60", 1)
+        return {mark["node"].split("@")[0] for mark in marks if mark["text"].endswith("is given up")}
+
+    first = time.time()
+    for node in (2, 3):
+        run("Cluster/node", node, "pause")
+    try:
+        wait_for(lambda: marked_as_lost() == {"warren-2", "warren-3"}, what="the marks of the first outage")
+        # Marks have whole seconds.
+        wait_for(lambda: time.time() > first + 4)
+    finally:
+        for node in (2, 3):
+            run("Cluster/node", node, "resume")
+    wait_for(lambda: run("Cluster/status", check=False).returncode == 0, what="a healthy cluster")
+    second = time.time()
+    for node in (2, 3):
+        run("Cluster/node", node, "kill")
+    said = wait_for(lambda: (why := ask(f"queues/%2F/{queue}/why", 1))["cause"] == "minority" and why)
+    assert said["since"] / 1000 >= int(second) - 1

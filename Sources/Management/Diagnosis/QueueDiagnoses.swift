@@ -43,7 +43,8 @@ struct QueueDiagnoses {
                 (broker.loop?.resources(of: node)?.alarms.resources ?? []).map { (node: node, resource: $0.rawValue) }
             }
             let now = broker.commonMilliseconds(at: .now, WallClock())
-            return (broker.topology, record.members.filter { !broker.isUp($0) }, alarms, now)
+            let down = record.members.filter { !broker.isUp($0) }.map { (node: $0, since: broker.lastLoss(of: $0)) }
+            return (broker.topology, down, alarms, now)
         }
         func since(_ kind: Mark.Kind, _ node: NodeID, _ name: String = "") -> Int? {
             let last = history.marks.last { $0.node == node && $0.name == name }
@@ -51,7 +52,8 @@ struct QueueDiagnoses {
         }
         var facts = QueueFacts(now: Int(now / 1_000))
         facts.members = record.members.count
-        facts.down = down.map { (Nodes.name(of: $0, in: topology), since(.lost, $0)) }
+        // The history learns of a loss seconds later. Until then its last mark may be that of an earlier outage.
+        facts.down = down.map { (Nodes.name(of: $0.node, in: topology), $0.since ?? since(.lost, $0.node)) }
         facts.alarms = alarms.map {
             (Nodes.name(of: $0.node, in: topology), $0.resource, since(.alarmRaised, $0.node, $0.resource))
         }
@@ -131,5 +133,13 @@ extension QueueFacts {
             deadLetterExchange = exchange
             lacksDeadLetterExchange = topology.exchange(exchange, vhost: queue.vhost) == nil
         }
+    }
+}
+
+extension NodeBroker {
+    /// When this process last lost contact with a node, in seconds since 1970. Nil if its journal does not say.
+    fileprivate func lastLoss(of node: NodeID) -> Int? {
+        let loss = replication.shard.journal.records(after: 0).last { $0.event.lostNode == node }
+        return loss.map { Int(commonMilliseconds(at: $0.at, WallClock()) / 1_000) }
     }
 }

@@ -128,12 +128,22 @@ struct Reporter: Sendable {
     }
 }
 
+extension JournalEvent {
+    /// The node that this event reports as lost. A node that was never heard, or that has restarted, is not lost.
+    var lostNode: NodeID? {
+        switch self {
+        case .nodeSuspected(_, .neverHeard), .nodeSuspected(_, .newIncarnation): nil
+        case .nodeSuspected(let node, _): node
+        default: nil
+        }
+    }
+}
+
 extension Mark {
     /// Nil for an event that gets none.
     fileprivate init?(_ event: JournalEvent, of observer: NodeID, at time: Int) {
         switch event {
-        case .nodeSuspected(_, .neverHeard), .nodeSuspected(_, .newIncarnation): return nil
-        case .nodeSuspected(let node, _): self.init(.lost, at: time, node: node)
+        case .nodeSuspected(let node, _) where event.lostNode != nil: self.init(.lost, at: time, node: node)
         case .alarmRaised(let alarm): self.init(.alarmRaised, at: time, node: observer, name: alarm.rawValue)
         case .alarmCleared(let alarm): self.init(.alarmCleared, at: time, node: observer, name: alarm.rawValue)
         default: return nil
