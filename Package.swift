@@ -13,15 +13,21 @@ let exclusivity: [SwiftSetting] =
     ? [.unsafeFlags(["-enforce-exclusivity=unchecked"], .when(configuration: .release))] : []
 /// `Cluster/package` compiles the server without planted bugs and sabotage. Every other build has these test hooks.
 let testHooks: [SwiftSetting] = Context.environment["WARREN_NO_TEST_HOOKS"] == nil ? [.define("TEST_HOOKS")] : []
+/// `Cluster/build` makes a quick build, in which only the message path is optimized.
+let isQuickBuild = Context.environment["WARREN_QUICK_BUILD"] != nil
 let settings: [SwiftSetting] =
-    strictness + instrumentation + exclusivity + testHooks + [
+    strictness + instrumentation + exclusivity + testHooks + (isQuickBuild ? [.define("QUICK_BUILD")] : []) + [
         .enableUpcomingFeature("ExistentialAny"),
         .enableUpcomingFeature("InternalImportsByDefault"),
         .enableUpcomingFeature("MemberImportVisibility"),
     ]
-/// How tests are compiled: optimizing them takes longer than it saves, except where models run for millions of steps.
-let quickly: [SwiftSetting] = [.unsafeFlags(["-Onone"], .when(configuration: .release))]
+
 let optimized: [SwiftSetting] = []
+/// The default for tests: optimizing them takes longer than it saves, except where models run for millions of steps.
+let unoptimized: [SwiftSetting] = [.unsafeFlags(["-Onone"], .when(configuration: .release))]
+/// For modules that no message passes through. Their `assert`s stay disabled, as in any release build.
+let offMessagePath: [SwiftSetting] =
+    isQuickBuild ? [.unsafeFlags(["-Onone", "-assert-config", "Release", "-no-emit-module-separately-wmo"])] : []
 
 let logging: Target.Dependency = .product(name: "Logging", package: "swift-log")
 let nioCore: Target.Dependency = .product(name: "NIOCore", package: "swift-nio")
@@ -39,20 +45,24 @@ let lifecycle: Target.Dependency = .product(name: "ServiceLifecycle", package: "
 let signals: Target.Dependency = .product(name: "UnixSignals", package: "swift-service-lifecycle")
 
 func module(
-    _ name: String, _ dependencies: [Target.Dependency], exclude: [String] = [], resources: [Resource] = []
+    _ name: String, _ dependencies: [Target.Dependency], exclude: [String] = [], _ compiled: [SwiftSetting] = optimized
 ) -> Target {
-    .target(name: name, dependencies: dependencies, exclude: exclude, resources: resources, swiftSettings: settings)
+    .target(name: name, dependencies: dependencies, exclude: exclude, swiftSettings: settings + compiled)
 }
 
 func tests(
-    _ name: String, _ dependencies: [Target.Dependency], exclude: [String] = [], _ compiled: [SwiftSetting] = quickly
+    _ name: String, _ dependencies: [Target.Dependency], exclude: [String] = [],
+    _ compiled: [SwiftSetting] = unoptimized
 ) -> Target {
     .testTarget(name: name, dependencies: dependencies, exclude: exclude, swiftSettings: settings + compiled)
 }
 
 let package = Package(
     name: "warren",
-    products: [.library(name: "AMQPClient", targets: ["AMQPClient", "AMQP", "Primitives"])],
+    products: [
+        .library(name: "AMQPClient", targets: ["AMQPClient", "AMQP", "Primitives"]),
+        .executable(name: "warren-simulator", targets: ["Simulator"]),
+    ],
     dependencies: [
         .package(url: "https://github.com/apple/swift-nio", from: "2.101.2"),
         .package(url: "https://github.com/apple/swift-nio-ssl", from: "2.37.0"),
@@ -87,12 +97,6 @@ let package = Package(
             ]),
 
         module(
-            "Simulation",
-            [
-                "AMQP", "AMQPServer", "Gateway", "LogStore", "PeerLink", "Primitives", "QueueClient", "QuorumQueue",
-                "Raft", "Replication", "Topology", logging,
-            ]),
-        module(
             "Gateway",
             [
                 "AMQP", "CRelease", "LogStore", "PeerLink", "Primitives", "QueueClient", "QuorumQueue", "Replication",
@@ -101,27 +105,43 @@ let package = Package(
         module("AMQPServer", ["AMQP", "Gateway", "Primitives", "QueueClient", "QuorumQueue", "Topology", logging]),
         module("AMQPClient", ["AMQP", "Primitives", nioCore, nioPosix, nioSSL]),
         module("Bench", ["AMQP", "AMQPClient", "Primitives", nioCore, nioPosix, histogram]),
-        module("Settings", ["Gateway", "PeerLink", "Primitives", "QuorumQueue", "Replication", "Topology"]),
+        module("FaultProbes", ["AMQP", "AMQPClient", "Bench", "Primitives", nioCore, nioPosix], offMessagePath),
+        module(
+            "Settings", ["Gateway", "PeerLink", "Primitives", "QuorumQueue", "Replication", "Topology"], offMessagePath),
         module("History", ["Primitives"]),
-        module("ManagementFormat", ["Primitives"]),
+        module("ManagementFormat", ["Primitives"], offMessagePath),
         module(
             "ManagementClient",
-            ["CPlatform", "ManagementFormat", "Primitives", "Topology", nioCore, nioHTTP1, nioPosix, nioSSL]),
-        module("ConsoleFiles", [], resources: [.embedInCode("Files")]),
+            ["CPlatform", "ManagementFormat", "Primitives", "Topology", nioCore, nioHTTP1, nioPosix, nioSSL],
+            offMessagePath),
+        .target(name: "CConsoleFiles", exclude: ["CConsoleFiles.docc", "Files"]),
         module(
             "Management",
             [
-                "AMQP", "CHeap", "ConsoleFiles", "CPlatform", "Gateway", "History", "LogStore", "ManagementFormat",
+                "AMQP", "CHeap", "CConsoleFiles", "CPlatform", "Gateway", "History", "LogStore", "ManagementFormat",
                 "PeerLink", "Primitives", "QuorumQueue", "Replication", "Topology", hummingbird, hummingbirdCore,
                 nioCore, nioHTTP1, nioPosix, nioSSL, logging,
-            ]),
+            ], offMessagePath),
+        module("SimulatorArguments", ["Primitives", argumentParser], offMessagePath),
         .executableTarget(
             name: "warren",
             dependencies: [
-                "AMQPClient", "AMQPServer", "Bench", "CPlatform", "Gateway", "LogStore", "Management",
+                "AMQPClient", "AMQPServer", "Bench", "CPlatform", "FaultProbes", "Gateway", "LogStore", "Management",
                 "ManagementClient", "ManagementFormat", "PeerLink", "Primitives", "QuorumQueue", "Replication",
-                "Settings", "Simulation", "Topology", argumentParser, nioCore, nioPosix, logging, lifecycle, signals,
-            ], swiftSettings: settings),
+                "Settings", "SimulatorArguments", "Topology", argumentParser, nioCore, nioPosix, logging, lifecycle,
+                signals,
+            ], swiftSettings: settings + offMessagePath),
+
+        module(
+            "Simulation",
+            [
+                "AMQP", "AMQPServer", "Gateway", "LogStore", "PeerLink", "Primitives", "QueueClient", "QuorumQueue",
+                "Raft", "Replication", "Topology", logging,
+            ]),
+        .executableTarget(
+            name: "Simulator",
+            dependencies: ["Gateway", "Primitives", "Simulation", "SimulatorArguments", argumentParser],
+            swiftSettings: settings + offMessagePath),
 
         .target(
             name: "FuzzTargets",
@@ -144,7 +164,7 @@ let package = Package(
 
         tests("AMQPTests", ["AMQP", "Primitives"]),
         tests("AMQPClientTests", ["AMQPClient", "AMQP", "Primitives", nioCore, nioPosix, nioEmbedded]),
-        tests("BenchTests", ["AMQPClient", "Bench", "Primitives"]),
+        tests("BenchTests", ["AMQPClient", "Bench", "FaultProbes", "Primitives"]),
         tests(
             "BrokerTests",
             [
@@ -172,7 +192,7 @@ let package = Package(
                 "LogStore", "PeerLink", "Primitives", "QueueClient", "QuorumQueue", "Raft", "Replication", "Topology",
                 nioCore, nioPosix, logging,
             ]),
-        tests("SimulationTests", ["Simulation", "Primitives"], optimized),
+        tests("SimulationTests", ["Simulation", "SimulatorArguments", "Primitives"]),
         tests("TidyTests", []),
         tests("TopologyTests", ["Topology", "Primitives"]),
     ],
@@ -184,4 +204,19 @@ if let fuzzer {
         .executableTarget(
             name: "fuzz", dependencies: ["FuzzTargets"], path: "Tests/FuzzDriver", swiftSettings: settings,
             linkerSettings: [.unsafeFlags([fuzzer]), .linkedLibrary("stdc++"), .linkedLibrary("m")]))
+}
+
+// `swift test` builds every target of a package. `Tests/unit` names one test target, and all that it does not need is
+// left out.
+if let only = Context.environment["WARREN_TEST_TARGET"] {
+    var needed: Set<String> = []
+    var pending = [only]
+    while let name = pending.popLast() {
+        guard needed.insert(name).inserted, let target = package.targets.first(where: { $0.name == name }) else {
+            continue
+        }
+        for case .byNameItem(let dependency, _) in target.dependencies { pending.append(dependency) }
+    }
+    package.targets.removeAll { !needed.contains($0.name) }
+    package.products = []
 }

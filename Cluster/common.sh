@@ -152,8 +152,21 @@ warren_binary() {
     echo "$ROOT/.build/release/warren"
 }
 
-# Builds the executable unless one was given or nothing has changed since. The build's output goes to stderr.
+# is_up_to_date EXECUTABLE: it exists, and no source has changed since it was built. A change that does not concern it
+# leaves it untouched, so the start of the last build is recorded in EXECUTABLE.checked.
+is_up_to_date() {
+    local newer=(-newer "$1")
+    [ -x "$1" ] || return 1
+    [ ! -e "$1.checked" ] || newer+=(-newer "$1.checked")
+    [ -z "$(find "$ROOT/Package.swift" "$ROOT/Sources" -name '*.docc' -prune -o "${newer[@]}" -print -quit)" ]
+}
+
+# Builds the executable unless one was given or nothing has changed since.
 build_warren() {
+    [ -n "${WARREN_BINARY:-}" ] || is_up_to_date "$ROOT/.build/release/warren" || "$ROOT/Cluster/build"
+}
+
+warren() {
     [ -z "${WARREN_BINARY:-}" ] || return 0
     local binary=$ROOT/.build/release/warren
     if [ -x "$binary" ] && [ -z "$(find "$ROOT/Package.swift" "$ROOT/Sources" -newer "$binary" -print -quit)" ]; then

@@ -10,7 +10,7 @@ FROM debian:bookworm-slim
 RUN groupadd --system --gid 999 warren \
     && useradd --system --uid 999 --gid warren --home-dir /var/lib/warren --shell /usr/sbin/nologin warren \
     && install -d -o warren -g warren -m 0750 /var/lib/warren
-COPY --from=build /warren/warren /usr/local/bin/warren
+COPY --from=build /warren/warren /warren/warren-simulator /usr/local/bin/
 COPY Cluster/packaging/container.conf /etc/warren/warren.conf
 USER 999:999
 VOLUME /var/lib/warren

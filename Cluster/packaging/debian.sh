@@ -36,6 +36,7 @@ make_debian_package() {
     local maintainer="${DEBFULLNAME:-Warren} <${DEBEMAIL:-warren@localhost}>"
     mkdir -p "$root/DEBIAN" "$root/etc/warren/conf.d"
     install -D -m 755 "$1" "$root/usr/bin/warren"
+    [ ! -e "$contents/simulator" ] || install -m 755 "$contents/simulator" "$root/usr/bin/warren-simulator"
     put etc/warren/warren.conf <"$PACKAGING/warren.conf"
     put etc/logrotate.d/warren <"$PACKAGING/debian/logrotate"
     sed '1{/^#/d}; s|/usr/local/bin/|/usr/bin/|' "$PACKAGING/warren.service" | put usr/lib/systemd/system/warren.service
@@ -44,6 +45,7 @@ make_debian_package() {
     printf 'warren (%s) stable; urgency=medium\n\n  * Release %s.\n\n -- %s  %s\n' \
         "$version" "$release" "$maintainer" "$(date -R)" | gzip -9n | put usr/share/doc/warren/changelog.gz
     manual "$1" | gzip -9n | put usr/share/man/man1/warren.1.gz
+    [ ! -e "$contents/simulator" ] || ln -s warren.1.gz "$root/usr/share/man/man1/warren-simulator.1.gz"
     "$1" --generate-completion-script bash | sed '1{/^#!/d}' | put usr/share/bash-completion/completions/warren
     "$1" --generate-completion-script zsh | put usr/share/zsh/vendor-completions/_warren
     "$1" --generate-completion-script fish | put usr/share/fish/vendor_completions.d/warren.fish

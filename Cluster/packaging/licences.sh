@@ -30,7 +30,7 @@ licences() {
         [ -n "${holders[$sum]:-}" ] || texts+=("$sum:$file")
         holders[$sum]+="${holders[$sum]:+, }$name"
     done < <(licence_files "$sources" | tr '\n' '\0' | xargs -0r sha256sum)
-    echo "Warren's executable contains these works, under the licences that follow their names."
+    echo "Warren's executables contain these works, under the licences that follow their names."
     for text in "${texts[@]}"; do
         printf '\n%s\n' "$(printf '=%.0s' {1..80})"
         fold -s -w 80 <<<"${holders[${text%%:*}]}"

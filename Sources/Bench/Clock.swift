@@ -1,5 +1,5 @@
-import NIOCore
-import Primitives
+package import NIOCore
+package import Primitives
 
 #if canImport(Musl)
     import Musl
@@ -9,12 +9,12 @@ import Primitives
 
 extension Instant {
     /// The monotonic clock, the same one the event loops go by.
-    static func now() -> Instant { Instant(nanoseconds: NIODeadline.now().uptimeNanoseconds) }
+    package static func now() -> Instant { Instant(nanoseconds: NIODeadline.now().uptimeNanoseconds) }
 }
 
 extension WallClock {
     /// Reads the system's clocks.
-    init() {
+    package init() {
         self.init(
             monotonic: Instant.now,
             nanoseconds: {
@@ -29,7 +29,7 @@ extension WallClock {
 /// milliseconds: whatever is measured takes its time where it happens.
 ///
 /// - Throws: `CancellationError`.
-func wait(
+package func wait(
     on eventLoop: any EventLoop, seconds: Double, until condition: @escaping @Sendable () -> Bool
 ) async throws -> Bool {
     let deadline = Instant.now() + Interval(inSeconds: seconds)
@@ -41,6 +41,6 @@ func wait(
 }
 
 /// - Throws: `CancellationError`.
-func pause(seconds: Double) async throws {
+package func pause(seconds: Double) async throws {
     try await Task.sleep(nanoseconds: Interval(inSeconds: seconds).nanoseconds)
 }

@@ -84,7 +84,7 @@ package struct ComparisonReport: Sendable {
             for broker in row.reports.indices {
                 let cells = figures.map { figure in row.median(figure, of: broker)?.fixed(figure.digits) ?? "–" }
                 lines.append(
-                    "| \(row.scenario.title) | \(row.reports[broker].last?.server ?? "") | "
+                    "| \(row.scenario.title) | \(row.reports[broker].last?.server.text ?? "") | "
                         + cells.joined(separator: " | ") + " |")
             }
             guard row.reports.count == 2 else { continue }
@@ -120,7 +120,7 @@ package struct ComparisonReport: Sendable {
             (figure.name, row.median(figure, of: index).map { JSONValue.number($0) } ?? .null)
         }
         return [
-            ("server", .string(row.reports[index].last?.server ?? "")), ("medians", .object(medians)),
+            ("server", .string(row.reports[index].last?.server.name ?? "")), ("medians", .object(medians)),
             ("runs", .array(row.reports[index].map(\.document))),
         ]
     }
@@ -140,7 +140,7 @@ package struct ComparisonReport: Sendable {
             shapes += SVG.text(row.scenario.title, x: left - 10, y: y + 15, size: 12, anchor: "end")
             for broker in row.reports.indices {
                 let rate = row.median(figure, of: broker) ?? 0
-                let server = row.reports[broker].last?.server ?? ""
+                let server = row.reports[broker].last?.server.text ?? ""
                 let length = max(1, Int(rate * Double(width - left - 190) / max(most, 1)))
                 shapes += SVG.rectangle(
                     x: left, y: y, width: length, height: step - 4, fill: broker == 0 ? "#d9722e" : "#7a8ca3",

@@ -11,7 +11,7 @@ package struct GapMeter: Hashable, Sendable {
 
         package init() {}
 
-        init(length: Interval, began: Instant) {
+        package init(length: Interval, began: Instant) {
             self.length = length
             self.began = began
         }

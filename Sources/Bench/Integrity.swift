@@ -63,7 +63,7 @@ package struct Integrity: Hashable, Sendable {
         return sum
     }
 
-    var json: JSONValue {
+    package var json: JSONValue {
         [
             ("sent", .integer(sent)), ("resent", .integer(resent)), ("confirmed", .integer(confirmed)),
             ("unconfirmed", .integer(unconfirmed)), ("deliveries", .integer(deliveries)), ("lost", .integer(lost)),

@@ -50,14 +50,14 @@ package struct LatencySummary: Hashable, Sendable {
     package init() {}
 
     /// One line.
-    var text: String {
+    package var text: String {
         """
         p50 \(p50.text)  p90 \(p90.text)  p99 \(p99.text)  p99.9 \(p999.text)  max \(maximum.text) ms  \
         (n \(count), mean \(mean.text))
         """
     }
 
-    var json: JSONValue {
+    package var json: JSONValue {
         [
             ("count", .integer(count)), ("mean_ms", mean.json), ("p50_ms", p50.json), ("p90_ms", p90.json),
             ("p99_ms", p99.json), ("p999_ms", p999.json), ("max_ms", maximum.json),
@@ -76,5 +76,5 @@ extension Interval {
 
     /// Milliseconds with as many digits as tell something.
     package var text: String { inMilliseconds.fixed(inMilliseconds < 10 ? 2 : 1) }
-    var json: JSONValue { .number(inMilliseconds) }
+    package var json: JSONValue { .number(inMilliseconds) }
 }

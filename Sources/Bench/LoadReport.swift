@@ -4,8 +4,8 @@ package import Primitives
 package struct LoadReport: Sendable {
     /// What was asked for.
     package let options: LoadOptions
-    /// Product and version of the broker, as it gives them.
-    package var server = ""
+    /// The broker's product, version and kind of build.
+    package var server = ServerIdentity()
     /// The measured time.
     package var measured = Interval.zero
     /// Published per second of it.
@@ -62,7 +62,8 @@ package struct LoadReport: Sendable {
     /// A few lines.
     package var text: String {
         var lines: [String] = []
-        lines.append(options.summary + (server.isEmpty ? "" : ", \(server)"))
+        lines.append(options.summary + (server.name.isEmpty ? "" : ", \(server.text)"))
+        if BuildKind.current != .full { lines.append("the load generator is a \(BuildKind.current) build") }
         if let declareMilliseconds {
             var line = "declared in \(declareMilliseconds.fixed(2)) ms each"
             if let residentBytesPerQueue {
@@ -99,7 +100,9 @@ package struct LoadReport: Sendable {
     var document: JSONValue {
         func optional(_ value: Double?) -> JSONValue { value.map { .number($0) } ?? .null }
         return [
-            ("label", .string(options.label)), ("ok", .bool(isClean)), ("server", .string(server)),
+            ("label", .string(options.label)), ("ok", .bool(isClean)), ("server", .string(server.name)),
+            ("server_build", server.build.map { .string($0) } ?? .null),
+            ("client_build", .string(BuildKind.current.rawValue)),
             (
                 "scenario",
                 [

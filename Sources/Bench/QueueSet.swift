@@ -1,27 +1,36 @@
-import AMQP
-import AMQPClient
-import NIOCore
+package import AMQP
+package import AMQPClient
+package import NIOCore
 import Primitives
 
 /// Queues that a run declares, spread over the nodes by where they are declared, and deletes.
-struct QueueSet: Sendable {
-    var names: [String]
+package struct QueueSet: Sendable {
+    package var names: [String]
     let addresses: [ClientSettings]
     /// Empty for none.
-    var type = "quorum"
+    let type: String
     /// Of some of them, by name.
-    var arguments: [String: FieldTable] = [:]
+    package var arguments: [String: FieldTable]
 
-    /// Declares all of them, at all addresses at a time; what the server says of itself comes back.
+    package init(
+        names: [String], addresses: [ClientSettings], type: String = "quorum", arguments: [String: FieldTable] = [:]
+    ) {
+        self.names = names
+        self.addresses = addresses
+        self.type = type
+        self.arguments = arguments
+    }
+
+    /// Declares the queues through all addresses concurrently, and returns the identity of one of the servers.
     ///
     /// - Throws: `setupFailed`, `CancellationError`.
-    func declare(on eventLoop: any EventLoop) async throws -> String {
-        try await withThrowingTaskGroup(of: String.self) { tasks in
+    package func declare(on eventLoop: any EventLoop) async throws -> ServerIdentity {
+        try await withThrowingTaskGroup(of: ServerIdentity.self) { tasks in
             for index in addresses.indices where index < names.count {
                 tasks.addTask { try await declare(share: index, on: eventLoop) }
             }
-            var server = ""
-            while let name = try await tasks.next() { server = name }
+            var server = ServerIdentity()
+            while let identity = try await tasks.next() { server = identity }
             return server
         }
     }
@@ -29,13 +38,13 @@ struct QueueSet: Sendable {
     /// Declares them one after the other at the first address.
     ///
     /// - Throws: `setupFailed`, `CancellationError`.
-    func declareOneByOne(on eventLoop: any EventLoop) async throws -> String {
+    func declareOneByOne(on eventLoop: any EventLoop) async throws -> ServerIdentity {
         try await QueueSet(names: names, addresses: [addresses[0]], type: type, arguments: arguments).declare(
             share: 0, on: eventLoop)
     }
 
     /// Declares each of them whose turn it is at one address.
-    private func declare(share index: Int, on eventLoop: any EventLoop) async throws -> String {
+    private func declare(share index: Int, on eventLoop: any EventLoop) async throws -> ServerIdentity {
         let common: FieldTable = type.isEmpty ? [:] : ["x-queue-type": .string(type)]
         do {
             let connection = try await AMQPConnection.connect(
@@ -46,7 +55,7 @@ struct QueueSet: Sendable {
                 let own = arguments[names[position]]?.fields ?? []
                 try await channel.declareQueue(names[position], arguments: FieldTable(common.fields + own))
             }
-            let server = await connection.onLoop { serverName($0.serverProperties) }
+            let server = await connection.onLoop { ServerIdentity($0.serverProperties) }
             await connection.close()
             return server
         } catch let error as ClientError {
@@ -57,7 +66,7 @@ struct QueueSet: Sendable {
     /// Messages in all of them together that nobody holds.
     ///
     /// - Throws: `setupFailed`.
-    func messageCount(on eventLoop: any EventLoop) async throws(BenchError) -> UInt64 {
+    package func messageCount(on eventLoop: any EventLoop) async throws(BenchError) -> UInt64 {
         do throws(ClientError) {
             let connection = try await AMQPConnection.connect(addresses[0].named("count"), on: eventLoop)
             let channel = try await connection.openChannel()
@@ -71,7 +80,7 @@ struct QueueSet: Sendable {
     }
 
     /// Deletes them at the first node that does it; those that do not exist are no obstacle.
-    func delete(on eventLoop: any EventLoop) async {
+    package func delete(on eventLoop: any EventLoop) async {
         var rest = names[...]
         for address in addresses where !rest.isEmpty {
             guard
@@ -83,9 +92,4 @@ struct QueueSet: Sendable {
             await connection.close()
         }
     }
-}
-
-/// Product and version, as the server gives them.
-private func serverName(_ properties: FieldTable) -> String {
-    [properties["product"]?.text, properties["version"]?.text].compactMap(\.self).joined(separator: " ")
 }

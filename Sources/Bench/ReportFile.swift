@@ -18,7 +18,7 @@ package enum ReportFile {
     }
 
     /// The file's text, or nil when it cannot be read. For small files of /proc.
-    static func read(_ path: String) -> String? {
+    package static func read(_ path: String) -> String? {
         guard let file = fopen(path, "re") else { return nil }
         defer { fclose(file) }
         var bytes = [UInt8](repeating: 0, count: 8192)
@@ -26,3 +26,6 @@ package enum ReportFile {
         return String(decoding: bytes[..<count], as: UTF8.self)
     }
 }
+
+/// Returns the description of an errno.
+package func errorText(_ code: Int32) -> String { strerror(code).map { String(cString: $0) } ?? "error \(code)" }

@@ -23,12 +23,12 @@ static void close_with_program(void) {
     }
 }
 
-int warren_restart(char *const *arguments) {
+int warren_execute(const char *program, char *const *arguments) {
     close_with_program();
-    // What is blocked now would stay so in the new program.
+    // The new program would inherit this thread's blocked signals.
     sigset_t none;
     sigemptyset(&none);
     pthread_sigmask(SIG_SETMASK, &none, NULL);
-    execv("/proc/self/exe", arguments);
+    execv(program, arguments);
     return errno;
 }

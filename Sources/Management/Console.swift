@@ -1,26 +1,40 @@
-import ConsoleFiles
+import CConsoleFiles
 import Hummingbird
 import NIOCore
 
-/// The web console at `/`: one page, whose files are part of the program. It works with what the API tells.
+/// Serves the web console at `/`: a single page whose files are embedded in the executable and which uses the HTTP API.
 struct Console {
+    private static let page = "index.html"
+
+    private static let files: [String: ByteBuffer] = {
+        var files: [String: ByteBuffer] = [:]
+        var index: UInt32 = 0
+        while let file = warren_console_file_at(index)?.pointee {
+            let bytes = UnsafeRawBufferPointer(start: file.bytes, count: Int(file.size))
+            files[String(cString: file.name)] = ByteBuffer(bytes: bytes)
+            index += 1
+        }
+        return files
+    }()
+
     func addRoutes(to router: Router<ManagementContext>) {
-        router.get("/") { _, _ in Console.answer(ConsoleFiles.page, type: "text/html") }
+        router.get("/") { _, _ in try Console.answer(Console.page, type: "text/html") }
         router.get("console/:file") { _, context in
             let name = try context.part("file")
-            guard let file = ConsoleFiles.parts[name] else { throw HTTPError(.notFound) }
-            return Console.answer(file, type: name.hasSuffix(".css") ? "text/css" : "text/javascript")
+            guard name != Console.page else { throw HTTPError(.notFound) }
+            return try Console.answer(name, type: name.hasSuffix(".css") ? "text/css" : "text/javascript")
         }
     }
 
-    private static func answer(_ content: [UInt8], type: String) -> Response {
-        Response(
+    private static func answer(_ name: String, type: String) throws -> Response {
+        guard let content = files[name] else { throw HTTPError(.notFound) }
+        return Response(
             status: .ok,
             headers: [
                 .contentType: type + "; charset=utf-8",
-                // After an upgrade nobody works with the files of the older release.
+                // A browser must not keep using the previous release's files after an upgrade.
                 .cacheControl: "no-cache",
                 .contentSecurityPolicy: "default-src 'self'; img-src data:; frame-ancestors 'none'; base-uri 'none'",
-            ], body: .init(byteBuffer: ByteBuffer(bytes: content)))
+            ], body: .init(byteBuffer: content))
     }
 }

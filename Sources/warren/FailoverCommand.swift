@@ -1,5 +1,6 @@
 import ArgumentParser
-package import Bench
+import Bench
+package import FaultProbes
 import Foundation
 import ManagementClient
 import Primitives

@@ -23,7 +23,7 @@ enum NodeEnd: Sendable {
             var arguments: [UnsafeMutablePointer<CChar>?] = CommandLine.arguments.map { strdup($0) }
             arguments.append(nil)
             LogThread.finishAll()
-            let error = warren_restart(&arguments)
+            let error = warren_execute("/proc/self/exe", &arguments)
             logger.critical("the node cannot be started anew: \(String(cString: warren_error_text(error)))")
         }
         LogThread.finishAll()

@@ -26,6 +26,7 @@ struct Server: Service {
     init(_ configuration: ServerConfiguration, logger: Logger) {
         var configuration = configuration
         configuration.resolveLimits(memory: SystemMemory.available(readText) ?? Server.unknownMemory)
+        configuration.broker.build = .current
         managementLimit = configuration.fitDescriptors(logger: logger)
         self.configuration = configuration
         self.logger = logger

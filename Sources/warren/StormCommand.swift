@@ -1,6 +1,7 @@
 import AMQPClient
 import ArgumentParser
 import Bench
+import FaultProbes
 import Foundation
 import ManagementClient
 import ManagementFormat

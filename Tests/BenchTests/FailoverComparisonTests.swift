@@ -1,5 +1,6 @@
 import AMQPClient
 import Bench
+import FaultProbes
 import Foundation
 import Primitives
 import Testing

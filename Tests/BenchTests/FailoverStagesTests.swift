@@ -1,4 +1,5 @@
 import Bench
+import FaultProbes
 import Primitives
 import Testing
 

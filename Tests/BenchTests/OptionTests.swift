@@ -1,5 +1,6 @@
 import AMQPClient
 import Bench
+import FaultProbes
 import Testing
 
 @Suite struct OptionTests {

@@ -1,5 +1,6 @@
 import AMQPClient
 import Bench
+import FaultProbes
 import Primitives
 import Testing
 
@@ -119,12 +120,25 @@ import Testing
         #expect(long.bins().counts.count <= 20)
     }
 
+    @Test func reportsNameTheServersKindOfBuild() {
+        var report = LoadReport(options: LoadOptions(addresses: [ClientSettings(host: "a")]))
+        report.server = ServerIdentity(name: "Warren 4.3.0", build: "quick")
+        #expect(report.text.contains("Warren 4.3.0 (quick build)"))
+        #expect(report.json.contains(#""server":"Warren 4.3.0","server_build":"quick""#))
+        let row = ComparisonRow(scenario: LoadScenario(report.options), reports: [[report]])
+        #expect(ComparisonReport(rows: [row]).text.contains("| Warren 4.3.0 (quick build) |"))
+
+        report.server = ServerIdentity(name: "RabbitMQ 4.3.6")
+        #expect(report.text.contains("RabbitMQ 4.3.6\n"))
+        #expect(report.json.contains(#""server_build":null"#))
+    }
+
     @Test func comparisonsTellMediansAndRatios() {
         let options = LoadOptions(addresses: [ClientSettings(host: "a")])
         func runs(_ server: String, _ rates: Double...) -> [LoadReport] {
             rates.map {
                 var report = LoadReport(options: options)
-                report.server = server
+                report.server = ServerIdentity(name: server)
                 report.confirmRate = $0
                 return report
             }

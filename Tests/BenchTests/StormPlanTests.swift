@@ -1,5 +1,6 @@
 import AMQPClient
 import Bench
+import FaultProbes
 import Primitives
 import Testing
 

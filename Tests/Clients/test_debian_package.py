@@ -102,7 +102,7 @@ def packages(tmp_path_factory):
     (place / "release").write_bytes(b"99.0".ljust(64, b"\0"))
     done = run("objcopy", "--update-section", f".warren.release={place}/release", tree / "usr/bin/warren")
     assert done.returncode == 0, done.stderr
-    assert run("dpkg-deb", "--build", tree, second, env=quick).returncode == 0
+    assert run("dpkg-deb", "-Znone", "--build", tree, second).returncode == 0
     return first, second
 
 
@@ -115,7 +115,8 @@ def test_the_package_says_what_it_has_and_needs(packages):
     assert re.search(r"\blibc6 \(>= 2\.\d+\)", field("Depends"))
     listing = run("dpkg-deb", "--contents", packages[0]).stdout
     for path in [
-            "usr/bin/warren", "usr/lib/systemd/system/warren.service", "usr/share/man/man1/warren.1.gz",
+            "usr/bin/warren", "usr/bin/warren-simulator", "usr/lib/systemd/system/warren.service",
+            "usr/share/man/man1/warren.1.gz",
             "usr/share/doc/warren/copyright", "usr/share/bash-completion/completions/warren",
             "usr/share/zsh/vendor-completions/_warren", "usr/share/fish/vendor_completions.d/warren.fish"]:
         assert re.search(rf"^-r\S+ root/root +[1-9]\d+ .* \./{re.escape(path)}$", listing, re.MULTILINE), path
@@ -127,6 +128,7 @@ def test_messages_outlive_upgrade_removal_and_purge(packages, machine):
     assert machine.asked() == ["start"]
     assert machine.run("stat", "-c", "%U:%G %a", "/etc/warren", "/var/lib/warren", "/var/log/warren").splitlines() == [
         "root:warren 750", "warren:warren 750", "warren:warren 750"]
+    assert machine.run("warren", "simulate", "--seed", "1", "--for", "1s").startswith("seed 1 ok")
 
     start = re.search(r"^ExecStart=(.*)", machine.run("cat", "/usr/lib/systemd/system/warren.service"), re.MULTILINE)
     ports = [free_port() for _ in range(3)]

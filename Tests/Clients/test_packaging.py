@@ -38,12 +38,15 @@ def test_the_archive_has_what_a_machine_needs(tmp_path):
     assert done.stdout.strip() == str(archive)
     with tarfile.open(archive) as contents:
         assert sorted(contents.getnames()) == [
-            "warren", "warren/LICENCES", "warren/warren", "warren/warren.conf", "warren/warren.service",
-            "warren/warren.sysusers"]
+            "warren", "warren/LICENCES", "warren/warren", "warren/warren-simulator", "warren/warren.conf",
+            "warren/warren.service", "warren/warren.sysusers"]
         contents.extractall(tmp_path)
     assert "the Swift runtime" in " ".join((tmp_path / "warren/LICENCES").read_text().split())
     done = run(tmp_path / "warren/warren", "config", "check", "--config", tmp_path / "warren/warren.conf")
     assert (done.returncode, done.stderr) == (0, "")
+    done = run(tmp_path / "warren/warren", "simulate", "--seed", "1", "--for", "1s")
+    assert (done.returncode, done.stderr) == (0, "")
+    assert done.stdout.startswith("seed 1 ok")
 
 
 def test_systemd_understands_the_unit(tmp_path):

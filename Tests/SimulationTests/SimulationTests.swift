@@ -1,5 +1,6 @@
 import Primitives
 import Simulation
+import SimulatorArguments
 import Testing
 
 @Suite struct SimulationTests {
@@ -58,15 +59,17 @@ import Testing
         Issue.record("120 seeds have not reached \(points.filter { coverage[$0] == 0 })")
     }
 
-    /// The bugs that a few short seeds find; `Tests/run simulation` gives all of them longer ones.
-    @Test(arguments: [
-        PlantedBug.voteNotPersisted, .ackBeforeFsync, .unwrittenEntryCounts, .blindVote, .matchingEntriesTruncated,
-        .unverifiedCommit, .termNotPersisted, .dictionaryOrder, .earlyPromotion, .requestRepeated,
-    ])
-    func aPlantedBugIsCaught(bug: PlantedBug) {
-        let caught = (1...120 as ClosedRange<UInt64>).first { seed in
-            Simulation(SimulationOptions(seed: seed, duration: .seconds(20), plant: bug)).run().failure != nil
+    /// `Tests/run simulation` has every planted bug caught; this checks what counts as a catch.
+    @Test func aPlantedBugIsCaughtOnlyByItsOwnInvariant() throws {
+        let failures = (1...120 as ClosedRange<UInt64>).lazy.compactMap { seed in
+            Simulation(SimulationOptions(seed: seed, duration: .seconds(20), plant: .ackBeforeFsync)).run().failure
         }
-        #expect(caught != nil)
+        let failure = try #require(failures.first(where: PlantedBug.ackBeforeFsync.isCaught))
+        #expect(failure.invariant == "durable ⊇ acknowledged")
+        #expect(!PlantedBug.blindVote.isCaught(by: failure))
+    }
+
+    @Test func theCommandLineOffersEveryPlantedBug() {
+        #expect(BugName.allValueStrings == PlantedBug.allCases.map(\.rawValue))
     }
 }

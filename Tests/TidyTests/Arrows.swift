@@ -4,8 +4,8 @@ enum Arrows {
     static let order = [
         "CCrypto", "CHeap", "CLZ4", "CPCRE2", "CPlatform", "CRelease", "Primitives", "AMQP", "Raft", "QuorumQueue",
         "QueueClient", "Topology", "LogStore", "PeerLink", "Replication", "Gateway", "AMQPServer", "Settings",
-        "History", "ConsoleFiles", "ManagementFormat", "Management", "ManagementClient", "Simulation", "AMQPClient",
-        "Bench", "warren",
+        "History", "CConsoleFiles", "ManagementFormat", "Management", "ManagementClient", "AMQPClient", "Bench",
+        "FaultProbes", "SimulatorArguments", "warren", "Simulation", "Simulator",
     ]
 
     /// Targets that see a broker from outside only, and what of ours they may import.
@@ -13,6 +13,7 @@ enum Arrows {
         "AMQPClient": ["Primitives", "AMQP"],
         "ManagementClient": ["CPlatform", "Primitives", "Topology", "ManagementFormat"],
         "Bench": ["Primitives", "AMQP", "AMQPClient"],
+        "FaultProbes": ["Primitives", "AMQP", "AMQPClient", "Bench"],
     ]
 
     /// No clock, no randomness, no I/O, no threads, no event loop: time and entropy come in as arguments.
@@ -37,8 +38,11 @@ enum Arrows {
         "ManagementFormat": ["Foundation"],
         "ManagementClient": ["Foundation", "NIOCore", "NIOFoundationCompat", "NIOHTTP1", "NIOPosix", "NIOSSL"],
         "Simulation": ["Logging"],
+        "SimulatorArguments": ["ArgumentParser"],
+        "Simulator": ["ArgumentParser", "Synchronization"],
         "AMQPClient": ["NIOCore", "NIOPosix", "NIOSSL"],
         "Bench": ["Histogram", "NIOCore", "NIOPosix", "Glibc", "Musl"],
+        "FaultProbes": ["NIOCore", "NIOPosix", "Glibc", "Musl"],
         "warren": [
             "ArgumentParser", "Foundation", "Logging", "NIOCore", "NIOPosix", "ServiceLifecycle", "UnixSignals",
             "Glibc",

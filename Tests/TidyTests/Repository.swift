@@ -74,10 +74,13 @@ struct Repository {
         return files.sorted { $0.path < $1.path }
     }
 
-    /// The README and all Markdown files of the targets.
+    /// The README, the manual and the Markdown files of the targets.
     func pages() throws -> [Page] {
-        let names = try FileManager.default.subpathsOfDirectory(atPath: root.appendingPathComponent("Sources").path)
-        return try (["README.md"] + names.filter { $0.hasSuffix(".md") }.sorted().map { "Sources/\($0)" }).map { path in
+        let paths = try ["docs", "Sources"].flatMap { folder in
+            try FileManager.default.subpathsOfDirectory(atPath: root.appendingPathComponent(folder).path)
+                .filter { $0.hasSuffix(".md") }.sorted().map { "\(folder)/\($0)" }
+        }
+        return try (["README.md"] + paths).map { path in
             guard let text = text(of: path) else { throw CocoaError(.fileReadUnknown) }
             return Page(path: path, text: text)
         }

@@ -67,6 +67,24 @@ import Testing
         #expect(Rules.force(file("Sources/Raft/X.swift", text)).map(\.line) == [1, 3])
     }
 
+    @Test func unconditionalTestHooks() {
+        let text = """
+            guard !planted(.votesBlindly) else { return }
+            planted.activeBug = bug
+            #if TEST_HOOKS
+                #if os(Linux)
+                    let a = Sabotage(kind)
+                #endif
+                let b = Sabotage(kind)
+            #else
+                let c = Sabotage(kind)
+            #endif
+            shard.plant(bug)
+            """
+        #expect(Rules.testHooks(file("Sources/Gateway/X.swift", text)).map(\.line) == [2, 9, 11])
+        #expect(Rules.testHooks(file("Sources/Simulation/X.swift", text)) == [])
+    }
+
     @Test func longLines() {
         let text = [119, 120, 121].map { String(repeating: "ü", count: $0) }.joined(separator: "\n")
         #expect(Rules.width(file("Sources/Raft/X.swift", text)).map(\.line) == [3])

@@ -67,6 +67,22 @@ enum Rules {
         findings(file) { code in ["try!", "as!"].first { code.contains($0) }.map { "\($0) ends the process" } }
     }
 
+    /// The packaged server is compiled without `TEST_HOOKS`, which no test build is. Outside the simulator, only code
+    /// under that condition may activate a planted bug or use sabotage; all other code asks `planted(…)`.
+    static func testHooks(_ file: SourceFile) -> [Finding] {
+        guard !["Simulation", "Simulator"].contains(file.module) else { return [] }
+        var conditions: [Bool] = []
+        return findings(file) { code in
+            let directive = code.drop { $0 == " " }
+            if directive.hasPrefix("#if") { conditions.append(directive.hasPrefix("#if TEST_HOOKS")) }
+            if directive.hasPrefix("#else"), conditions.popLast() != nil { conditions.append(false) }
+            if directive.hasPrefix("#endif") { _ = conditions.popLast() }
+            guard !conditions.contains(true) else { return nil }
+            let hook = ["activeBug", "Sabotage", "broker.sabotage", ".plant("].first { code.contains($0) }
+            return hook.map { "\($0) belongs under #if TEST_HOOKS" }
+        }
+    }
+
     static func width(_ file: SourceFile) -> [Finding] {
         guard !file.isGenerated else { return [] }
         return file.lines.enumerated().filter { $0.element.count > 120 }.map {
@@ -75,13 +91,10 @@ enum Rules {
     }
 
     static let sizeLimit = 450
-    /// Files that were larger when the limit came: each may shrink, not grow.
-    static let largerFiles: [String: Int] = [:]
 
     static func size(_ file: SourceFile) -> [Finding] {
-        let limit = largerFiles[file.path] ?? sizeLimit
-        guard !file.isGenerated, file.lines.count > limit else { return [] }
-        return [Finding(path: file.path, line: limit, reason: "\(file.lines.count) lines, at most \(limit)")]
+        guard !file.isGenerated, file.lines.count > sizeLimit else { return [] }
+        return [Finding(path: file.path, line: sizeLimit, reason: "\(file.lines.count) lines, at most \(sizeLimit)")]
     }
 
     /// Written in two parts, so that this file passes its own rule.

@@ -22,17 +22,10 @@ import Testing
     @Test func pureCodeHasNoClockAndNoChance() throws { try check(["Sources"], Rules.purity) }
     @Test func theGatewaySpeaksNoProtocol() throws { try check(["Sources"], Rules.neutrality) }
     @Test func nothingIsForced() throws { try check(["Sources"], Rules.force) }
+    @Test func testHooksAreConditional() throws { try check(["Sources"], Rules.testHooks) }
     @Test func linesFit() throws { try check(["Sources", "Tests"], Rules.width) }
     @Test func filesAreSmall() throws { try check(["Sources", "Tests"], Rules.size) }
     @Test func nothingIsPromised() throws { try check(["Sources", "Tests"], Rules.promises) }
-
-    @Test func listedFilesAreLarge() throws {
-        let files = try files(in: "Sources") + files(in: "Tests")
-        for path in Rules.largerFiles.keys.sorted() {
-            let size = files.first { $0.path == path }?.lines.count ?? 0
-            #expect(size > Rules.sizeLimit, "\(path) is small or gone: take it out of the table")
-        }
-    }
 
     @Test func typesAreSmall() throws {
         let types = try TidyTests.declarations.get().values.joined().flatMap(\.types)
@@ -73,7 +66,7 @@ import Testing
 
     @Test func nothingLiesAround() throws {
         let known: Set = [
-            "Package.swift", "Package.resolved", "README.md", "Sources", "Tests", "Cluster", "Chaos",
+            "Package.swift", "Package.resolved", "README.md", "Sources", "Tests", "Cluster", "Chaos", "docs",
         ]
         for name in try Repository.this.topLevel() where !known.contains(name) && !name.hasPrefix(".") {
             Issue.record("\(name) has no place at the top of the repository")

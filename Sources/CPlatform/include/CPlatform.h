@@ -84,8 +84,8 @@ void warren_trim_heap(void);
 /// Gives back what is free at the end of the calling thread's heap, unless it may stay.
 void warren_trim_thread(void);
 
-/// Replaces the process by a new one of the same program, with the same number, these arguments (ended by NULL) and the
-/// same environment. Returns only when that fails, with the errno.
-int warren_restart(char *_Nullable const *_Nonnull arguments);
+/// Replaces the process with `program`, which gets these arguments (ended by NULL), the same environment and only the
+/// standard descriptors. Returns the errno if that fails.
+int warren_execute(const char *_Nonnull program, char *_Nullable const *_Nonnull arguments);
 
 #endif

@@ -1,0 +1,66 @@
+# The progress line of Cluster/build. Sourced, not run.
+# shellcheck shell=bash
+#
+# SwiftPM's own counter says little: 500 of its steps are small C files, and one Swift module can take a minute. The
+# estimate therefore weighs each module by its compile time in Cluster/building/module-times.
+
+minutes_and_seconds() { printf '%d:%02d' $(($1 / 60)) $(($1 % 60)); }
+
+# expected_work PRODUCT KIND PREVIOUS_KIND: prints "MODULE SECONDS" for each module that has yet to be compiled.
+expected_work() {
+    local module quick full users
+    while read -r module quick full users; do
+        [[ $module != \#* && ($1 == tests || " $users " == *" $1 "*) ]] || continue
+        if [ "$2" = "$3" ]; then
+            [ ! -e ".build/release/Modules/$module.swiftmodule" ] || continue
+            [ "$module" != CNIOBoringSSL ] || [ ! -e .build/release/Modules/NIOSSL.swiftmodule ] || continue
+        fi
+        if [ "$2" = quick ]; then echo "$module $quick"; else echo "$module $full"; fi
+    done <Cluster/building/module-times
+}
+
+# estimate WORK LOG ELAPSED: prints ", 40 %, about 3 min left", or nothing when only changed files are compiled.
+estimate() {
+    awk -v elapsed="$3" -v cores="$(nproc)" '
+        NR == FNR { if (NF) { seconds[$1] = $2; total += $2 }; next }
+        $2 != "Compiling" { next }
+        $3 ~ /\.cc$/ { finished += seconds["CNIOBoringSSL"] / 283 }
+        !counted[$3]++ { finished += seconds[$3] }
+        END {
+            if (total == 0) exit
+            if (finished > 0.99 * total) finished = 0.99 * total
+            # The recorded speed counts as one minute of observation, which steadies the first estimates. The chain of
+            # dependencies keeps no more than about three cores busy.
+            rate = (finished + 60 * (cores < 3 ? cores : 3) * 0.85) / (elapsed + 60)
+            left = (total - finished) / rate
+            printf ", %d %%, %s left", 100 * finished / total,
+                left < 45 ? "under a minute" : sprintf("about %d min", (left + 30) / 60)
+        }' <(echo "$1") "$2"
+}
+
+# start_progress PRODUCT KIND PREVIOUS_KIND LOG: rewrites one line on a terminal, and prints a line a minute elsewhere.
+start_progress() {
+    local work
+    work=$(expected_work "$1" "$2" "$3")
+    (
+        while kill -0 $$ 2>/dev/null; do
+            line="building $1 ($2 build): $(minutes_and_seconds $SECONDS)"
+            if [ -t 2 ]; then
+                printf '\r%s\033[K' "$line$(estimate "$work" "$4" $SECONDS)"
+            elif [ $SECONDS -ge "${next:-0}" ]; then
+                echo "$line$(estimate "$work" "$4" $SECONDS)"
+                next=$((SECONDS + 60))
+            fi
+            sleep 1 >/dev/null 2>&1
+        done >&2
+    ) 9>&- &
+    progress=$!
+    trap stop_progress EXIT
+}
+
+stop_progress() {
+    trap - EXIT
+    kill "$progress" 2>/dev/null || true
+    wait "$progress" 2>/dev/null || true
+    [ ! -t 2 ] || printf '\r\033[K' >&2
+}

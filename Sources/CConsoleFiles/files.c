@@ -1,0 +1,40 @@
+// The assembler embeds the files, because the Swift compiler takes half a minute for the same bytes as array literals.
+#include "CConsoleFiles.h"
+
+#include <stddef.h>
+
+#define EACH_FILE(X) \
+    X(access.js) X(address.js) X(api.js) X(bindings.js) X(chart.js) X(clients.js) X(console.css) X(console.js) \
+    X(consumers.js) X(definitions.js) X(dom.js) X(events.js) X(exchanges.js) X(failovers.js) X(format.js) \
+    X(forms.js) X(history.js) X(index.html) X(lists.js) X(live.js) X(lost.js) X(messages.js) X(nodes.js) \
+    X(overview.js) X(page.js) X(pairs.js) X(policies.js) X(preview.js) X(publish.js) X(queue.js) X(queues.js) \
+    X(replicas.js) X(session.js) X(settings.js) X(timeline.js) X(traces.js)
+
+#define TEXT(tokens) #tokens
+
+// __has_include records each file as a dependency, so that editing one compiles this file again.
+#define IS_PRESENT(file) __has_include(TEXT(Files/file)) &&
+#if !(EACH_FILE(IS_PRESENT) 1)
+#error "A file of the console is missing."
+#endif
+
+// Puts a file's name and bytes into .rodata, and its `warren_console_file` into the current section. The assembler
+// resolves the path against the folder `include`.
+#define EMBED(file)                             \
+    ".pushsection .rodata\n"                    \
+    "1: .asciz \"" #file "\"\n"                 \
+    "2: .incbin \"../Files/" #file "\"\n"       \
+    "3: .popsection\n"                          \
+    ".quad 1b, 2b, 3b - 2b\n"
+
+__asm__(".pushsection .data.rel.ro, \"aw\"\n"
+        ".balign 8\n"
+        "warren_console_files:\n" EACH_FILE(EMBED) ".popsection\n");
+
+__attribute__((visibility("hidden"))) extern const struct warren_console_file warren_console_files[];
+
+#define PLUS_ONE(file) +1
+
+const struct warren_console_file *warren_console_file_at(uint32_t index) {
+    return index < 0 EACH_FILE(PLUS_ONE) ? &warren_console_files[index] : NULL;
+}

@@ -1,0 +1,122 @@
+import AMQPClient
+import Bench
+import NIOCore
+
+/// A measuring client's way into the cluster: a new channel on each connection, since the ledgers tell connections
+/// apart. Whatever goes wrong with the channel makes it go to the next address. It lives on its event loop.
+final class ClientLink: @unchecked Sendable {
+    private static let tickInterval = TimeAmount.milliseconds(20)
+
+    private let connection: RecoveringConnection
+    /// What still comes from another one is out of date.
+    private(set) var channel: AMQPChannel?
+
+    /// Connections that were lost.
+    private(set) var losses = 0
+    /// What the broker did that the protocol does not allow.
+    private(set) var violation: String?
+    /// Confirms that repeated an earlier one.
+    private(set) var repeatedConfirms: UInt64 = 0
+    /// Why the last connection or attempt failed.
+    private(set) var lastError: String?
+
+    /// A channel is open.
+    var onOpen: (AMQPChannel) -> Void = { _ in }
+    /// The channel is gone.
+    var onLoss: () -> Void = {}
+    /// Every 20 milliseconds.
+    var onTick: (() -> Void)?
+
+    var isClosed: Bool { connection.isClosed }
+
+    init(addresses: [ClientSettings], retryMilliseconds delay: Int64, eventLoop: any EventLoop) {
+        connection = RecoveringConnection(addresses: addresses, retryMilliseconds: delay...delay, eventLoop: eventLoop)
+        connection.onEvent = {
+            if case .connected = $0 { self.openChannel() }
+            if case .failed(let error) = $0 { self.lost(error) }
+        }
+    }
+
+    /// Of a storm's client.
+    ///
+    /// - Parameter first: the place of the first address to try, round and round.
+    convenience init(storm addresses: [ClientSettings], first: Int, name: String, eventLoop: any EventLoop) {
+        let way = addresses.indices.map {
+            var settings = addresses[(first + $0) % addresses.count].named(name, connectTimeoutMilliseconds: 1_000)
+            settings.heartbeat = 4
+            return settings
+        }
+        self.init(addresses: way, retryMilliseconds: 50, eventLoop: eventLoop)
+    }
+
+    func start() {
+        connection.start()
+        tick()
+    }
+
+    private func tick() {
+        guard !isClosed, let onTick else { return }
+        onTick()
+        connection.eventLoop.scheduleTask(in: Self.tickInterval) { self.tick() }
+    }
+
+    private func openChannel() {
+        guard let current = connection.current else { return }
+        current.openChannel { result in
+            guard current.isOpen else { return }
+            switch result {
+            case .failure(let error): self.connection.drop(error)
+            case .success(let channel):
+                channel.onClose = { if channel === self.channel { self.connection.drop($0) } }
+                self.channel = channel
+                self.onOpen(channel)
+            }
+        }
+    }
+
+    /// A completion for a call on the present channel: a failure drops it, and `next` is for as long as it holds.
+    func then<Value>(_ next: @escaping () -> Void = {}) -> Completion<Value> {
+        { [channel] result in
+            guard channel === self.channel else { return }
+            if case .failure(let error) = result { self.connection.drop(error) } else { next() }
+        }
+    }
+
+    /// Consumes for as long as the present channel holds.
+    func consume(
+        _ queue: String, prefetch: UInt16, deliver: @escaping (Delivery) -> Void, started: @escaping () -> Void = {}
+    ) {
+        guard let channel else { return }
+        let subscribe = {
+            channel.consume(
+                queue, deliver: { if channel === self.channel { deliver($0) } },
+                cancelled: { if channel === self.channel { self.connection.drop(.consumerCancelled) } },
+                completion: self.then(started))
+        }
+        channel.qos(prefetchCount: prefetch, completion: then(subscribe))
+    }
+
+    /// Gives the connection up.
+    func drop(_ why: String) {
+        guard !isClosed else { return }
+        connection.drop(.closed)
+        lastError = why
+    }
+
+    private func lost(_ error: ClientError) {
+        if case .protocolViolation = error { violation = violation ?? "\(error)" }
+        lastError = "\(error)"
+        guard let old = channel.take() else { return }
+        repeatedConfirms += old.repeatedConfirms
+        losses += 1
+        onLoss()
+    }
+
+    /// Closes the connection in order; `completion` says whether there was one to close.
+    func close(_ completion: @escaping (Bool) -> Void = { _ in }) {
+        guard !isClosed else { return completion(false) }
+        let wasOpen = connection.current?.isOpen ?? false
+        repeatedConfirms += channel.take()?.repeatedConfirms ?? 0
+        connection.close { completion(wasOpen) }
+    }
+}

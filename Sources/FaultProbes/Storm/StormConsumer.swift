@@ -1,0 +1,120 @@
+import AMQPClient
+import Bench
+import NIOCore
+import Primitives
+
+/// Consumes one queue with manual acks, one by one or several together, and gives a message back now and then. When its
+/// connection is lost it connects to the next node. It lives on its event loop.
+final class StormConsumer: @unchecked Sendable {
+    private static let prefetches: [UInt16] = [500, 20, 100]
+    private static let acknowledgeEvery = [1, 10]
+    /// One delivery in so many is given back.
+    private static let returnOneIn: UInt64 = 200
+
+    private let board: StormBoard
+    private let number: Int
+    let queue: Int
+    private let feature: StormFeature?
+    private let prefetch: UInt16
+    private let acknowledgeEvery: Int
+    private var random: SeededRandom
+    let link: ClientLink
+
+    private var subscription: StormSubscription
+    private var lastTag: UInt64 = 0
+    private var unacknowledged = 0
+
+    /// It consumes.
+    private(set) var isReady = false
+    /// Deliveries beyond the prefetch.
+    private(set) var excess: UInt64 = 0
+    /// Deliveries that it gave back.
+    private(set) var returned: UInt64 = 0
+
+    init(board: StormBoard, number: Int, queue: Int, options: StormOptions, eventLoop: any EventLoop) {
+        self.board = board
+        self.number = number
+        self.queue = queue
+        feature = board.queues[queue].feature
+        prefetch =
+            feature?.hasNaps ?? false
+            ? StormFeature.nappersPrefetch : Self.prefetches[number % Self.prefetches.count]
+        acknowledgeEvery = Self.acknowledgeEvery[number % Self.acknowledgeEvery.count]
+        random = SeededRandom(seed: options.seed &+ UInt64(number))
+        subscription = StormSubscription(prefetch: prefetch)
+        // Consumers begin one node further than publishers.
+        link = ClientLink(
+            storm: options.addresses, first: number + 1, name: "storm consumer \(number)", eventLoop: eventLoop)
+        link.onOpen = { self.opened($0) }
+        link.onLoss = { self.lost() }
+        link.onTick = { if !self.isNapping { self.acknowledge() } }
+    }
+
+    private func opened(_ channel: AMQPChannel) {
+        subscription = StormSubscription(prefetch: prefetch)
+        lastTag = 0
+        unacknowledged = 0
+        link.consume(board.queues[queue].end, prefetch: prefetch) {
+            self.delivered($0, on: channel)
+        } started: {
+            self.isReady = true
+        }
+    }
+
+    private func lost() {
+        isReady = false
+        board.ledger.lost(consumer: number, queue: queue)
+        excess += subscription.excess
+        subscription = StormSubscription(prefetch: prefetch)
+    }
+
+    private func delivered(_ delivery: Delivery, on channel: AMQPChannel) {
+        let stamp = board.bodies.first { $0.size == delivery.body.count }?.read(delivery.body)
+        let isRepeated = delivery.redelivered || feature == .transactions && StormCarrier.isRepeated(delivery)
+        let send = board.ledger.deliver(stamp, queue: queue, consumer: number, redelivered: isRepeated, at: .now())
+        if let settled = subscription.deliver(send) { board.ledger.settle(settled) }
+        if feature == .deliveryLimit, let send, DeliveryLimitRule.isPoison(send) {
+            acknowledge()
+            channel.reject(delivery.deliveryTag, requeue: true)
+            subscription.giveBack(delivery.deliveryTag)
+            return
+        }
+        guard delivery.redelivered || !(feature?.hasReturns ?? true) || !random.oneIn(Self.returnOneIn) else {
+            acknowledge()
+            channel.nack(delivery.deliveryTag)
+            subscription.giveBack(delivery.deliveryTag)
+            returned += 1
+            return
+        }
+        lastTag = delivery.deliveryTag
+        unacknowledged += 1
+        if unacknowledged >= acknowledgeEvery && !isNapping { acknowledge() }
+    }
+
+    /// All consumers of a queue that has naps take them at the same time, one second of three.
+    private var isNapping: Bool {
+        guard let feature, feature.hasNaps else { return false }
+        return Instant.now().nanoseconds / 1_000_000_000 % 3 == 0
+    }
+
+    private func acknowledge() {
+        guard unacknowledged > 0, let channel = link.channel, channel.isOpen else { return }
+        channel.ack(lastTag, multiple: unacknowledged > 1)
+        for tag in lastTag - UInt64(unacknowledged) + 1...lastTag {
+            if let send = subscription.acknowledge(tag) { board.ledger.acknowledge(send) }
+        }
+        unacknowledged = 0
+    }
+
+    /// Closes the connection in order, which makes its acks certain if nothing goes wrong meanwhile.
+    func close(_ completion: @escaping @Sendable () -> Void) {
+        acknowledge()
+        link.close { wasOpen in
+            if wasOpen {
+                for send in self.subscription.close() { self.board.ledger.settle(send) }
+            }
+            self.excess += self.subscription.excess
+            completion()
+        }
+    }
+}

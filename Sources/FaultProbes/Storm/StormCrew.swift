@@ -1,0 +1,243 @@
+import AMQPClient
+import Bench
+import NIOCore
+import Primitives
+
+/// What a storm's clients share on their event loop.
+final class StormBoard: @unchecked Sendable {
+    let queues: [StormQueue]
+    /// The queue that takes dead letters, if any do.
+    let deadLetters: String
+    /// Told apart by their sizes.
+    let bodies = [64, 512, 4_096].map { MessageBody(size: $0) }
+    var ledger: StormLedger
+
+    init(run: UInt32, options: StormOptions) {
+        let prefix = "storm-\(String(run, radix: 16))"
+        queues =
+            (0..<options.queues).map { StormQueue(name: "\(prefix)-\($0)") }
+            + options.features.map { StormQueue(name: "\(prefix)-\($0.rawValue)", feature: $0) }
+        deadLetters = "\(prefix)-dead"
+        ledger = StormLedger(run: run, rules: queues.map { $0.feature?.rule ?? PlainRule() }, start: .now())
+    }
+
+    /// To be declared at these addresses.
+    func queueSet(_ addresses: [ClientSettings]) -> QueueSet {
+        var set = QueueSet(names: queues.map(\.name), addresses: addresses)
+        for queue in queues {
+            if let feature = queue.feature { set.arguments[queue.name] = feature.arguments(deadLetters: deadLetters) }
+        }
+        if !set.arguments.isEmpty { set.names.append(deadLetters) }
+        set.names += queues.filter { $0.end != $0.name }.map(\.end)
+        return set
+    }
+}
+
+/// A queue of a storm, and what is special about it.
+struct StormQueue: Sendable {
+    let name: String
+    var feature: StormFeature?
+
+    /// The queue where its messages are consumed.
+    var end: String { feature == .transactions ? "\(name)-end" : name }
+}
+
+/// All clients of a storm. Its `async` members may be called from anywhere.
+final class StormCrew: @unchecked Sendable {
+    /// Messages of a publisher that gather before they are looked at.
+    private static let heap: UInt64 = 200
+
+    private let options: StormOptions
+    private let board: StormBoard
+    private let eventLoop: any EventLoop
+    private let publishers: [StormPublisher]
+    private let consumers: [StormConsumer]
+    /// Of those whose number of messages has a limit.
+    private let gauge: StormGauge?
+    private let undertaker: StormUndertaker?
+    private let carriers: [StormCarrier]
+
+    init(options: StormOptions, board: StormBoard, eventLoop: any EventLoop) throws(ClientError) {
+        self.options = options
+        self.board = board
+        self.eventLoop = eventLoop
+        // Those with features follow the others.
+        let special = options.queues..<board.queues.count
+        var publishers: [StormPublisher] = []
+        for (number, queue) in ((0..<options.publishers).map { $0 % options.queues } + special).enumerated() {
+            publishers.append(
+                try StormPublisher(board: board, number: number, queue: queue, options: options, eventLoop: eventLoop))
+        }
+        self.publishers = publishers
+        let served =
+            (0..<options.consumers).map { $0 % options.queues }
+            + special.flatMap { repeatElement($0, count: StormFeature.consumers) }
+        consumers = served.enumerated().map {
+            StormConsumer(board: board, number: $0, queue: $1, options: options, eventLoop: eventLoop)
+        }
+        let isSpecial = !options.features.isEmpty
+        gauge =
+            options.features.contains(where: \.hasLimit)
+            ? StormGauge(board: board, options: options, eventLoop: eventLoop) : nil
+        undertaker = isSpecial ? StormUndertaker(board: board, options: options, eventLoop: eventLoop) : nil
+        var carriers: [StormCarrier] = []
+        for queue in board.queues where queue.end != queue.name {
+            carriers.append(
+                try StormCarrier(from: queue.name, to: queue.end, options: options, eventLoop: eventLoop))
+        }
+        self.carriers = carriers
+    }
+
+    private var links: [ClientLink] {
+        publishers.map(\.link) + consumers.map(\.link) + carriers.map(\.link)
+            + [gauge?.link, undertaker?.link].compactMap(\.self)
+    }
+
+    /// Connects all, consumers first, and returns once messages pass.
+    ///
+    /// - Throws: `setupFailed`, `CancellationError`.
+    func start() async throws {
+        try await eventLoop.submit {
+            for consumer in self.consumers { consumer.link.start() }
+            self.gauge?.link.start()
+            self.undertaker?.link.start()
+            for carrier in self.carriers { carrier.link.start() }
+        }.get()
+        let consume = try await wait(on: eventLoop, seconds: 30) { self.consumers.allSatisfy(\.isReady) }
+        try await eventLoop.submit { for publisher in self.publishers { publisher.link.start() } }.get()
+        let flows = try await wait(on: eventLoop, seconds: 30) {
+            self.publishers.allSatisfy { $0.count > 10 }
+                && self.board.ledger.confirmed > 100 && self.board.ledger.deliveries > 100
+        }
+        guard consume && flows else {
+            let why = try await eventLoop.submit { self.links.compactMap(\.lastError).first }.get()
+            throw BenchError.setupFailed("no traffic flows before the storm\(why.map { ": \($0)" } ?? "")")
+        }
+    }
+
+    /// One client loses its connection.
+    func disconnect(_ number: Int) async throws {
+        try await eventLoop.submit {
+            let links = self.links
+            links[number % links.count].drop("dropped by the storm")
+        }.get()
+    }
+
+    /// Ends a stretch of time: the longest time in it that a queue was without a confirm.
+    ///
+    /// - Parameter isOver: no more confirms are due.
+    func endRound(isOver: Bool = false) async throws -> (queue: Int, gap: GapMeter.Gap) {
+        try await eventLoop.submit { self.board.ledger.endRound(at: isOver ? nil : .now()) }.get()
+    }
+
+    /// Ends the traffic: no new messages, then everything confirmed, then everything delivered and acked. Gives up what
+    /// does not come although nothing else has come for as long as the options say: how many messages is returned.
+    func drain() async throws -> UInt64 {
+        let heaps = board.queues.indices.filter { board.queues[$0].feature == .priorities }
+        try await heapUp(heaps)
+        try await eventLoop.submit { for publisher in self.publishers { publisher.stop() } }.get()
+        try await waitWhileItMoves { self.publishers.allSatisfy(\.isSettled) }
+        let late = heaps.map {
+            StormConsumer(board: board, number: consumers.count + $0, queue: $0, options: options, eventLoop: eventLoop)
+        }
+        try await eventLoop.submit {
+            for queue in heaps { self.board.ledger.beginDrain(queue: queue) }
+            for consumer in late { consumer.link.start() }
+        }.get()
+        try await waitWhileItMoves { self.board.ledger.owed == 0 }
+        // What was sent and never confirmed may come late, and duplicates too.
+        try await waitForSilence(seconds: 1)
+        let missing = try await eventLoop.submit { self.board.ledger.owed }.get()
+        try await close(consumers + late)
+        return missing
+    }
+
+    /// Lets messages gather in these queues, with nobody to take them.
+    private func heapUp(_ queues: [Int]) async throws {
+        guard !queues.isEmpty else { return }
+        try await close(consumers.filter { queues.contains($0.queue) })
+        let publishers = publishers.filter { queues.contains($0.queue) }
+        let counts = try await eventLoop.submit { publishers.map(\.count) }.get()
+        _ = try await wait(on: eventLoop, seconds: options.drainTimeout) {
+            zip(publishers, counts).allSatisfy { $0.count >= $1 + Self.heap }
+        }
+    }
+
+    /// Consumes once more whatever is still there: nothing that was acked may be.
+    func sweep() async throws {
+        let sweepers = board.queues.indices.map {
+            StormConsumer(board: board, number: $0, queue: $0, options: options, eventLoop: eventLoop)
+        }
+        try await eventLoop.submit { for sweeper in sweepers { sweeper.link.start() } }.get()
+        _ = try await wait(on: eventLoop, seconds: 30) { sweepers.allSatisfy(\.isReady) }
+        try await waitForSilence(seconds: 1)
+        try await close(sweepers)
+        if let undertaker {
+            await withCheckedContinuation { continuation in
+                eventLoop.execute { undertaker.link.close { _ in continuation.resume() } }
+            }
+        }
+        try await eventLoop.submit { self.board.ledger.judgeRules(at: .now()) }.get()
+    }
+
+    private func waitWhileItMoves(until condition: @escaping @Sendable () -> Bool) async throws {
+        while true {
+            let seen = try await eventLoop.submit { self.progress }.get()
+            let moved = try await wait(on: eventLoop, seconds: options.drainTimeout) {
+                condition() || self.progress != seen
+            }
+            let isDone = try await eventLoop.submit(condition).get()
+            if isDone || !moved { return }
+        }
+    }
+
+    private func waitForSilence(seconds: Double) async throws {
+        while true {
+            let seen = try await eventLoop.submit { self.progress }.get()
+            let moved = try await wait(on: eventLoop, seconds: seconds) { self.progress != seen }
+            if !moved { return }
+        }
+    }
+
+    /// Grows with every confirm and delivery.
+    private var progress: UInt64 {
+        board.ledger.confirmed + board.ledger.deliveries + board.ledger.letters.values.reduce(0, +)
+    }
+
+    private func close(_ consumers: [StormConsumer]) async throws {
+        for consumer in consumers {
+            await withCheckedContinuation { continuation in
+                eventLoop.execute { consumer.close { continuation.resume() } }
+            }
+        }
+    }
+
+    /// Takes over what the clients saw.
+    func fill(_ report: StormReport) async throws -> StormReport {
+        try await eventLoop.submit {
+            var report = report
+            report.integrity = self.board.ledger.integrity
+            report.integrity.resent = self.publishers.reduce(0) { $0 + $1.resends }
+            report.messages = self.publishers.reduce(0) { $0 + $1.count }
+            report.integrity.unconfirmed = self.publishers.reduce(0) { $0 + UInt64($1.unconfirmedCount) }
+            report.redeliveries = self.board.ledger.redeliveries
+            report.returned = self.consumers.reduce(0) { $0 + $1.returned }
+            report.nacks = self.board.ledger.nacks
+            report.undone = self.board.ledger.undone
+            report.breaches = self.board.ledger.breaches
+            report.letters = self.board.ledger.letters
+            report.measurements = self.gauge?.measurements ?? 0
+            report.excess = self.consumers.reduce(0) { $0 + $1.excess }
+            report.repeatedConfirms = self.links.reduce(0) { $0 + $1.repeatedConfirms }
+            report.connectionsLost = self.links.reduce(0) { $0 + $1.losses }
+            report.notes = self.board.ledger.notes + self.board.ledger.lostNames
+            report.problems += self.links.compactMap(\.violation)
+            return report
+        }.get()
+    }
+
+    /// Closes what is open; nothing is sent or taken any more.
+    func close() async {
+        try? await eventLoop.submit { for link in self.links { link.close() } }.get()
+    }
+}

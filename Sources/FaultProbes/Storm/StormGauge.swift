@@ -1,0 +1,44 @@
+import AMQP
+import AMQPClient
+import Bench
+import NIOCore
+
+/// Asks again and again how many messages wait in the queues of a storm that have a limit. It lives on its event loop.
+final class StormGauge: @unchecked Sendable {
+    private let board: StormBoard
+    private let eventLoop: any EventLoop
+    private let queues: [Int]
+    let link: ClientLink
+
+    private var next = 0
+    private var isAsking = false
+    /// Answers.
+    private(set) var measurements: UInt64 = 0
+
+    init(board: StormBoard, options: StormOptions, eventLoop: any EventLoop) {
+        self.board = board
+        self.eventLoop = eventLoop
+        queues = board.queues.indices.filter { board.queues[$0].feature?.hasLimit ?? false }
+        link = ClientLink(storm: options.addresses, first: 1, name: "storm gauge", eventLoop: eventLoop)
+        link.onTick = { self.ask() }
+        link.onLoss = { self.isAsking = false }
+    }
+
+    private func ask() {
+        guard !isAsking, let channel = link.channel, channel.isOpen, !queues.isEmpty else { return }
+        isAsking = true
+        let queue = queues[next % queues.count]
+        next += 1
+        Task {
+            // A failure ends the channel, which is heard.
+            let answer = try? await channel.declareQueue(self.board.queues[queue].name, passive: true)
+            self.eventLoop.execute {
+                guard channel === self.link.channel else { return }
+                self.isAsking = false
+                guard let answer else { return }
+                self.measurements += 1
+                self.board.ledger.measure(UInt64(answer.messageCount), queue: queue, at: .now())
+            }
+        }
+    }
+}

@@ -1,0 +1,164 @@
+package import Bench
+package import Primitives
+
+/// What a storm showed.
+package struct StormReport: Sendable {
+    /// What was asked for.
+    package let options: StormOptions
+    /// How long faults were made.
+    package var seconds = 0.0
+    /// Stretches of one or two faults at a time.
+    package var rounds = 0
+    /// How many of each kind were made.
+    package var faults: [StormFaultKind: Int] = [:]
+    /// Messages that publishers sent, each counted once.
+    package var messages: UInt64 = 0
+    /// The counts. A message sent again on another connection counts as another one here, except in `resent`.
+    package var integrity = Integrity()
+    /// Deliveries with the redelivered flag.
+    package var redeliveries: UInt64 = 0
+    /// Deliveries that consumers gave back on purpose.
+    package var returned: UInt64 = 0
+    /// Sends that the broker refused; they were sent again.
+    package var nacks: UInt64 = 0
+    /// Deliveries of messages whose ack had been taken over.
+    package var undone: UInt64 = 0
+    /// What broke the rule of a queue that has one.
+    package var breaches: UInt64 = 0
+    /// Dead letters by reason.
+    package var letters: [String: UInt64] = [:]
+    /// How often the length of a queue that has a limit was looked at.
+    package var measurements: UInt64 = 0
+    /// How often nodes were asked to make or unmake a piece of metadata.
+    package var metadataSteps: UInt64 = 0
+    /// Those that got no answer, or another than yes.
+    package var metadataUnanswered: UInt64 = 0
+    /// States of metadata that nobody had asked for last. What was lost with them counts as lost.
+    package var metadataCameBack: UInt64 = 0
+    /// Deliveries beyond a consumer's prefetch.
+    package var excess: UInt64 = 0
+    /// Confirms that repeated an earlier one.
+    package var repeatedConfirms: UInt64 = 0
+    /// Messages that stand in the queues at the end.
+    package var left: UInt64 = 0
+    /// Connections that clients lost.
+    package var connectionsLost = 0
+    /// The longest time a queue was without a confirm.
+    package var longestOutage = Interval.zero
+    /// The queue's number.
+    package var longestOutageQueue = 0
+    /// When it began.
+    package var longestOutageAt = Interval.zero
+    /// The first messages that violate a promise, one line each.
+    package var notes: [String] = []
+    /// What else went wrong: nodes that ended by themselves, scripts that failed, breaches of protocol.
+    package var problems: [String] = []
+
+    package init(options: StormOptions) { self.options = options }
+
+    /// Adds what one saw who made and unmade metadata.
+    package mutating func add(_ register: StormRegister) {
+        metadataSteps += register.steps
+        metadataUnanswered += register.unanswered
+        metadataCameBack += register.cameBack
+        integrity.lost += register.lost
+        notes += register.notes
+        if let problem = register.problem { problems.append(problem) }
+    }
+
+    /// How many faults were made.
+    package var faultCount: Int { faults.values.reduce(0, +) }
+
+    /// The broker kept its promises, and the storm was what it should be: the exit status hangs on it.
+    package var isClean: Bool {
+        integrity.isClean && integrity.unconfirmed == 0 && integrity.foreign == 0 && undone == 0 && excess == 0
+            && repeatedConfirms == 0 && breaches == 0 && metadataCameBack == 0 && left == 0 && problems.isEmpty
+    }
+
+    /// Some lines, the verdict last.
+    package var text: String {
+        let kinds = StormFaultKind.allCases.compactMap { kind in faults[kind].map { "\(kind.rawValue) \($0)" } }
+        var lines = [
+            "\(faultCount) faults in \(seconds.fixed(1)) s, seed \(options.seed): " + kinds.joined(separator: ", "),
+            """
+            \(messages) messages: \(integrity.confirmed) confirmed, \(integrity.deliveries) delivered, \
+            \(integrity.resent) resent, \(redeliveries) redelivered (\(returned) given back); \(nacks) nacks, \
+            \(connectionsLost) connections lost
+            """,
+            """
+            longest outage \(longestOutage.inSeconds.fixed(2)) s of queue \(longestOutageQueue), from \
+            \(longestOutageAt.inSeconds.fixed(1)) s on
+            """,
+        ]
+        if !options.features.isEmpty {
+            let deaths = letters.sorted { $0.key < $1.key }.map { "\($0.key) \($0.value)" }.joined(separator: ", ")
+            let features = options.features.map(\.rawValue).joined(separator: ", ")
+            lines.append("queues with \(features); dead letters: \(deaths); lengths looked at \(measurements) times")
+        }
+        if options.metadata > 0 {
+            lines.append(
+                """
+                metadata made and unmade in \(metadataSteps) steps, \(metadataUnanswered) without an answer; came back \
+                \(metadataCameBack)
+                """)
+        }
+        lines += notes.map { "  " + $0 }
+        lines += problems.map { "  problem: " + $0 }
+        return (lines + [verdict]).joined(separator: "\n")
+    }
+
+    /// `lost 0, unexplained duplicates 0, order violations 0, acks undone 0`, and what else is wrong.
+    package var verdict: String {
+        var text = """
+            lost \(integrity.lost), unexplained duplicates \(integrity.duplicatesUnexplained), order violations \
+            \(integrity.reordered), acks undone \(undone)
+            """
+        func add(_ count: UInt64, _ what: String) { if count > 0 { text += ", \(what) \(count)" } }
+        add(integrity.corrupt, "corrupt")
+        add(integrity.foreign, "foreign")
+        add(integrity.unconfirmed, "unconfirmed")
+        add(breaches, "rules broken")
+        add(metadataCameBack, "metadata that came back")
+        add(excess, "beyond the prefetch")
+        add(repeatedConfirms, "repeated confirms")
+        add(left, "left in the queues")
+        add(UInt64(problems.count), "problems")
+        return text
+    }
+
+    /// All of it as a JSON document on one line.
+    package var json: String {
+        let kinds = StormFaultKind.allCases.map { ($0.rawValue, JSONValue.integer(UInt64(faults[$0] ?? 0))) }
+        let document: JSONValue = [
+            ("ok", .bool(isClean)), ("seed", .integer(options.seed)), ("seconds", .number(seconds)),
+            ("nodes", .integer(UInt64(options.addresses.count))), ("queues", .integer(UInt64(options.queues))),
+            ("publishers", .integer(UInt64(options.publishers))),
+            ("consumers", .integer(UInt64(options.consumers))), ("rounds", .integer(UInt64(rounds))),
+            ("faults", .integer(UInt64(faultCount))), ("faults_by_kind", .object(kinds)),
+            ("messages", .integer(messages)), ("confirmed", .integer(integrity.confirmed)),
+            ("delivered", .integer(integrity.deliveries)), ("resent", .integer(integrity.resent)),
+            ("redelivered", .integer(redeliveries)), ("given_back", .integer(returned)), ("nacks", .integer(nacks)),
+            ("connections_lost", .integer(UInt64(connectionsLost))),
+            (
+                "longest_outage",
+                [
+                    ("seconds", .number(longestOutage.inSeconds)),
+                    ("queue", .integer(UInt64(longestOutageQueue))), ("at_seconds", .number(longestOutageAt.inSeconds)),
+                ]
+            ),
+            ("lost", .integer(integrity.lost)),
+            ("duplicates_unexplained", .integer(integrity.duplicatesUnexplained)),
+            ("order_violations", .integer(integrity.reordered)), ("acks_undone", .integer(undone)),
+            ("features", .array(options.features.map { .string($0.rawValue) })),
+            ("dead_letters", .object(letters.sorted { $0.key < $1.key }.map { ($0.key, .integer($0.value)) })),
+            ("lengths_measured", .integer(measurements)), ("rules_broken", .integer(breaches)),
+            ("metadata_steps", .integer(metadataSteps)), ("metadata_unanswered", .integer(metadataUnanswered)),
+            ("metadata_came_back", .integer(metadataCameBack)),
+            ("corrupt", .integer(integrity.corrupt)), ("foreign", .integer(integrity.foreign)),
+            ("unconfirmed", .integer(integrity.unconfirmed)), ("beyond_prefetch", .integer(excess)),
+            ("repeated_confirms", .integer(repeatedConfirms)), ("left", .integer(left)),
+            ("notes", .array(notes.map { .string($0) })), ("problems", .array(problems.map { .string($0) })),
+        ]
+        return document.text
+    }
+}

@@ -1,0 +1,41 @@
+import AMQP
+import AMQPClient
+import Bench
+import NIOCore
+import Primitives
+
+/// Takes the dead letters of a storm's queues and tells the ledger what each died of. It lives on its event loop.
+final class StormUndertaker: @unchecked Sendable {
+    private static let prefetch: UInt16 = 200
+
+    private let board: StormBoard
+    let link: ClientLink
+
+    init(board: StormBoard, options: StormOptions, eventLoop: any EventLoop) {
+        self.board = board
+        link = ClientLink(storm: options.addresses, first: 0, name: "storm dead letters", eventLoop: eventLoop)
+        link.onOpen = { self.consume(on: $0) }
+    }
+
+    private func consume(on channel: AMQPChannel) {
+        link.consume(board.deadLetters, prefetch: Self.prefetch) { delivery in
+            self.bury(Message(delivery))
+            channel.ack(delivery.deliveryTag)
+        }
+    }
+
+    private func bury(_ letter: Message) {
+        let stamp = letter.body.withUnsafeBytes { body in
+            board.bodies.first { $0.size == body.count }?.read(body)
+        }
+        // The newest death comes first.
+        var death = FieldTable()
+        if case .array(let deaths)? = letter.properties.headers?["x-death"], case .table(let newest)? = deaths.first {
+            death = newest
+        }
+        let queue = death["queue"]?.text
+        board.ledger.bury(
+            stamp, queue: board.queues.firstIndex { $0.name == queue }, reason: death["reason"]?.text ?? "nothing",
+            at: .now())
+    }
+}

@@ -1,0 +1,46 @@
+extension PlantedBug {
+    /// The invariant that this bug violates, by the name that its check reports.
+    package var invariant: String {
+        switch self {
+        case .voteNotPersisted, .ackBeforeFsync, .damageCut, .failedSyncRetried, .overwrittenWriteCounts,
+            .snapshotAckBeforeFsync, .termNotPersisted, .relocationBeforeFsync:
+            "durable ⊇ acknowledged"
+        case .commitOldTermByCounting: "commit rule"
+        case .snapshotForgetsSessions, .snapshotForgetsDeliveries, .dictionaryOrder: "equal states"
+        case .liveEntryDropped: "live entries"
+        case .footerBeforeData: "log store"
+        case .pageCacheTrusted, .directoryNotSynced: "recovery"
+        case .lostRecordsVote, .blindAppend: "log matching"
+        case .transferTakenForLoss: "a crash costs no vote"
+        case .changeBeforeBarrier: "change after commit"
+        case .twoChangesAtOnce: "one change at a time"
+        case .learnerCounts, .removedLeaderCountsItself, .unwrittenEntryCounts, .dismissedCopyCounts: "commit quorum"
+        // Groups keep counting on the lost store, so they never admit its replacement as a voter.
+        case .emptyStoreVotes: "liveness"
+        case .leaderNotHeldOnTo, .noPreVote: "elections have a cause"
+        case .matchingEntriesTruncated: "acknowledged entries stay"
+        case .unverifiedCommit: "state machine safety"
+        case .blindVote, .blindTransfer, .olderCopyTrusted: "leader completeness"
+        case .unconfirmedRead: "reads are fresh"
+        case .earlyPromotion: "promotion"
+        case .applyBeforeCommit: "apply after commit"
+        case .resentCommandsRepeated, .expiredSessionRevived: "dedup"
+        case .requestRepeated: "metadata"
+        case .incarnationReused: "incarnations"
+        case .awayDiskRetired: "retirement"
+        case .survivorsNotHeard: "longest survivor"
+        case .ownClockCounts: "the cluster's time"
+        case .oldMetadataTrusted: "no surprise"
+        case .refusalForgotten: "confirm after commit"
+        case .settledBeforeStored: "transactions"
+        case .buriedEarly: "no loss"
+        case .deletionNotSealed: "conditional deletions"
+        case .leaseNotSealed: "queues in use stay"
+        case .answeredByOne: "policies"
+        }
+    }
+
+    /// Whether a failure proves that the check for this bug works. A failure of any other invariant does not: it may be
+    /// a side effect of the bug, or have nothing to do with it.
+    package func isCaught(by failure: SimulationFailure) -> Bool { failure.invariant == invariant }
+}

@@ -1,0 +1,135 @@
+import ArgumentParser
+import Gateway
+import Primitives
+import Simulation
+import SimulatorArguments
+
+/// The executable that `warren simulate` starts.
+@main
+struct Simulator: ParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "warren-simulator", abstract: SimulatorArguments.abstract,
+        discussion: SimulatorArguments.discussion, version: NodeBroker.version)
+
+    /// The number of seeds that a census tries from each starting point.
+    private static let censusSeeds: UInt64 = 300
+
+    @OptionGroup var arguments: SimulatorArguments
+
+    private var plant: PlantedBug? { arguments.plant.flatMap { PlantedBug(rawValue: $0.text) } }
+
+    func run() throws {
+        if arguments.listBugs {
+            for bug in PlantedBug.allCases { print(bug.rawValue) }
+        } else if let plant, let starts = arguments.census {
+            try census(of: plant, starts: starts)
+        } else if arguments.replay, let seed = arguments.seed {
+            try replay(seed)
+        } else {
+            try run(arguments.seed.map { $0...$0 } ?? arguments.seeds?.range ?? 1...1)
+        }
+    }
+
+    private func run(_ seeds: ClosedRange<UInt64>) throws {
+        var coverage = Coverage()
+        var summary = SeedSummary()
+        for seed in seeds {
+            let result = simulate(seed)
+            if let failure = result.failure {
+                let reason = "\(failure.invariant): \(failure.detail)"
+                guard let plant else { try fail(seed, "\(reason) (at \(seconds(failure.time)) s)") }
+                if plant.isCaught(by: failure) { return print("seed \(seed) caught \(plant.rawValue): \(reason)") }
+                print("seed \(seed) broke another invariant than '\(plant.invariant)': \(reason)")
+                continue
+            }
+            if arguments.checkDeterminism, simulate(seed).hash != result.hash {
+                try fail(seed, "determinism: two runs differ")
+            }
+            report(result)
+            coverage.add(result.coverage)
+            summary.add(result)
+        }
+        print(summary.text)
+        report(coverage)
+        if let plant {
+            print("\(plant.rawValue) was not caught")
+            throw ExitCode.failure
+        }
+    }
+
+    /// Counts the seeds that it takes to catch a bug, from each of several starting points.
+    private func census(of plant: PlantedBug, starts: Int) throws {
+        var counts: [UInt64] = []
+        var invariants: [String: Int] = [:]
+        for start in 0..<UInt64(starts) {
+            let first = (arguments.seeds?.range.lowerBound ?? 1) &+ start * Simulator.censusSeeds
+            for count in 1...Simulator.censusSeeds {
+                guard let failure = simulate(first &+ count &- 1).failure else { continue }
+                invariants[failure.invariant, default: 0] += 1
+                guard plant.isCaught(by: failure) else { continue }
+                counts.append(count)
+                print("from \(first): \(count) seeds: \(failure.invariant): \(failure.detail)")
+                break
+            }
+        }
+        counts.sort()
+        let names = invariants.sorted { ($1.value, $0.key) < ($0.value, $1.key) }.map { "\($0.key) \($0.value)" }
+        let median = counts.isEmpty ? "-" : "\(counts[counts.count / 2])"
+        print(
+            "census \(plant.rawValue): caught \(counts.count) of \(starts), median \(median) seeds, "
+                + "most \(counts.last ?? 0); " + names.joined(separator: ", "))
+        if counts.count < starts { throw ExitCode.failure }
+    }
+
+    /// Prints the last steps of a seed, then runs it again to check that the outcome is the same.
+    private func replay(_ seed: UInt64) throws {
+        let lines = LastLines(400)
+        let result = simulate(seed) { lines.add($0) }
+        lines.print()
+        let again = simulate(seed)
+        guard again.hash == result.hash, again.failure == result.failure else {
+            print("seed \(seed) is not the same twice")
+            throw ExitCode.failure
+        }
+        guard let failure = result.failure else { return print("seed \(seed) ok, twice the same") }
+        print("seed \(seed) FAILED, twice the same: \(failure.invariant): \(failure.detail)")
+        throw ExitCode.failure
+    }
+
+    private func simulate(_ seed: UInt64, listener: (@Sendable (String) -> Void)? = nil) -> SimulationResult {
+        let printed: @Sendable (String) -> Void = { print($0) }
+        return Simulation(
+            SimulationOptions(
+                seed: seed, duration: arguments.time.interval, plant: plant, losesRecords: arguments.loseRecords,
+                traceLine: arguments.trace ? printed : listener)
+        ).run()
+    }
+
+    private func report(_ result: SimulationResult) {
+        let hash = String(result.hash, radix: 16)
+        let faults = "elections=\(result.elections) crashes=\(result.crashes)"
+        let snapshots = "snapshots=\(result.snapshotsTaken)+\(result.snapshotsInstalled)"
+        let storage = "\(snapshots) retired=\(result.segmentsRetired) repaired=\(result.repairs)"
+        let load = "ops=\(result.operations) confirmed=\(result.confirmed) events=\(result.events)"
+        let padding = String(repeating: "0", count: 16 - hash.count)
+        print("seed \(result.seed) ok hash=\(padding)\(hash) \(load) \(faults) \(storage)")
+    }
+
+    private func report(_ coverage: Coverage) {
+        print("reached:")
+        for point in CoveragePoint.allCases {
+            let count = String(coverage[point])
+            print(String(repeating: " ", count: max(0, 9 - count.count)) + count + " " + point.rawValue)
+        }
+    }
+
+    private func fail(_ seed: UInt64, _ reason: String) throws -> Never {
+        print("seed \(seed) FAILED: \(reason)")
+        print(
+            "replay: warren simulate --replay --seed \(seed) --for \(arguments.time)"
+                + (arguments.loseRecords ? " --lose-records" : ""))
+        throw ExitCode.failure
+    }
+
+    private func seconds(_ time: Instant) -> String { "\(Double(time.nanoseconds / 1_000_000) / 1_000)" }
+}

@@ -1,0 +1,29 @@
+package import ArgumentParser
+
+/// The name of a bug that the simulator can plant.
+package struct BugName: ExpressibleByArgument, Sendable {
+    /// The names for help and shell completion. `SimulationTests` checks them against the simulator's bugs.
+    package static let allValueStrings = [
+        "vote-not-persisted", "commit-old-term-by-counting", "ack-before-fsync", "snapshot-forgets-sessions",
+        "live-entry-dropped", "footer-before-data", "relocation-before-fsync", "damage-cut", "lost-records-vote",
+        "transfer-taken-for-loss", "failed-sync-retried", "page-cache-trusted", "change-before-barrier",
+        "two-changes-at-once", "learner-counts", "removed-leader-counts-itself", "empty-store-votes",
+        "overwritten-write-counts", "unwritten-entry-counts", "leader-not-held-on-to", "no-pre-vote",
+        "matching-entries-truncated", "unverified-commit", "blind-vote", "blind-append", "blind-transfer",
+        "unconfirmed-read", "early-promotion", "apply-before-commit", "snapshot-ack-before-fsync", "dictionary-order",
+        "resent-commands-repeated", "expired-session-revived", "term-not-persisted", "directory-not-synced",
+        "snapshot-forgets-deliveries", "request-repeated", "dismissed-copy-counts", "older-copy-trusted",
+        "incarnation-reused", "away-disk-retired", "survivors-not-heard", "own-clock-counts", "old-metadata-trusted",
+        "refusal-forgotten", "settled-before-stored", "buried-early", "deletion-not-sealed", "lease-not-sealed",
+        "answered-by-one",
+    ]
+
+    package static var defaultCompletionKind: CompletionKind { .list(allValueStrings) }
+
+    package let text: String
+
+    package init?(argument: String) {
+        guard BugName.allValueStrings.contains(argument) else { return nil }
+        text = argument
+    }
+}

@@ -1,0 +1,86 @@
+package import ArgumentParser
+package import Primitives
+
+/// The options of `warren simulate` and of `warren-simulator`, which it starts.
+package struct SimulatorArguments: ParsableArguments {
+    /// The one-line summary in both commands' help.
+    package static let abstract =
+        "Runs a virtual cluster under faults from a seed, and checks that no promise is broken."
+
+    /// The description in both commands' help.
+    package static let discussion = """
+        The simulator stops at the first failure and prints the command that repeats it. The exit code is 0 when all \
+        seeds pass and 1 when one fails. With --plant it is 0 as soon as a seed breaks the invariant that the bug \
+        should break, and 1 when no seed does. With --census it is 1 when a starting point has no such seed.
+        """
+
+    @Option(help: "The seed to run.")
+    package var seed: UInt64?
+
+    @Option(help: "A range of seeds to run, as A..B.")
+    package var seeds: SeedRange?
+
+    @Option(name: .customLong("for"), help: "Virtual time under faults, such as 60s or 500ms.")
+    package var time = VirtualTime(interval: .seconds(60))
+
+    @Flag(help: "Runs each seed twice and fails if the two runs differ in any step.")
+    package var checkDeterminism = false
+
+    @Option(help: "Plants a bug in the simulated cluster; see --list-bugs.")
+    package var plant: BugName?
+
+    @Option(help: "With --plant: counts the seeds needed to catch the bug, from this many starting points.")
+    package var census: Int?
+
+    @Flag(help: "Prints the last steps of a failing seed, and checks that it fails in the same way again.")
+    package var replay = false
+
+    @Flag(help: "Lets one node's store lose records permanently, and with them its vote.")
+    package var loseRecords = false
+
+    @Flag(help: "Lists the bugs that can be planted.")
+    package var listBugs = false
+
+    @Flag(help: "Prints every step.")
+    package var trace = false
+
+    package init() {}
+
+    package func validate() throws {
+        if seed != nil && seeds != nil { throw ValidationError("Give --seed or --seeds, not both.") }
+        if census != nil && plant == nil { throw ValidationError("--census needs --plant.") }
+        if let census, !(1...1_000).contains(census) { throw ValidationError("--census takes 1 to 1000.") }
+        if replay && seed == nil { throw ValidationError("Give the --seed to replay.") }
+    }
+}
+
+/// A range of seeds, written as `A..B`.
+package struct SeedRange: ExpressibleByArgument, Sendable {
+    package let range: ClosedRange<UInt64>
+
+    package init?(argument: String) {
+        let bounds = argument.split(separator: ".", omittingEmptySubsequences: true).map { UInt64($0) }
+        guard bounds.count == 2, let first = bounds[0], let last = bounds[1], first <= last else { return nil }
+        range = first...last
+    }
+}
+
+/// A duration, written with the unit `ms`, `s` or `m`. Without a unit it is in seconds.
+package struct VirtualTime: ExpressibleByArgument, CustomStringConvertible, Sendable {
+    package let interval: Interval
+
+    init(interval: Interval) { self.interval = interval }
+
+    package init?(argument: String) {
+        let digits = argument.prefix { $0.isNumber }
+        guard let number = UInt64(digits), number > 0, number < 1_000_000 else { return nil }
+        switch argument.dropFirst(digits.count) {
+        case "ms": interval = .milliseconds(number)
+        case "s", "": interval = .seconds(number)
+        case "m": interval = .seconds(60 * number)
+        default: return nil
+        }
+    }
+
+    package var description: String { "\(interval.nanoseconds / 1_000_000)ms" }
+}
