@@ -1,0 +1,133 @@
+"""The scripts that build Warren and schedule its tests, and the way from `warren simulate` to the simulator."""
+import os
+import pathlib
+import shutil
+import signal
+import subprocess
+import sys
+
+import pytest
+from conftest import amqp_port
+from single import BINARY, ROOT
+
+# Records how it was called, plans the kind of build that the manifest would, and fails on request.
+SWIFT = """#!/bin/sh
+echo "$* quick=${WARREN_QUICK_BUILD:-0}" >>calls
+mkdir -p .build/release
+echo "${WARREN_QUICK_BUILD:+-DQUICK_BUILD}" >.build/release.yaml
+echo "[1/2] Compiling Raft RaftCore.swift"
+if [ -e broken ]; then
+    echo "Sources/Raft/RaftCore.swift:7:1: error: cannot find 'quorum' in scope"
+    echo "7 | return quorum"
+    echo "[2/2] Compiling Other Other.swift"
+    exit 1
+fi
+for product in warren warren-simulator; do
+    case "$* " in
+    *"--product $product "*) printf '#!/bin/sh\\necho %s "$@"\\n' $product >.build/release/$product
+        chmod +x .build/release/$product ;;
+    esac
+done
+"""
+
+
+class Checkout:
+    """A copy of the scripts, in which `swift` is the stand-in above."""
+
+    def __init__(self, root):
+        self.root = root
+        shutil.copytree(ROOT / "Cluster", root / "Cluster")
+        for folder in ["Sources", "bin"]:
+            (root / folder).mkdir()
+        (root / "Package.swift").touch()
+        (root / "bin/swift").write_text(SWIFT)
+        (root / "bin/swift").chmod(0o755)
+
+    def run(self, script, *arguments):
+        clean = {name: value for name, value in os.environ.items() if not name.startswith("WARREN_")}
+        return subprocess.run(
+            [self.root / script, *arguments], env=clean | {"PATH": f"{self.root}/bin:{clean['PATH']}"},
+            capture_output=True, text=True, timeout=60)
+
+    def builds(self):
+        return (self.root / "calls").read_text().splitlines()
+
+
+@pytest.fixture
+def checkout(tmp_path):
+    return Checkout(tmp_path)
+
+
+def test_the_compilers_output_goes_to_a_log(checkout):
+    done = checkout.run("Cluster/build")
+    assert done.returncode == 0, done.stderr
+    assert "built warren (quick build) in" in done.stderr
+    assert "Compiling" not in done.stdout + done.stderr
+    assert "Compiling Raft" in (checkout.root / ".build/build.log").read_text()
+
+
+def test_a_failed_build_shows_the_errors(checkout):
+    (checkout.root / "broken").touch()
+    done = checkout.run("Cluster/build")
+    assert done.returncode == 1
+    assert "error: cannot find 'quorum' in scope\n7 | return quorum\nbuild: the build failed" in done.stderr
+    assert ".build/build.log" in done.stderr
+
+
+def test_a_build_keeps_the_kind_of_the_previous_one(checkout):
+    for arguments in [[], [], ["--full"], [], ["--simulator"], ["--quick"], ["--tests"]]:
+        assert checkout.run("Cluster/build", *arguments).returncode == 0
+    assert [call[-1] for call in checkout.builds()] == list("1100011")
+
+
+def test_the_simulator_is_built_on_first_use_and_after_a_change(checkout):
+    def simulate():
+        return checkout.run("Cluster/building/run-simulator", "--seed", "1").stdout
+
+    assert [simulate(), simulate()] == ["warren-simulator --seed 1\n"] * 2
+    assert len(checkout.builds()) == 1
+    changed = checkout.root / "Sources/Changed.swift"
+    changed.touch()
+    later = (checkout.root / ".build/release/warren-simulator").stat().st_mtime + 1
+    os.utime(changed, (later, later))
+    assert simulate() == "warren-simulator --seed 1\n"
+    assert len(checkout.builds()) == 2
+
+
+def test_ctrl_c_ends_the_simulator():
+    with subprocess.Popen(
+            [BINARY, "simulate", "--seeds", "1..100000", "--trace"], stdout=subprocess.PIPE,
+            preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL)) as simulator:
+        try:
+            assert simulator.stdout.read(1)
+            assert pathlib.Path(f"/proc/{simulator.pid}/exe").resolve().name == "warren-simulator"
+            simulator.send_signal(signal.SIGINT)
+            assert simulator.wait(20) == -signal.SIGINT
+        finally:
+            simulator.kill()
+
+
+def test_bench_names_the_kind_of_build(connect):
+    build = connect()._impl.server_properties["build"]
+    assert build in ["quick", "full", "debug"]
+    done = subprocess.run(
+        [BINARY, "bench", "--amqp", f"amqp://127.0.0.1:{amqp_port(1)}", "--rate", "100", "--seconds", "0.2",
+         "--warmup", "0"], capture_output=True, text=True, timeout=60)
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert done.stdout.splitlines()[0].endswith(f"({build} build)")
+
+
+@pytest.mark.parametrize("lanes", [1, 4, 9])
+def test_lanes_hold_every_test_file_once(lanes):
+    suites = ["clients", "conformance", "applications", "chaos"]
+    plan = subprocess.run(
+        [sys.executable, "Tests/Lanes/lanes.py", "plan", str(lanes), *suites], cwd=ROOT, capture_output=True, text=True,
+        check=True).stdout
+    runs = [line.split() for line in plan.splitlines()]
+    files = [
+        str(path.relative_to(ROOT))
+        for folder in ["Clients", "Applications", "Chaos"] for path in (ROOT / "Tests" / folder).rglob("test_*.py")]
+    assert sorted(path for run in runs for path in run[3:]) == sorted([*files, "Tests/Conformance"])
+    assert {run[0] for run in runs} == {str(lane + 1) for lane in range(lanes)}
+    # Two lanes on the host's network would use the same ports.
+    assert {run[0] for run in runs if run[2] == "host"} == {"1"}
