@@ -152,28 +152,20 @@ warren_binary() {
     echo "$ROOT/.build/release/warren"
 }
 
-# is_up_to_date EXECUTABLE: it exists, and no source has changed since it was built. A change that does not concern it
-# leaves it untouched, so the start of the last build is recorded in EXECUTABLE.checked.
+# is_up_to_date EXECUTABLE: it exists, and nothing has changed since its last build began. The scripts record that moment
+# in EXECUTABLE.checked: the executable's own time would hide an edit made during the build.
 is_up_to_date() {
-    local newer=(-newer "$1")
+    local since=$1
     [ -x "$1" ] || return 1
-    [ ! -e "$1.checked" ] || newer+=(-newer "$1.checked")
-    [ -z "$(find "$ROOT/Package.swift" "$ROOT/Sources" -name '*.docc' -prune -o "${newer[@]}" -print -quit)" ]
+    [ ! -e "$1.checked" ] || since=$1.checked
+    # A first build writes Package.resolved itself.
+    [[ ! $ROOT/Package.resolved -nt $1 || ! $ROOT/Package.resolved -nt $since ]] || return 1
+    [ -z "$(find "$ROOT/Package.swift" "$ROOT/Sources" -name '*.docc' -prune -o -newer "$since" -print -quit)" ]
 }
 
 # Builds the executable unless one was given or nothing has changed since.
 build_warren() {
     [ -n "${WARREN_BINARY:-}" ] || is_up_to_date "$ROOT/.build/release/warren" || "$ROOT/Cluster/build"
-}
-
-warren() {
-    [ -z "${WARREN_BINARY:-}" ] || return 0
-    local binary=$ROOT/.build/release/warren
-    if [ -x "$binary" ] && [ -z "$(find "$ROOT/Package.swift" "$ROOT/Sources" -newer "$binary" -print -quit)" ]; then
-        return 0
-    fi
-    install_packages
-    (cd "$ROOT" && swift build -c release --product warren >&2) || die "the build failed"
 }
 
 warren() { "$(warren_binary)" "$@"; }

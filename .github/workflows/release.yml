@@ -48,11 +48,10 @@ jobs:
           archive=$(Cluster/package)
           mkdir packages
           cp "$archive" .build/package/*.deb packages/
-      - name: Run the packaged executables
-        run: |
-          tar -C "$RUNNER_TEMP" -xzf packages/*.tar.gz
-          "$RUNNER_TEMP/warren/warren" config check --config "$RUNNER_TEMP/warren/warren.conf"
-          "$RUNNER_TEMP/warren/warren" simulate --seed 1
+      - run: Tests/packaged
+      - name: Check that the tag names the packaged version
+        if: github.ref_type == 'tag'
+        run: test -f "packages/warren-${GITHUB_REF_NAME#v}-$(uname -m).tar.gz"
       - uses: actions/upload-artifact@v4
         with:
           name: packages

@@ -19,12 +19,12 @@
 #endif
 
 // Puts a file's name and bytes into .rodata, and its `warren_console_file` into the current section. The assembler
-// resolves the path against the folder `include`.
-#define EMBED(file)                             \
-    ".pushsection .rodata\n"                    \
-    "1: .asciz \"" #file "\"\n"                 \
-    "2: .incbin \"../Files/" #file "\"\n"       \
-    "3: .popsection\n"                          \
+// resolves the path against the folder `include`. It tries the working directory first, so the path names this module.
+#define EMBED(file)                                         \
+    ".pushsection .rodata\n"                                \
+    "1: .asciz \"" #file "\"\n"                             \
+    "2: .incbin \"../../CConsoleFiles/Files/" #file "\"\n"  \
+    "3: .popsection\n"                                      \
     ".quad 1b, 2b, 3b - 2b\n"
 
 __asm__(".pushsection .data.rel.ro, \"aw\"\n"

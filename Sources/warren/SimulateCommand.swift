@@ -12,7 +12,7 @@ struct SimulateCommand: ParsableCommand {
 
     func run() throws {
         let location = SimulatorLocation()
-        guard let program = location.program else {
+        guard let program = location.findProgram() else {
             StandardError.write(
                 """
                 warren: the simulator is missing: copy warren-simulator from the same package or build to \

@@ -22,6 +22,7 @@ if [ -e broken ]; then
     echo "[2/2] Compiling Other Other.swift"
     exit 1
 fi
+[ ! -e edited-meanwhile ] || { sleep 0.05; mv edited-meanwhile Sources/; touch Sources/edited-meanwhile; sleep 0.05; }
 for product in warren warren-simulator; do
     case "$* " in
     *"--product $product "*) printf '#!/bin/sh\\necho %s "$@"\\n' $product >.build/release/$product
@@ -92,6 +93,21 @@ def test_the_simulator_is_built_on_first_use_and_after_a_change(checkout):
     os.utime(changed, (later, later))
     assert simulate() == "warren-simulator --seed 1\n"
     assert len(checkout.builds()) == 2
+
+
+def test_an_edit_during_a_build_causes_another_build(checkout):
+    (checkout.root / "edited-meanwhile").touch()
+    for _ in range(3):
+        assert checkout.run("Cluster/building/run-simulator").returncode == 0
+    assert len(checkout.builds()) == 2
+
+
+@pytest.mark.skipif(pathlib.Path(BINARY) != ROOT / ".build/release/warren", reason="WARREN_BINARY is another build")
+def test_a_copy_without_a_simulator_names_the_checkout_that_it_uses(tmp_path):
+    copy = shutil.copy(BINARY, tmp_path)
+    done = subprocess.run([copy, "simulate", "--list-bugs"], capture_output=True, text=True, timeout=600)
+    assert "blind-vote" in done.stdout.split(), done.stderr
+    assert f"{tmp_path}/warren-simulator is missing; using the sources in {ROOT} instead" in done.stderr
 
 
 def test_ctrl_c_ends_the_simulator():
