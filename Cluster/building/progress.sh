@@ -28,6 +28,8 @@ estimate() {
         !counted[$3]++ { finished += seconds[$3] }
         END {
             if (total == 0) exit
+            # A module is reported only when it is complete, but at least one core has been working meanwhile.
+            if (finished < 0.8 * elapsed) finished = 0.8 * elapsed
             if (finished > 0.99 * total) finished = 0.99 * total
             # The recorded speed counts as one minute of observation, which steadies the first estimates. The chain of
             # dependencies keeps no more than about three cores busy.

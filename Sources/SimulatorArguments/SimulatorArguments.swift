@@ -12,6 +12,8 @@ package struct SimulatorArguments: ParsableArguments {
         The simulator stops at the first failure and prints the command that repeats it. The exit code is 0 when all \
         seeds pass and 1 when one fails. With --plant it is 0 as soon as a seed breaks the invariant that the bug \
         should break, and 1 when no seed does. With --census it is 1 when a starting point has no such seed.
+
+        In a checkout, the first run builds the simulator, which takes a minute or two.
         """
 
     @Option(help: "The seed to run.")
