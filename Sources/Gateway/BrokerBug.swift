@@ -1,21 +1,15 @@
-#if TEST_HOOKS
-    /// A rule of the gateway that the simulator breaks on purpose.
-    package enum BrokerBug: Sendable {
-        /// A message counts as unroutable when this node's possibly stale metadata have no route for it.
-        case trustsOwnMetadata
-        /// A queue's refusal of a message is not passed on to the publisher.
-        case forgetsRefusals
-        /// A transaction settles its deliveries before its publishes are stored.
-        case settlesBeforeStored
-        /// A dead letter is settled before all of its target queues have stored it.
-        case buriesEarly
-        /// A conditional delete checks stale counts instead of sealing the queue.
-        case deletesUnsealed
-        /// A metadata change is acknowledged before the other nodes have applied it.
-        case answersAlone
-    }
-#else
-    package import Primitives
-
-    package typealias BrokerBug = NoBug
-#endif
+/// A rule of the gateway that the simulator breaks on purpose.
+package enum BrokerBug: Sendable {
+    /// A message counts as unroutable when this node's possibly stale metadata have no route for it.
+    case trustsOwnMetadata
+    /// A queue's refusal of a message is not passed on to the publisher.
+    case forgetsRefusals
+    /// A transaction settles its deliveries before its publishes are stored.
+    case settlesBeforeStored
+    /// A dead letter is settled before all of its target queues have stored it.
+    case buriesEarly
+    /// A conditional delete checks stale counts instead of sealing the queue.
+    case deletesUnsealed
+    /// A metadata change is acknowledged before the other nodes have applied it.
+    case answersAlone
+}

@@ -25,13 +25,4 @@
         /// Returns `false`.
         @inlinable @inline(__always) package func callAsFunction(_ bug: Bug) -> Bool { false }
     }
-
-    /// Replaces each module's enumeration of bugs, so that not even their names reach the packaged server.
-    @usableFromInline @dynamicMemberLookup
-    package struct NoBug: Sendable {
-        @inlinable init() {}
-
-        /// Accepts the name of any bug.
-        @inlinable @inline(__always) package static subscript(dynamicMember name: StaticString) -> NoBug { NoBug() }
-    }
 #endif

@@ -1,15 +1,9 @@
-#if TEST_HOOKS
-    /// A rule of the queue state machine that the simulator breaks on purpose.
-    package enum QueueBug: Hashable, Sendable {
-        /// Each process serves consumers in a different order, as it would by iterating over a `Dictionary`.
-        case servesByHash(seed: UInt64)
-        /// The newest commands of a session are applied again when they are resent.
-        case repeatsNewest
-        /// A command for a session that is not open opens the session.
-        case opensUnknownSessions
-    }
-#else
-    package import Primitives
-
-    package typealias QueueBug = NoBug
-#endif
+/// A rule of the queue state machine that the simulator breaks on purpose.
+package enum QueueBug: Hashable, Sendable {
+    /// Each process serves consumers in a different order, as it would by iterating over a `Dictionary`.
+    case servesByHash(seed: UInt64)
+    /// The newest commands of a session are applied again when they are resent.
+    case repeatsNewest
+    /// A command for a session that is not open opens the session.
+    case opensUnknownSessions
+}

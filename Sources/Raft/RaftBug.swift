@@ -1,49 +1,43 @@
-#if TEST_HOOKS
-    /// A consensus rule that the simulator breaks on purpose, either in `RaftCore` or in the code that drives it.
-    package enum RaftBug: Sendable {
-        /// A leader commits entries of earlier terms by counting replicas (figure 8 of the Raft paper).
-        case countsEarlierTerms
-        /// A leader proposes a configuration before it has committed an entry of its own term.
-        case changesBeforeBarrier
-        /// A leader proposes a configuration while the previous one is uncommitted.
-        case changesTwice
-        /// Learners count towards the commit quorum.
-        case countsLearners
-        /// A removed replica keeps counting for the replica that replaces it.
-        case countsDismissed
-        /// A leader keeps a follower's acknowledgements after the follower has restarted.
-        case trustsRestarted
-        /// A leader counts itself although its configuration does not include it.
-        case countsItselfRemoved
-        /// The completed write of an overwritten entry counts for the entry that replaced it (ra #516).
-        case countsOverwrittenWrites
-        /// A leader counts its own entries before they are durable (etcd #14370).
-        case countsUnwritten
-        /// A voter that still hears its leader helps to elect another one.
-        case ignoresLeader
-        /// A candidate increments its term without a pre-vote.
-        case skipsPreVote
-        /// An append truncates everything after its previous index, including matching and newer entries.
-        case truncatesMatching
-        /// A follower adopts the leader's commit index beyond the entries that it has verified.
-        case commitsUnverified
-        /// A voter grants its vote without comparing logs.
-        case votesBlindly
-        /// A follower accepts an append without comparing the previous entry's term.
-        case joinsBlindly
-        /// Leadership is transferred to a replica with an incomplete log, and voters accept that.
-        case transfersBlindly
-        /// A leader answers a read before a quorum has confirmed its leadership.
-        case readsWithoutEcho
-        /// A learner is promoted before it has caught up.
-        case promotesAtOnce
-        /// A leader applies uncommitted entries.
-        case appliesUncommitted
-        /// A follower reports a snapshot as installed before it is durable.
-        case installsBeforeDurable
-    }
-#else
-    package import Primitives
-
-    package typealias RaftBug = NoBug
-#endif
+/// A consensus rule that the simulator breaks on purpose, either in `RaftCore` or in the code that drives it.
+package enum RaftBug: Sendable {
+    /// A leader commits entries of earlier terms by counting replicas (figure 8 of the Raft paper).
+    case countsEarlierTerms
+    /// A leader proposes a configuration before it has committed an entry of its own term.
+    case changesBeforeBarrier
+    /// A leader proposes a configuration while the previous one is uncommitted.
+    case changesTwice
+    /// Learners count towards the commit quorum.
+    case countsLearners
+    /// A removed replica keeps counting for the replica that replaces it.
+    case countsDismissed
+    /// A leader keeps a follower's acknowledgements after the follower has restarted.
+    case trustsRestarted
+    /// A leader counts itself although its configuration does not include it.
+    case countsItselfRemoved
+    /// The completed write of an overwritten entry counts for the entry that replaced it (ra #516).
+    case countsOverwrittenWrites
+    /// A leader counts its own entries before they are durable (etcd #14370).
+    case countsUnwritten
+    /// A voter that still hears its leader helps to elect another one.
+    case ignoresLeader
+    /// A candidate increments its term without a pre-vote.
+    case skipsPreVote
+    /// An append truncates everything after its previous index, including matching and newer entries.
+    case truncatesMatching
+    /// A follower adopts the leader's commit index beyond the entries that it has verified.
+    case commitsUnverified
+    /// A voter grants its vote without comparing logs.
+    case votesBlindly
+    /// A follower accepts an append without comparing the previous entry's term.
+    case joinsBlindly
+    /// Leadership is transferred to a replica with an incomplete log, and voters accept that.
+    case transfersBlindly
+    /// A leader answers a read before a quorum has confirmed its leadership.
+    case readsWithoutEcho
+    /// A learner is promoted before it has caught up.
+    case promotesAtOnce
+    /// A leader applies uncommitted entries.
+    case appliesUncommitted
+    /// A follower reports a snapshot as installed before it is durable.
+    case installsBeforeDurable
+}

@@ -2,17 +2,19 @@
     import Primitives
     package import QuorumQueue
     package import Raft
+#endif
 
-    /// A rule of the shard that the simulator breaks on purpose.
-    package enum ShardBug: Sendable {
-        /// Any data directory of a node is accepted as that node's member of a group.
-        case acceptsAnyStore
-        /// An auto-delete or expiring queue accepts consumers until the metadata delete it.
-        case endsLeasesUnsealed
-        /// After the loss of a majority, survivors that have not reported yet count as having empty logs.
-        case skipsSurvivorReports
-    }
+/// A rule of the shard that the simulator breaks on purpose.
+package enum ShardBug: Sendable {
+    /// Any data directory of a node is accepted as that node's member of a group.
+    case acceptsAnyStore
+    /// An auto-delete or expiring queue accepts consumers until the metadata delete it.
+    case endsLeasesUnsealed
+    /// After the loss of a majority, survivors that have not reported yet count as having empty logs.
+    case skipsSurvivorReports
+}
 
+#if TEST_HOOKS
     extension Shard {
         /// Activates a bug in every existing replica.
         package func plant(_ bug: RaftBug) {
@@ -31,8 +33,4 @@
             for peer in peerNodes { survivors.logEnds[peer] = [:] }
         }
     }
-#else
-    package import Primitives
-
-    package typealias ShardBug = NoBug
 #endif
