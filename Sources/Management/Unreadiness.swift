@@ -47,6 +47,8 @@ extension Unreadiness: CustomStringConvertible {
         case .noMetadataLeader: "the cluster's metadata has no leader that this node reaches"
         case .notTakenIn: "the cluster has not taken the node's data directory in yet"
         case .cutOff: "the node reaches too few others for a majority"
+        case .partitioned(let queues):
+            "a network partition separates this node from the leaders of \(queues) \(queues == 1 ? "queue" : "queues")"
         case .recordsLost:
             "the disk has lost records, so that the node never votes again: stop it, delete its data directory and "
                 + "start it"

@@ -20,6 +20,8 @@ public struct FollowerProgress: Hashable, Sendable {
     public var awaitsReply: Bool
     /// The caller said that its link is congested.
     public var isPaused: Bool
+    /// Its last acknowledgement said that it could take over the leadership and serve at once.
+    public var mayLead: Bool
 }
 
 /// How a leader sends to a follower.
@@ -80,12 +82,14 @@ struct Progress: Sendable {
         return pending
     }
 
-    /// Nothing on the way is expected to arrive any more: probe behind what is acknowledged, or, where the log no
-    /// longer reaches back to that, at its base. The follower may be there, only its answers lost.
+    /// Gives up on the appends in flight and probes after the last acknowledged entry, or at the log's base if that is
+    /// later. A follower that has acknowledged nothing is probed at the current position, because it usually has
+    /// almost the whole log. If it has less, its rejection says where to continue.
     mutating func probe(base: LogIndex) {
         state = .probe
         probeIsOut = false
-        next = max(match, promised ?? .zero, base).next
+        let acknowledged = max(match, promised ?? .zero)
+        next = max(acknowledged > .zero ? acknowledged.next : next, base.next)
         inflight.removeAll()
         toldCommit = .zero
     }
@@ -93,6 +97,7 @@ struct Progress: Sendable {
     /// Appends cannot help any more.
     mutating func awaitSnapshot(base: LogIndex) {
         probe(base: base)
+        next = max(match, promised ?? .zero, base).next
         state = .snapshot(pending: base)
     }
 

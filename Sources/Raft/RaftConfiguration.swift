@@ -79,6 +79,9 @@ public enum RaftLimits {
     public static let members = 16
     /// Entries described by one append. A caller bounds bytes by `Append.split(after:)`.
     public static let entriesPerAppend: UInt64 = 64
+    /// A probe carries the missing entries only if there are at most this many. A larger probe would waste too much
+    /// when the follower rejects it or already has the entries.
+    public static let entriesPerProbe: UInt64 = 8
     /// Appends with entries on their way to one follower.
     public static let inflightAppends = 64
     /// Reads that wait for a quorum's echo; further ones fail.

@@ -123,7 +123,7 @@ extension RaftCore {
     func acceptedReply(_ readContext: UInt64) -> AppendReply {
         AppendReply(
             term: term, isAccepted: true, index: min(durableIndex, verified), hintIndex: verified,
-            readContext: readContext, mayVote: mayVote && isCounted, mayLead: canCampaign)
+            readContext: readContext, mayVote: mayVote && isCounted, mayLead: canCampaign && eligibility.canServeAtOnce)
     }
 
     mutating func sendAccepted(_ readContext: UInt64, into ready: inout RaftReady) {

@@ -175,7 +175,8 @@ extension RaftCore {
         }
         if peers[peer].isProbing {
             guard atLeastOne || peers[peer].next <= log.lastIndex else { return }
-            let append = makeAppend(for: peer, withEntries: true)
+            let missing = log.lastIndex.next - peers[peer].next
+            let append = makeAppend(for: peer, withEntries: missing <= RaftLimits.entriesPerProbe)
             peers[peer].probeIsOut = true
             ready.appends.append(AppendOrder(to: peers[peer].node, append: append))
             return

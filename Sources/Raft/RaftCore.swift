@@ -64,7 +64,7 @@ public struct RaftCore: Sendable {
     public internal(set) var successorRank = Append.noRank
     /// See `RestoredLog.mayVote`.
     var mayVote: Bool
-    var mayLead: Bool
+    package var eligibility: LeaderEligibility
     /// Set while the restored log is in doubt behind this index: only up to here have appends of this life gone over
     /// it. At least the base, below `lastIndex`.
     var doubtfulAfter: LogIndex?
@@ -125,7 +125,7 @@ public struct RaftCore: Sendable {
         commit = restored.snapshotIndex
         verified = restored.snapshotIndex
         mayVote = restored.mayVote
-        mayLead = restored.mayLead && restored.isJoined
+        eligibility = LeaderEligibility(isLogIntact: restored.mayLead && restored.isJoined)
         if !restored.mayVote || !restored.isJoined { setDoubt(after: restored.snapshotIndex) }
     }
 
@@ -141,7 +141,7 @@ public struct RaftCore: Sendable {
     public func term(at index: LogIndex) -> Term? { log.term(at: index) }
 
     /// Whether `campaign` can do anything: a voter whose log and hard state are whole.
-    public var canCampaign: Bool { mayVote && mayLead && (ownPosition != nil || isLeaving) }
+    public var canCampaign: Bool { mayVote && eligibility.mayCampaign && (ownPosition != nil || isLeaving) }
 
     /// A voter until the newest configuration is committed, which it may be the only one to have: nobody else could be
     /// elected then, so it campaigns, without a vote of its own (thesis, section 4.2.2).
@@ -175,7 +175,7 @@ public struct RaftCore: Sendable {
     package var acknowledgedIndex: LogIndex { acknowledged ?? .zero }
 
     /// Whether nothing but its vote and its membership keeps this replica from leading.
-    package var mayLeadNow: Bool { mayLead }
+    package var mayLeadNow: Bool { eligibility.isLogIntact }
 
     /// Whether this leader has entries that are not committed.
     public var hasUncommitted: Bool { role == .leader && commit < log.lastIndex }
@@ -195,7 +195,7 @@ public struct RaftCore: Sendable {
         return FollowerProgress(
             match: progress.match, counted: progress.counted, next: progress.next, isProbing: progress.isProbing,
             pendingSnapshot: progress.pendingSnapshot, inflight: progress.inflight.count,
-            awaitsReply: awaitsReply(peer), isPaused: progress.isPaused)
+            awaitsReply: awaitsReply(peer), isPaused: progress.isPaused, mayLead: progress.mayLead)
     }
 
     /// Leader: whether something was sent to `node` that it has not answered (see `FollowerProgress.awaitsReply`).
@@ -212,18 +212,18 @@ public struct RaftCore: Sendable {
 
     /// Entries turned out to be damaged: this replica does not campaign until `permit` says so. One that leads goes on
     /// until `quorumLost` or another leader ends it.
-    public mutating func forbidLeading() { mayLead = false }
+    public mutating func forbidLeading() { eligibility.isLogIntact = false }
 
     /// The log lacks what it had acknowledged, as others can tell: this replica has no say until its process ends. One
     /// that leads goes on until `quorumLost` or another leader ends it; one that asks for votes cannot win.
-    public mutating func forbidVoting() { (mayVote, mayLead, isCandidacyOpen) = (false, false, false) }
+    public mutating func forbidVoting() { (mayVote, eligibility.isLogIntact, isCandidacyOpen) = (false, false, false) }
 
     /// Lifts a restriction of `RestoredLog`, once damaged entries or identities have been repaired. `voting` says that
     /// the replica's promises are known again, and that its log is whole.
     public mutating func permit(voting: Bool, leading: Bool) {
         if voting { doubtfulAfter = nil }
         mayVote = mayVote || voting
-        mayLead = mayLead || leading
+        if leading { eligibility.isLogIntact = true }
     }
 
     /// A message of this group from `node`. Any replica may send any message; what does not fit is refused or ignored.

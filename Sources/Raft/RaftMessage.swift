@@ -155,7 +155,7 @@ public struct AppendReply: Hashable, Sendable {
     /// False: the sender's store lost records (`RestoredLog.mayVote`). Its answer steers replication, and no quorum
     /// counts it.
     public var mayVote: Bool
-    /// Accepted: whether the sender could be elected at present, if its log is long enough.
+    /// Accepted: whether the sender could be elected and serve at once, if its log is long enough.
     public var mayLead: Bool
 
     /// An answer with all its fields.

@@ -32,6 +32,7 @@ package struct DurabilityBarriers {
 
     private struct Barrier {
         var ticket: UInt64
+        var submittedAt = Instant.zero
         var entryBytes = 0
         var facts: [Fact] = []
         var messages: [(group: GroupID, to: NodeID, message: RaftMessage)] = []
@@ -81,10 +82,14 @@ package struct DurabilityBarriers {
     /// Nothing is being written and nothing waits to be: a message may go at once.
     package var isClear: Bool { waiting.isEmpty }
 
+    /// How long the oldest records that are not durable have been waiting for the disk.
+    func oldestAge(at now: Instant) -> Interval { waiting.first.map { now - $0.submittedAt } ?? .zero }
+
     /// Ends the tick. Returns the ticket of its records; messages without records of their own wait for the last
     /// ticket that is still open.
-    package mutating func close(hasRecords: Bool) -> UInt64 {
+    package mutating func close(hasRecords: Bool, now: Instant) -> UInt64 {
         if hasRecords {
+            current.submittedAt = now
             let ticket = current.ticket
             waiting.append(current)
             current = Barrier(ticket: ticket + 1)

@@ -11,6 +11,7 @@ package struct EntryTail {
 
     package var end: LogIndex { first + UInt64(entries.count) }
     package var isEmpty: Bool { entries.isEmpty }
+    var byteCount: Int { entries.reduce(0) { $0 + $1.bytes.count } }
 
     package subscript(index: LogIndex) -> Entry? {
         guard index >= first && index < end else { return nil }

@@ -95,17 +95,22 @@ extension EntryLocations {
         precondition(index > base && index < end, "a snapshot of what is not durable")
         let count = Int(index - base)
         var dropped: [EntryLocation] = []
-        var kept: [EntryLocation] = []
         var ranges = live[...]
-        for location in retained + places[..<count] {
+        // In place, because a long backlog retains most of its entries from one snapshot to the next.
+        retained += places[..<count]
+        var kept = 0
+        for place in retained.indices {
+            let location = retained[place]
             while let range = ranges.first, range.upperBound < location.index { ranges = ranges.dropFirst() }
-            if ranges.first?.contains(location.index) ?? false {
-                kept.append(location)
-            } else {
+            guard ranges.first?.contains(location.index) ?? false else {
                 dropped.append(location)
+                continue
             }
+            retained[kept] = location
+            kept += 1
         }
-        retained = kept
+        retained.removeLast(dropped.count)
+        if retained.capacity > 4 * retained.count + 1_024 { retained = retained.map(\.self) }
         places.removeFirst(count)
         base = index
         byteCount -= dropped.byteCount
@@ -165,7 +170,7 @@ extension [EntryLocation] {
         return place < count && self[place] == location ? place : nil
     }
 
-    fileprivate var byteCount: Int { reduce(0) { $0 + Int($1.length) } }
+    var byteCount: Int { reduce(0) { $0 + Int($1.length) } }
 
     /// Of locations ascending by index: the place of the first from `index` on.
     func firstPlace(from index: LogIndex) -> Int { firstPlace { $0.index >= index } }

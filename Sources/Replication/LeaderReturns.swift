@@ -6,6 +6,7 @@ package struct LeaderReturns {
 
     /// Nodes that are back, by when they have settled.
     private var nodes = DeadlineQueue<NodeID>()
+    private var retries: [NodeID: Instant] = [:]
     private var groups = Ring<GroupID>()
     private var nextGroups = Instant.distantFuture
 
@@ -15,7 +16,20 @@ package struct LeaderReturns {
 
     package mutating func expect(_ node: NodeID, at time: Instant) { nodes.insert(node, at: time) }
 
-    package mutating func popNode(due now: Instant) -> NodeID? { nodes.pop(due: now) }
+    /// Looks at a node again that could not take over yet. One retry serves all groups.
+    mutating func retry(_ node: NodeID, at time: Instant) {
+        guard retries[node] == nil else { return }
+        retries[node] = time
+        nodes.insert(node, at: time)
+    }
+
+    package mutating func popNode(due now: Instant) -> NodeID? {
+        guard let node = nodes.pop(due: now) else { return nil }
+        if let time = retries[node], time <= now { retries[node] = nil }
+        return node
+    }
+
+    var hasGroups: Bool { !groups.isEmpty }
 
     package mutating func add(_ due: [GroupID], now: Instant) {
         for group in due { groups.append(group) }

@@ -19,6 +19,8 @@ final class Leadership {
     /// It is being handed over, and stays if that has come to nothing by then.
     var transferEndsAt: Instant?
 
+    /// The node is being drained, and no follower could take over yet.
+    var awaitsSuccessor = false
     /// Commands of this tick, and of earlier ones while too many entries were on their way.
     var pending = PendingCommands()
     /// The entry whose way to its commit is timed, and when it was proposed.

@@ -47,6 +47,9 @@ package enum PeerMessageKind: UInt8, Sendable {
     case absenceInquiry = 18
     /// The answer: the node's number, and u8 1 when it is heard.
     case absenceAnswer = 19
+    /// The nodes that the sender hears and is linked with, a u16 each. Sent only to a node that knows
+    /// `ClusterFeature.partialPartitions`.
+    case reachableNodes = 20
 }
 
 /// Collects the messages of one loop tick for one peer.

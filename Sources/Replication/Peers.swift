@@ -6,6 +6,9 @@ struct Peers {
     private(set) var nodes: [NodeID] = []
     private var states = NodeMap<PeerState>()
     private(set) var outboxes = NodeMap<OutboxBox>()
+    private(set) var catchUps = NodeMap<CatchUpWindow>()
+    /// Some group may be waiting in one of `catchUps`.
+    var hasCatchUps = false
     /// The cluster's nodes, or where they are, changed since the shell last looked.
     var haveChanged = true
     /// The same of a digest.
@@ -20,12 +23,14 @@ struct Peers {
     mutating func add(_ node: NodeID) {
         states[node] = PeerState()
         outboxes[node] = OutboxBox()
+        catchUps[node] = CatchUpWindow()
         nodes = (nodes + [node]).sorted()
     }
 
     mutating func remove(_ node: NodeID) {
         states[node] = nil
         outboxes[node] = nil
+        catchUps[node] = nil
         nodes.removeAll { $0 == node }
     }
 }

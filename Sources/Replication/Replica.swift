@@ -36,7 +36,12 @@ final class Replica {
     /// The time that the entries have come to: a leader's never run backwards.
     var groupTime = SteadyTime()
     /// What recovery found is not all applied yet.
-    var isCatchingUp = false
+    var isCatchingUp: Bool {
+        get { raft.eligibility.isReplaying }
+        set { raft.eligibility.isReplaying = newValue }
+    }
+    /// Committed entries of the replay are still to be applied, so the replica could not serve yet.
+    var hasReplayBacklog: Bool { isCatchingUp && applied < raft.commit }
     /// What was read from disk for a purpose, and what is being read.
     var windows: [ReadPurpose: ReadWindow] = [:]
 
@@ -216,4 +221,8 @@ struct ReadWindow {
         reading = nil
         self.entries = entries
     }
+
+    mutating func dropEntries() { entries = [] }
+
+    var byteCount: Int { entries.reduce(0) { $0 + $1.bytes.count } }
 }

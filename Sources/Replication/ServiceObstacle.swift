@@ -10,6 +10,8 @@ package enum ServiceObstacle: Hashable, Sendable {
     case notTakenIn
     /// With itself the node reaches no majority of those that vote on the metadata.
     case cutOff
+    /// This many queues have no leader that this node can reach, although other nodes reach more of the cluster.
+    case partitioned(Int)
     /// The data directory before this one had copies of queues that are not whole here again.
     case refilling(RejoinProgress)
     /// So many copies here lack what was committed while the node was down.
@@ -24,7 +26,7 @@ package enum ServiceObstacle: Hashable, Sendable {
     /// An election, or a link that is made anew, may be all that there is to it.
     package var mayPass: Bool {
         switch self {
-        case .noMetadataLeader, .cutOff: true
+        case .noMetadataLeader, .cutOff, .partitioned: true
         case .metadataBehind, .notTakenIn, .refilling, .late, .voteless, .recordsLost, .olderCopy: false
         }
     }

@@ -17,11 +17,12 @@ extension Shard {
         }
     }
 
+    /// Whether a leader may propose another entry.
     private func hasWindow(_ replica: Replica) -> Bool {
-        if replica.isVolatile {
-            // Its entries are committed at once; what bounds them in memory is the disk.
-            if barriers.entryBytes < configuration.backlogLimit { return true }
+        // Entries stay in memory until this node's disk has them, even if the followers have committed them.
+        guard barriers.entryBytes < proposalBacklogLimit(of: replica) || replica.group == .topology else {
             agenda.awaitingDisk.insert(replica.group)
+            handOverIfDiskLags(replica)
             return false
         }
         guard replica.raft.lastIndex > replica.raft.commit else { return true }
@@ -35,10 +36,25 @@ extension Shard {
         return bytes < configuration.bytesInFlightLimit
     }
 
-    /// The disk has caught up with some records.
+    /// Replicated queues use half of the backlog, which leaves room for the groups that this node follows.
+    private func proposalBacklogLimit(of replica: Replica) -> Int {
+        replica.isVolatile ? configuration.backlogLimit : configuration.backlogLimit / 2
+    }
+
+    /// Hands a group over when the followers have stored everything and only the leader's disk holds it up. Nodes with
+    /// equally slow disks keep their leaderships.
+    private func handOverIfDiskLags(_ replica: Replica) {
+        guard replica.isServing, replica.leadership?.transferEndsAt == nil, !replica.raft.hasUncommitted,
+            replica.raft.durableIndex < replica.raft.commit, barriers.oldestAge(at: now) >= configuration.stallLimit,
+            let successor = bestSuccessor(of: replica), elections.connectivity.advantage(of: successor) >= 0
+        else { return }
+        transfer(replica, to: successor)
+    }
+
+    /// Lets the groups continue that were waiting for the disk, in random order so that none is always last.
     func resumeAwaitingDisk() {
         guard !agenda.awaitingDisk.isEmpty, barriers.entryBytes < configuration.backlogLimit else { return }
-        let waiting = agenda.awaitingDisk.sorted()
+        let waiting = agenda.awaitingDisk.sorted().shuffled(using: &random)
         agenda.awaitingDisk.removeAll()
         for group in waiting {
             guard let replica = replicas[group] else { continue }
@@ -103,6 +119,7 @@ extension Shard {
             replica.applied >= min(found.lastIndex, replica.raft.lastIndex)
         else { return }
         replica.isCatchingUp = false
+        if replica.knownLeader != nil { agenda.permitted.append(replica.group) }
         origin.recovery.caughtUp(
             replica.group, leader: found.lastIndex > found.snapshotIndex ? replica.knownLeader : nil, now: now)
     }

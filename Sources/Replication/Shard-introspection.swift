@@ -41,6 +41,18 @@ package struct ReplicaState: Hashable, Sendable {
     }
 }
 
+/// Bytes of entries that a shard holds in memory.
+package struct ShardMemoryUse: Hashable, Sendable {
+    /// Recent entries, including those that wait for the disk.
+    package var cached = 0
+    /// Entries that wait for the disk.
+    package var undurable: Int
+    /// Entries that are being read back.
+    package var reading: Int
+    /// Entries that were read back.
+    package var windows = 0
+}
+
 /// Members of a group from an entry on.
 package struct GroupConfiguration: Hashable, Sendable {
     package var index: LogIndex
@@ -155,6 +167,22 @@ extension Shard {
 
     /// Whether the entry may still be asked for.
     package func isOwed(_ location: EntryLocation) -> Bool { replicas[location.group]?.isOwed(location.index) ?? false }
+
+    /// The damaged entries of a group, with their terms where these are known.
+    package func damagedEntries(of group: GroupID) -> [LogIndex: Term?] { replicas[group]?.damaged.terms ?? [:] }
+
+    /// Whether a replica still has committed entries to replay.
+    package func isReplaying(_ group: GroupID) -> Bool { replicas[group]?.hasReplayBacklog ?? false }
+
+    /// The bytes of entries in memory, counted from the buffers themselves and not from their budgets.
+    package var memoryUse: ShardMemoryUse {
+        var use = ShardMemoryUse(undurable: barriers.entryBytes, reading: readBack.budget.readingBytes)
+        for replica in allReplicas {
+            use.cached += replica.tail.byteCount
+            for window in replica.windows.values { use.windows += window.byteCount }
+        }
+        return use
+    }
 
     /// The queue's state machine.
     package func machine(of group: GroupID) -> QueueMachine? { replicas[group]?.queue?.machine }

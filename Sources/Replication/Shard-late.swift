@@ -25,11 +25,12 @@ extension Shard {
         if !replica.isVolatile && !replica.isAlone { copies.late.insert(replica.group) }
     }
 
-    /// A copy is late until its disk has what its leader had committed when this process first heard it.
+    /// A copy is late until it has replayed its own log and has stored everything that its leader had committed when
+    /// this process first heard from it.
     func noteCaughtUp(_ replica: Replica) {
         guard copies.late.contains(replica.group) else { return }
         if replica.isServing { return copies.late.remove(replica.group) }
-        guard let commit = replica.raft.heardCommit else { return }
+        guard !replica.isCatchingUp, let commit = replica.raft.heardCommit else { return }
         copies.late.note(replica.group, has: replica.raft.acknowledgedIndex, of: commit)
     }
 }

@@ -12,6 +12,9 @@ struct Elections {
     var distantLeaders: [GroupID: Shard.DistantLeader] = [:]
     var isDraining = false
     var returns = LeaderReturns()
+    var connectivity = Connectivity()
+
+    var nextHandOver: Instant { min(returns.next, connectivity.nextReview) }
 }
 
 // Leaderships that are handed over while the node goes on: for maintenance, and back to who should have them.
@@ -28,7 +31,11 @@ extension Shard {
     }
 
     func handOver(_ replica: Replica) {
-        if let successor = bestSuccessor(of: replica) { transfer(replica, to: successor) }
+        let successor = isDraining ? bestSuccessor(of: replica) : nil
+        let isWaiting = isDraining && successor == nil && !reachableVoters(of: replica).isEmpty
+        replica.leadership?.awaitsSuccessor = isWaiting
+        if isWaiting { stayActive(replica) }
+        if let successor { transfer(replica, to: successor) }
     }
 
     /// Takes leaderships again after `handOver`.
@@ -42,16 +49,29 @@ extension Shard {
     /// Groups with other members that this node leads.
     package var ledGroups: Int { allReplicas.count { $0.isLeader && !$0.isAlone } }
 
-    /// The voter that would go on best, of those that are to stay.
+    /// The other voters that this node hears and is linked with.
+    func reachableVoters(of replica: Replica) -> [NodeID] {
+        replica.raft.configuration.voters.filter { $0 != node && isUp($0) && isReachable($0, of: replica) }
+    }
+
+    /// Whether a follower has said that it could serve at once: it has a vote, no damage and nothing to replay.
+    func mayLead(_ follower: NodeID, _ replica: Replica) -> Bool {
+        replica.raft.progress(of: follower)?.mayLead ?? false
+    }
+
+    /// Returns the voter that could take over best: caught up if possible, then well connected, then with the longest
+    /// log.
+    ///
+    /// - Parameter intention: the group's future members, if only they may be chosen.
     func bestSuccessor(of replica: Replica, among intention: GroupDescriptor? = nil) -> NodeID? {
-        let candidates = replica.raft.configuration.voters.filter { voter in
-            guard voter != node, isUp(voter), isReachable(voter, of: replica) else { return false }
-            return intention.map { $0.member(voter) != nil } ?? true
+        let candidates = reachableVoters(of: replica).filter { voter in
+            mayLead(voter, replica) && intention.map { $0.member(voter) != nil } ?? true
         }
-        // One that has everything and no vote cannot lead.
         let whole = candidates.filter { hasCaughtUp($0, replica) }
+        let connectivity = elections.connectivity
         return (whole.isEmpty ? candidates : whole).max {
-            (replica.match(of: $0), $1) < (replica.match(of: $1), $0)
+            (connectivity.advantage(of: $0), replica.match(of: $0), $1)
+                < (connectivity.advantage(of: $1), replica.match(of: $1), $0)
         }
     }
 
@@ -92,28 +112,45 @@ extension Shard {
 
     func runLeaderReturns() {
         while let peer = elections.returns.popNode(due: now) {
-            let due = groups.filter { replicas[$0].map { isDue($0, for: peer) } ?? false }
-            elections.returns.add(due, now: now)
+            let wanted = allReplicas.filter { isPreferred(peer, by: $0) }
+            let due = wanted.filter { isDue($0, for: peer) }
+            elections.returns.add(due.map(\.group), now: now)
+            // The node may still be replaying or catching up.
+            if due.count < wanted.count { elections.returns.retry(peer, at: now + Shard.returnRetry) }
         }
+        reviewConnectivity()
         for group in elections.returns.takeGroups(due: now, pause: configuration.leaderReturnInterval) {
-            if let replica = replicas[group] { returnLeadership(of: replica) }
+            guard let replica = replicas[group] else { continue }
+            if let voter = betterConnectedVoter(of: replica) {
+                transfer(replica, to: voter)
+            } else {
+                returnLeadership(of: replica)
+            }
         }
     }
+
+    private static let returnRetry = Interval.seconds(1)
 
     /// Hands the group to the node that should lead it, if that can be.
     func returnLeadership(of replica: Replica) {
-        guard let preferred = topology.queue(group: replica.group)?.preferredLeader, isDue(replica, for: preferred)
-        else {
-            return
+        guard let preferred = topology.queue(group: replica.group)?.preferredLeader else { return }
+        if isDue(replica, for: preferred) {
+            transfer(replica, to: preferred)
+        } else if isPreferred(preferred, by: replica) {
+            elections.returns.retry(preferred, at: now + Shard.returnRetry)
         }
-        transfer(replica, to: preferred)
     }
 
-    /// Whether a member should lead, and could at once.
+    /// Whether this node leads a queue whose preferred leader is the given reachable voter.
+    private func isPreferred(_ peer: NodeID, by replica: Replica) -> Bool {
+        replica.isLeader && topology.queue(group: replica.group)?.preferredLeader == peer
+            && reachableVoters(of: replica).contains(peer)
+    }
+
+    /// Whether the preferred leader could take over at once and would reach as many nodes as this one.
     private func isDue(_ replica: Replica, for peer: NodeID) -> Bool {
-        guard peer != node, replica.isServing, !replica.isReconciling, replica.leadership?.transferEndsAt == nil,
-            topology.queue(group: replica.group)?.preferredLeader == peer, isUp(peer), isReachable(peer, of: replica),
-            replica.raft.configuration.voters.contains(peer)
+        guard replica.isServing, !replica.isReconciling, replica.leadership?.transferEndsAt == nil,
+            isPreferred(peer, by: replica), mayLead(peer, replica), elections.connectivity.advantage(of: peer) >= 0
         else { return false }
         return replica.match(of: peer).rawValue + Shard.closeEnough >= replica.raft.lastIndex.rawValue
     }

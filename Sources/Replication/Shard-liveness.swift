@@ -25,6 +25,7 @@ extension Shard {
         peers[node]?.storeDoubtedUntil = .zero
         considerForeign(node)
         guard !(peers[node]?.isForeign ?? true) else { return }
+        updateConnectivity(newLink: node)
         if isReplaced(identity.store, of: node) {
             stores.nextLook = min(stores.nextLook, now + Shard.storeLookInterval)
         }
@@ -58,7 +59,11 @@ extension Shard {
         guard peers[node] != nil else { return }
         peers[node]?.isLinked = false
         survivors.logEnds[node] = nil
+        peers.catchUps[node]?.reset()
+        elections.connectivity.forget(node)
+        updateConnectivity()
         for replica in allReplicas {
+            replica.leadership?.outgoingSnapshot?.partLost(node)
             // It may have been suspected for something else, and its sessions have gone on nonetheless.
             if replica.isServing && !isUp(node) && replica.leadership?.port.listens(to: node) ?? false {
                 gatewayLost(replica, node)
@@ -83,6 +88,7 @@ extension Shard {
         peers[node]?.incarnation = incarnation
         peers[node]?.mismatch = DigestMismatch()
         awaitLeaderReturn(of: node)
+        updateConnectivity()
         for replica in allReplicas {
             if replica.peers.contains(node) || replica.knownLeader == node {
                 if isNewProcess && replica.knownLeader == node { leaderSuspected(replica) }
@@ -104,6 +110,7 @@ extension Shard {
         peers[node]?.isUp = false
         peers[node]?.isSuspected = true
         clock.forget(node)
+        updateConnectivity()
         awaitReturn(of: node)
         let affected = allReplicas.sorted {
             ($1.election.lastActivity, $0.group) < ($0.election.lastActivity, $1.group)
@@ -245,7 +252,10 @@ extension Shard {
             replica.listed.isActive = false
             if let leadership = replica.leadership { sweepLeader(replica, leadership) }
             considerSnapshot(replica)
-            if !replica.damaged.isEmpty { askForRepair(replica) }
+            if !replica.damaged.isEmpty {
+                askForRepair(replica)
+                considerCaretaking(replica)
+            }
             awaitCertainty(replica)
             if replica.snapshots.isNeeded { renewSnapshot(replica) }
         }
@@ -253,6 +263,7 @@ extension Shard {
 
     private func sweepLeader(_ replica: Replica, _ leadership: Leadership) {
         endTransferIfStuck(replica)
+        if leadership.awaitsSuccessor { handOver(replica) }
         tellVoteless(replica)
         if replica.raft.needsCommitBroadcast { step(replica) { $0.broadcastCommit(into: &$1) } }
         if replica.raft.hasUncommitted || replica.raft.hasPendingReads {

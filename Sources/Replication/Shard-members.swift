@@ -191,7 +191,8 @@ extension Shard {
         } else if isCatchingUp(replica) {
             tellMembers(replica)
             yieldIfStuck(replica)
-        } else {
+        } else if !isSurplus(replica, intention) || reachableVoters(of: replica).isEmpty {
+            // A surplus leader with reachable voters keeps waiting until one of them has finished its replay.
             endReconciliation(replica)
         }
     }

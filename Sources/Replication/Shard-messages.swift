@@ -41,6 +41,7 @@ extension Shard {
         case .snapshot: try received(snapshot: content, group: group, from: node)
         case .repairRequest: try received(repairRequest: content, group: group, from: node)
         case .repair: try received(repair: content, group: group, from: node)
+        case .reachableNodes: try received(reachableNodes: content, from: node)
         case .logInquiry: tellLogEnds(to: node)
         case .logEnds: try received(logEnds: content, from: node)
         case .metadataInquiry: try received(metadataInquiry: content, from: node)

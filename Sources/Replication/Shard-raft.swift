@@ -15,6 +15,11 @@ extension Shard {
         while let group = agenda.suspectedAgain.popLast() {
             if let replica = replicas[group] { leaderSuspected(replica) }
         }
+        reportEligibility()
+    }
+
+    /// Repeats the acknowledgement of followers that may now vote or lead. An idle leader would not ask again.
+    func reportEligibility() {
         while let group = agenda.permitted.popLast() {
             guard let replica = replicas[group], let leader = replica.knownLeader, leader != node else { continue }
             step(replica) { $0.retransmit(leader, into: &$1) }
@@ -121,113 +126,6 @@ extension Shard {
         peers.outboxes[node]?.outbox.append(.raft, group: group) { message.encode(into: &$0) }
     }
 
-    /// Sends an append with its entries, or after they have been read from disk. Appends to one follower stay in order.
-    private func send(_ order: AppendOrder, of replica: Replica) {
-        // Another store than the member's would be sent the log for nothing.
-        guard follows(order.to, replica) else { return }
-        guard replica.leadership?.waitingAppends[order.to]?.isEmpty ?? true else {
-            replica.leadership?.waitingAppends[order.to]?.append(order)
-            return
-        }
-        guard let rest = sendAvailable(order, of: replica) else { return }
-        var waiting = Ring<AppendOrder>()
-        waiting.append(rest)
-        replica.leadership?.waitingAppends[order.to] = waiting
-        goOn(with: rest, of: replica)
-    }
-
-    /// Bytes of entries at which a message is closed.
-    private static let appendLimit = 1 << 20
-
-    /// Sends what is in memory, in messages of bounded size; returns what is not, or what is too much for the link or
-    /// this tick.
-    private func sendAvailable(_ order: AppendOrder, of replica: Replica) -> AppendOrder? {
-        var rest = order.append
-        while true {
-            if rest.count > 0 && isFull(order.to) { return AppendOrder(to: order.to, append: rest) }
-            var entries: [Entry] = []
-            var size = 0
-            var index = rest.prevIndex.next
-            while index <= rest.lastIndex, size < Shard.appendLimit {
-                guard let entry = replica.entry(at: index, for: .follower(order.to)) else { break }
-                entries.append(entry)
-                size += entry.bytes.count
-                index = index.next
-            }
-            if entries.isEmpty && rest.count > 0 { return AppendOrder(to: order.to, append: rest) }
-            guard entries.count < Int(rest.count) else {
-                write(rest, entries, size, of: replica, to: order.to)
-                return nil
-            }
-            let parts = rest.split(after: UInt64(entries.count))
-            write(parts.first, entries, size, of: replica, to: order.to)
-            rest = parts.rest
-        }
-    }
-
-    private func write(_ append: Append, _ entries: [Entry], _ size: Int, of replica: Replica, to node: NodeID) {
-        peers.outboxes[node]?.outbox.append(.raft, group: replica.group, sizeHint: size + 64) {
-            RaftMessage.append(append).encode(into: &$0)
-            for entry in entries { $0.write(entry.bytes) }
-        }
-    }
-
-    /// Goes on with the appends that waited for the disk.
-    func sendWaitingAppends(_ replica: Replica, to node: NodeID) {
-        while let order = replica.leadership?.waitingAppends[node]?.first {
-            replica.leadership?.waitingAppends[node]?.popFirst()
-            guard let rest = sendAvailable(order, of: replica) else { continue }
-            replica.leadership?.waitingAppends[node]?.prepend(rest)
-            goOn(with: rest, of: replica)
-            return
-        }
-    }
-
-    /// Whether entries to the peer have to wait: for its link, or for the next tick.
-    private func isFull(_ node: NodeID) -> Bool {
-        peers[node]?.isBackedUp ?? false || peers.outboxes[node]?.outbox.byteCount ?? 0 >= configuration.tickBytesLimit
-    }
-
-    /// Has what an append waits for brought about: the entries, or another tick. A link that can take more says so.
-    private func goOn(with rest: AppendOrder, of replica: Replica) {
-        guard isFull(rest.to) else {
-            read(replica, from: rest.append.prevIndex.next, for: .follower(rest.to))
-            return
-        }
-        agenda.postponedAppends.append((replica.group, rest.to))
-    }
-
-    /// Goes on with the appends that waited for the link or for another tick.
-    func sendPostponedAppends() {
-        guard !agenda.postponedAppends.isEmpty else { return }
-        let due = agenda.postponedAppends
-        agenda.postponedAppends = []
-        for (group, node) in due {
-            if peers[node]?.isBackedUp ?? false {
-                agenda.postponedAppends.append((group, node))
-            } else if let replica = replicas[group] {
-                sendWaitingAppends(replica, to: node)
-            }
-        }
-    }
-
-    /// Clients' commands come first in a tick: where they and appends are more than it takes, every other one is left
-    /// to the appends.
-    func takeTurns() {
-        for peer in peerNodes {
-            guard let state = peers[peer], !state.isBackedUp else { continue }
-            let isNext = !state.isAppendsTurn && agenda.postponedAppends.contains { $0.to == peer }
-            // Mostly nothing waits, and writing costs more than looking.
-            if isNext != state.isAppendsTurn { peers[peer]?.isAppendsTurn = isNext }
-        }
-    }
-
-    /// Starts again after what the follower has acknowledged; what still waits for the disk is superseded.
-    func retransmit(_ replica: Replica, to node: NodeID) {
-        replica.leadership?.waitingAppends[node] = nil
-        step(replica) { $0.retransmit(node, into: &$1) }
-    }
-
     // MARK: Roles
 
     private func roleChanged(_ replica: Replica, to role: RaftRole) {
@@ -260,6 +158,7 @@ extension Shard {
         replica.leadership?.port.stepDown(term: replica.raft.term, hint: replica.raft.leader, into: &farewells)
         deliver(farewells, group: replica.group)
         endReconciliation(replica)
+        endCaretaking(replica)
         replica.leadership = nil
         replica.windows = replica.windows.filter { $0.key == .apply }
         output.events.append(.steppedDown(replica.group, replica.raft.term))
@@ -365,11 +264,13 @@ extension Shard {
                 return
             }
             if !entries.isEmpty {
-                guard barriers.entryBytes <= configuration.backlogLimit else { return }
+                // The metadata have extra room, so that busy queues cannot keep this node from following them.
+                let limit = configuration.backlogLimit + (replica.group == .topology ? configuration.catchUpLimit : 0)
+                guard barriers.entryBytes <= limit else { return }
                 activate(replica)
             }
-        } else if case .timeoutNow = message, replica.incomingSnapshot?.install != nil {
-            return
+        } else if case .timeoutNow = message {
+            guard replica.incomingSnapshot?.install == nil, !replica.hasReplayBacklog else { return }
         } else if case .appendReply = message {
             if replica.raft.configuration.voters.contains(node) { replica.leadership?.lastProgress = now }
             replica.followers.heard[node] = nil

@@ -15,6 +15,9 @@ struct ReadBack {
     /// Groups whose read failed, by when they try again.
     var retries = DeadlineQueue<GroupID>()
     var scrub = Scrub()
+    var budget = ReadBudget()
+
+    var next: Instant { min(retries.next, budget.nextExpiry) }
 }
 
 // Entries that left memory are read back, a stretch at a time, one read per group and purpose.
@@ -25,23 +28,30 @@ extension Shard {
         return questions.last
     }
 
-    /// Asks for the entries from `index` on; the purpose's window is replaced when they come.
-    func read(_ replica: Replica, from index: LogIndex, for purpose: ReadPurpose) {
+    /// Reads the entries from `index` on. They replace the purpose's window when they arrive.
+    ///
+    /// - Returns: the last index and the size of the read; nil if none was started.
+    @discardableResult
+    func read(_ replica: Replica, from index: LogIndex, for purpose: ReadPurpose) -> (through: LogIndex, bytes: Int)? {
         var window = replica.windows[purpose] ?? ReadWindow()
-        guard window.reading == nil, window.retryAt <= now else { return }
+        guard window.reading == nil, window.retryAt <= now else { return nil }
+        // With many readers each reads less, so that they do not evict one another's windows.
+        let readers = readBack.budget.windowCount + readBack.pending.count + 1
+        let readAhead = max(1, min(configuration.readAhead, configuration.readBackLimit / 2 / readers))
         var locations: [EntryLocation] = []
         var size = 0
         var next = index
-        while size < configuration.readAhead, let location = replica.locations.first(from: next),
+        while size < readAhead, let location = replica.locations.first(from: next),
             location.index < replica.tail.first
         {
             locations.append(location)
             size += Int(location.length)
             next = location.index.next
         }
-        guard locations.first?.index == index else { return }
+        guard locations.first?.index == index else { return nil }
         window.reading = request(locations, of: replica.group, for: purpose)
         replica.windows[purpose] = window
+        return (next - 1, size)
     }
 
     /// - Returns: the read's number.
@@ -49,14 +59,25 @@ extension Shard {
     func request(_ locations: [EntryLocation], of group: GroupID, for purpose: ReadPurpose) -> UInt64 {
         let id = nextQuestion()
         readBack.pending[id] = PendingRead(group: group, purpose: purpose, locations: locations)
-        output.reads.append(ReadRequest(id: id, locations: locations))
+        readBack.budget.enqueue(ReadRequest(id: id, locations: locations))
         return id
+    }
+
+    /// Frees old windows and starts waiting reads. Windows and reads each have half of `readBackLimit`.
+    func startReads() {
+        let limit = configuration.readBackLimit / 2
+        while let key = readBack.budget.evictWindow(limit: limit, now: now) {
+            guard let replica = replicas[key.group] else { continue }
+            replica.windows[key.purpose]?.dropEntries()
+        }
+        while let request = readBack.budget.startRead(limit: limit) { output.reads.append(request) }
     }
 
     /// Entries were read, or could not be.
     package func readCompleted(_ id: UInt64, _ result: Result<[Entry], EntryReadFailure>, now: Instant) {
         self.now = now
         guard let pending = readBack.pending.removeValue(forKey: id) else { return }
+        readBack.budget.readFinished(bytes: pending.locations.byteCount)
         if pending.purpose == .verification { return verified(result) }
         guard let replica = replicas[pending.group] else { return }
         if pending.purpose == .image { return imageRead(id, result, replica) }
@@ -75,7 +96,9 @@ extension Shard {
             switch pending.purpose {
             case .apply, .delivery: readBack.retries.insert(pending.group, at: window.retryAt)
             // What waited is sent again with the next retransmission.
-            case .follower(let node): replica.leadership?.waitingAppends[node] = nil
+            case .follower(let node):
+                replica.leadership?.waitingAppends[node] = nil
+                peers.catchUps[node]?.release(replica.group)
             case .snapshot, .repair, .verification, .image: break
             }
             if case .damaged(let location) = failure { noteDamage(replica, location) }
@@ -85,6 +108,8 @@ extension Shard {
             var window = ReadWindow()
             window.fill(entries)
             replica.windows[pending.purpose] = window
+            let key = ReadBudget.WindowKey(group: pending.group, purpose: pending.purpose)
+            readBack.budget.windowFilled(key, read: id, bytes: window.byteCount, now: now)
         }
         switch pending.purpose {
         case .apply, .delivery: enqueue(replica)

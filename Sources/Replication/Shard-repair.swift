@@ -27,6 +27,8 @@ struct DamagedEntries {
     var asked = 0
     /// Nothing but they keep the replica from leading.
     var barLeading = false
+    /// Since when the group has had a majority but no leader while these entries were damaged.
+    var leaderlessSince: Instant?
 
     var isEmpty: Bool { terms.isEmpty }
 
@@ -88,8 +90,8 @@ extension Shard {
         output.events.append(.entryDamaged(replica.group, location.index, at: location))
         reports.repairs.found += 1
         replica.damaged.insert(location.index, location.term)
-        // Who cannot apply its own log must not lead: it would never serve.
-        if location.index > replica.applied && !replica.peers.isEmpty {
+        // A replica that cannot apply its log could never serve, so it leads only as a caretaker.
+        if location.index > replica.applied && !replica.peers.isEmpty && !replica.raft.eligibility.isCaretaker {
             if replica.raft.mayLeadNow { replica.damaged.barLeading = true }
             replica.raft.forbidLeading()
             if replica.isLeader { step(replica) { $0.quorumLost(into: &$1) } }
@@ -187,10 +189,24 @@ extension Shard {
         if replica.damaged.isEmpty { repairFinished(replica) } else { askForRepair(replica) }
     }
 
+    /// After the installation of a snapshot, keeps only the damage records of entries that are still in use.
+    func forgetDamage(replacedBy incoming: IncomingSnapshot, keepsSuffix: Bool, _ replica: Replica) {
+        let terms = replica.damaged.terms
+        let received = Set(terms.isEmpty ? [] : incoming.received.map(\.index))
+        replica.damaged.forget { index in
+            guard index <= incoming.name.index else { return !keepsSuffix }
+            guard replica.refersTo(index), !received.contains(index) else { return true }
+            // The damaged entry may belong to a branch that the snapshot has replaced.
+            return (terms[index] ?? nil).map { $0 != replica.locations[index]?.term } ?? false
+        }
+    }
+
     func repairFinished(_ replica: Replica) {
         guard replica.damaged.barLeading else { return }
         replica.damaged.barLeading = false
+        endCaretaking(replica)
         if !replica.doubtWatch.isWaiting { replica.raft.permit(voting: false, leading: true) }
+        agenda.permitted.append(replica.group)
         if replica.knownLeader == nil && replica.election.campaignAt == nil { scheduleFirstCampaign(replica) }
     }
 }

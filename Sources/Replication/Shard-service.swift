@@ -20,6 +20,7 @@ extension Shard {
         guard metadata.raft.configuration.voters.count(where: { reaches($0) }) >= metadata.quorum else {
             return .cutOff
         }
+        if case let queues = partitionedQueues, queues > 0 { return .partitioned(queues) }
         guard mayVote else { return .recordsLost }
         // These never get whole, and no progress would say so.
         if votelessCopies > 0 { return .voteless(votelessCopies) }
@@ -40,9 +41,6 @@ extension Shard {
 
     /// Whether the data connection to another node stands.
     package func isLinked(_ other: NodeID) -> Bool { peers[other]?.isLinked ?? false }
-
-    /// Whether a node is heard, and can be sent something; true for this one.
-    private func reaches(_ other: NodeID) -> Bool { other == node || isUp(other) && isLinked(other) }
 
     /// Nil when no copy is missing that was in an earlier data directory.
     private var rejoinProgress: RejoinProgress? {

@@ -25,7 +25,7 @@ extension Shard {
     /// Bytes of a snapshot in one record.
     private static let chunkSize = 256 << 10
 
-    /// Takes a snapshot when it sets enough free.
+    /// Takes a snapshot if it frees enough of the log or shortens the next restart enough.
     func considerSnapshot(_ replica: Replica) {
         let byteCount = replica.locations.byteCount
         guard replica.snapshots.policy.isPending(byteCount: byteCount, applied: replica.applied) else { return }
@@ -35,10 +35,24 @@ extension Shard {
             canTakeSnapshot(replica), let state = replica.machine?.state
         else { return }
         let live = state.liveIndices
-        let isWorth = replica.snapshots.policy.check(
-            byteCount: byteCount, liveBytes: replica.locations.byteCount(in: live),
-            snapshotSize: state.approximateSnapshotSize, applied: replica.applied, now: now)
-        if isWorth { takeSnapshot(replica, state, live: live) }
+        let size = state.approximateSnapshotSize
+        let unapplied = replica.locations.byteCount(in: [replica.applied.next...replica.locations.end])
+        let freesEnough = replica.snapshots.policy.check(
+            byteCount: byteCount, liveBytes: replica.locations.byteCount(in: live) + unapplied, snapshotSize: size,
+            applied: replica.applied, now: now)
+        let shortensReplay = replica.snapshots.policy.shortensReplay(
+            replayBytes: replica.locations.byteCount(in: [replica.locations.base.next...replica.applied]),
+            snapshotSize: size, hasLaggingFollower: hasLaggingFollower(replica))
+        if freesEnough || shortensReplay { takeSnapshot(replica, state, live: live) }
+    }
+
+    /// Whether some follower of a leader is absent or is being sent old entries.
+    private func hasLaggingFollower(_ replica: Replica) -> Bool {
+        replica.peers.contains { peer in
+            guard let progress = replica.raft.progress(of: peer) else { return false }
+            return progress.isProbing || progress.isPaused || progress.next < replica.tail.first
+                || !(replica.leadership?.waitingAppends[peer]?.isEmpty ?? true)
+        }
     }
 
     /// Takes a snapshot, worth it or not.

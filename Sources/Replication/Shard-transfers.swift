@@ -30,8 +30,9 @@ extension Shard {
 
     func isSendingSnapshot(_ replica: Replica) -> Bool {
         guard let outgoing = replica.leadership?.outgoingSnapshot else { return false }
-        // One that is being encoded ends by itself.
-        if outgoing.state == nil || now - outgoing.lastProgress < OutgoingSnapshot.patience { return true }
+        // The timeout applies only while the followers are the ones to act.
+        if outgoing.state == nil || !outgoing.requested.isEmpty { return true }
+        if now - outgoing.lastProgress < OutgoingSnapshot.patience { return true }
         replica.leadership?.outgoingSnapshot = nil
         return false
     }
@@ -88,26 +89,42 @@ extension Shard {
         _ replica: Replica, _ name: SnapshotName, after: LogIndex, offset: Int, to node: NodeID
     ) {
         guard replica.isLeader, isSendingSnapshot(replica), let outgoing = replica.leadership?.outgoingSnapshot,
-            outgoing.name == name, let state = outgoing.state
+            outgoing.name == name, outgoing.state != nil
         else { return }
         replica.leadership?.outgoingSnapshot?.asked(by: node, after: after, offset: offset, now: now)
         replica.followers.heard[node] = nil
         activate(replica)
-        guard outgoing.reading[node] == nil else { return }
-        let locations = livePart(of: outgoing, in: replica, after: after)
+        let place = OutgoingSnapshot.Place(after: after, offset: offset)
+        guard outgoing.reading[node] == nil, !outgoing.wasJustSent(place, to: node, now: now) else { return }
+        replica.leadership?.outgoingSnapshot?.requested[node] = place
+        // The request acknowledges the previous part.
+        awaitCatchUp(replica, of: node, from: .zero)
+    }
+
+    /// Reads or sends the part that a follower has requested, if there is one.
+    ///
+    /// - Returns: the snapshot's index and the size of the part.
+    func sendRequestedPart(_ replica: Replica, to node: NodeID) -> (through: LogIndex, bytes: Int)? {
+        guard let place = replica.leadership?.outgoingSnapshot?.requested.removeValue(forKey: node),
+            let outgoing = replica.leadership?.outgoingSnapshot, let state = outgoing.state
+        else { return nil }
+        let name = outgoing.name
+        let locations = livePart(of: outgoing, in: replica, after: place.after)
         guard locations.isEmpty else {
-            let id = request(locations, of: replica.group, for: .snapshot(to: node, after: after))
+            let id = request(locations, of: replica.group, for: .snapshot(to: node, after: place.after))
             replica.leadership?.outgoingSnapshot?.reading[node] = id
-            return
+            replica.leadership?.outgoingSnapshot?.noteSent(place, to: node, now: now)
+            return (name.index, locations.byteCount)
         }
-        if after < name.index {
-            send(.entries(name, after: after, through: name.index, []), to: node, of: replica)
-        } else if offset < state.count {
-            let end = min(offset + Shard.partSize, state.count)
-            send(
-                .chunk(name, offset: offset, state[offset..<end]), to: node, of: replica,
-                sizeHint: end - offset + 64)
+        replica.leadership?.outgoingSnapshot?.noteSent(place, to: node, now: now)
+        guard place.after >= name.index else {
+            send(.entries(name, after: place.after, through: name.index, []), to: node, of: replica)
+            return nil
         }
+        guard place.offset < state.count else { return nil }
+        let chunk = state[place.offset..<min(place.offset + Shard.partSize, state.count)]
+        send(.chunk(name, offset: place.offset, chunk), to: node, of: replica, sizeHint: chunk.count + 64)
+        return (name.index, chunk.count)
     }
 
     /// The next live entries, as many as a part holds.
@@ -148,7 +165,11 @@ extension Shard {
                 offerSnapshot(replica, to: node)
             }
         }
-        guard case .success(let entries) = result, let last = entries.last else { return }
+        guard case .success(let entries) = result, let last = entries.last else {
+            peers.catchUps[node]?.release(replica.group)
+            replica.leadership?.outgoingSnapshot?.partLost(node)
+            return
+        }
         send(
             .entries(outgoing.name, after: after, through: last.index, entries), to: node, of: replica,
             sizeHint: entries.reduce(64) { $0 + $1.bytes.count })
@@ -387,7 +408,7 @@ extension Shard {
         put(install.state, at: index, into: replica)
         replica.applied = index
         replica.snapshots.policy.taken(byteCount: replica.locations.byteCount)
-        replica.damaged.forget { $0 <= index && !replica.refersTo($0) }
+        forgetDamage(replacedBy: incoming, keepsSuffix: install.keepsSuffix, replica)
         if replica.damaged.isEmpty { repairFinished(replica) }
         output.events.append(.snapshotInstalled(replica.group, index, from: install.leader))
         enqueue(replica)

@@ -255,7 +255,10 @@ package final class Shard {
             }
         }
         for group in postponed { agenda.queued.append(group) }
+        reportEligibility()
+        serveCatchUps()
         evict()
+        startReads()
         let held = holdRecordsBack()
         for free in barriers.takeUnblocked(hasRecords: !output.records.isEmpty) {
             send(free.message, to: free.to, group: free.group)
@@ -265,7 +268,7 @@ package final class Shard {
             for payload in box.outbox.take() { output.payloads.append((peer, payload)) }
         }
         takeTurns()
-        output.ticket = barriers.close(hasRecords: !output.records.isEmpty)
+        output.ticket = barriers.close(hasRecords: !output.records.isEmpty, now: now)
         defer {
             output = ShardOutput()
             output.records = held
@@ -297,8 +300,8 @@ package final class Shard {
     /// The next moment at which `tick` has something to do.
     package var nextDeadline: Instant {
         min(
-            min(agenda.next, heldRecords.until, timers.next), min(nextCampaign, elections.returns.next),
-            min(readBack.retries.next, absences.due.next), min(metadata.next, stores.next))
+            min(agenda.next, heldRecords.until, timers.next), min(nextCampaign, elections.nextHandOver),
+            min(readBack.next, absences.due.next), min(metadata.next, stores.next))
     }
 
     /// Lets time pass: campaigns, retransmissions, expiries.

@@ -8,6 +8,8 @@ package struct ShardConfiguration: Sendable {
     /// Bytes of entries that may wait for this node's disk. A follower whose disk is further behind takes no more; the
     /// leaders send them again.
     package var backlogLimit = 64 << 20
+    /// Bytes of entries that were read back from disk or are being read, for all groups together.
+    package var readBackLimit = 64 << 20
     /// Entries of one group on their way at once; more commands wait and form larger entries.
     package var entriesInFlightLimit = 4
     /// Bytes of one group's entries on their way at which more commands wait; the last entry may exceed it by all of
@@ -70,4 +72,17 @@ package struct ShardConfiguration: Sendable {
 
     /// The defaults.
     package init() {}
+
+    /// Bytes of stored data in flight to one peer that is catching up. The peer may catch up from several leaders at
+    /// once, and its disk backlog also needs room for new entries.
+    package var catchUpLimit: Int { backlogLimit / 4 }
+
+    /// Lowers the bounds to their shares of a node's memory limit. Entries that wait for the disk are part of the
+    /// cache, so the two shares overlap.
+    package mutating func fit(memoryLimit: UInt64) {
+        func share(_ divisor: UInt64) -> Int { max(EntryHeader.sizeLimit, Int(clamping: memoryLimit / divisor)) }
+        cacheLimit = min(cacheLimit, share(4))
+        backlogLimit = min(backlogLimit, share(4))
+        readBackLimit = min(readBackLimit, share(8))
+    }
 }

@@ -1,7 +1,9 @@
 package import Primitives
 
-/// When a replica's log is looked at, and when a snapshot is worth its cost: when what it would set free is more than
-/// a threshold and more than the snapshot itself (the policy of RabbitMQ's quorum queues, by bytes).
+/// Decides when to inspect a replica's log, and whether a snapshot is worth its cost.
+///
+/// A snapshot is taken when it would free more than a threshold and more than its own size, which is the policy of
+/// RabbitMQ's quorum queues. It is also taken when a restart would otherwise have to replay too much.
 package struct SnapshotPolicy {
     /// Bytes that a snapshot should set free.
     package let threshold: Int
@@ -38,6 +40,19 @@ package struct SnapshotPolicy {
         checkedBytes = byteCount
         checkedAt = now
         return byteCount - liveBytes >= max(threshold, snapshotSize)
+    }
+
+    /// A snapshot that frees nothing is at most this fraction of the log that it covers.
+    private static let replayFactor = 10
+    /// A leader keeps this many thresholds of log for a follower that is behind, since entries are cheaper to send.
+    private static let followerFactor = 64
+
+    /// Whether a snapshot should be taken to shorten the next restart.
+    ///
+    /// - Parameter replayBytes: the size of the applied entries since the last snapshot.
+    package func shortensReplay(replayBytes: Int, snapshotSize: Int, hasLaggingFollower: Bool) -> Bool {
+        let least = hasLaggingFollower ? threshold * SnapshotPolicy.followerFactor : threshold
+        return replayBytes >= max(least, snapshotSize * SnapshotPolicy.replayFactor)
     }
 
     /// A snapshot was taken: the log holds `byteCount` bytes now.

@@ -19,7 +19,13 @@ struct OutgoingSnapshot {
     /// The furthest part that each follower asked for.
     private var places: [NodeID: Place] = [:]
 
-    private struct Place {
+    /// The part that each follower waits for while the group has no turn in its `CatchUpWindow`.
+    var requested: [NodeID: Place] = [:]
+    /// The part that each follower was sent last, and when.
+    private var sent: [NodeID: (place: Place, at: Instant)] = [:]
+
+    /// Where a part begins: after an entry, or at an offset in the state.
+    struct Place: Equatable {
         var after: LogIndex
         var offset: Int
     }
@@ -43,6 +49,21 @@ struct OutgoingSnapshot {
         places[node] = Place(after: after, offset: offset)
         lastProgress = now
     }
+
+    /// Repeated offers make a follower repeat its request. A part is sent again only after this time.
+    private static let resendDelay = Interval.seconds(1)
+
+    func wasJustSent(_ place: Place, to node: NodeID, now: Instant) -> Bool {
+        sent[node].map { $0.place == place && now - $0.at < OutgoingSnapshot.resendDelay } ?? false
+    }
+
+    mutating func noteSent(_ place: Place, to node: NodeID, now: Instant) {
+        if sent[node]?.place != place { lastProgress = now }
+        sent[node] = (place, now)
+    }
+
+    /// The last part may not have reached the follower, which has to request it again.
+    mutating func partLost(_ node: NodeID) { (requested[node], sent[node]) = (nil, nil) }
 }
 
 /// A snapshot that this replica is being sent.

@@ -89,7 +89,7 @@ package struct ServerConfiguration: Sendable {
         self = configuration
     }
 
-    /// Turns the memory and disk limits into bytes, and keeps the cache of recent entries within the memory limit.
+    /// Turns the memory and disk limits into bytes, and fits the buffers of replication to the memory limit.
     ///
     /// - Parameter memory: bytes available to the process; a higher memory limit is lowered to them.
     package mutating func resolveLimits(memory: UInt64) {
@@ -98,7 +98,7 @@ package struct ServerConfiguration: Sendable {
             memory: min(memoryWatermark.bytes(memory: memory), memory),
             diskFree: diskFreeLimit.bytes(memory: memory))
         broker.resourceLimits = limits
-        shard.cacheLimit = limits.entryCache(preferred: shard.cacheLimit)
+        shard.fit(memoryLimit: limits.memory)
     }
 }
 

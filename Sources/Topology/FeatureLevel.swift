@@ -62,6 +62,8 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
     case conditionalChanges = "conditional_metadata_changes"
     /// Queues follow the fourth version of their rules.
     case queueRules4 = "queue_rules_4"
+    /// Nodes report which peers they reach, and leaders move to nodes that reach more.
+    case partialPartitions = "partial_partition_handling"
 
     /// From which level on it is there.
     package var level: FeatureLevel {
@@ -75,6 +77,7 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
         case .localRandomExchanges, .recentHistoryExchanges: FeatureLevel(known: 8)
         case .queueTypes: FeatureLevel(known: 9)
         case .conditionalChanges, .queueRules4: FeatureLevel(known: 10)
+        case .partialPartitions: FeatureLevel(known: 11)
         }
     }
 
@@ -93,6 +96,7 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
             "Queues that go by themselves go without consumers, and numbered messages may come in any order"
         case .localRandomExchanges: "Exchanges of the type x-local-random"
         case .recentHistoryExchanges: "Exchanges of the type x-recent-history"
+        case .partialPartitions: "Leaders move to nodes that all other nodes can reach"
         case .queueTypes: "New queues follow the rules of their type, classic or quorum"
         case .queueRules4: "Dead letters leave before their queue does, and what a full queue buries goes there once"
         case .conditionalChanges: "Changes to the same thing through several nodes at once add up"

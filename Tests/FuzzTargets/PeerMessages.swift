@@ -38,6 +38,9 @@ enum PeerMessages {
         case .absenceInquiry, .absenceAnswer:
             let word = try? Shard.decodeAbsence(content)
             promise(word == nil || content.count >= 3, "a node and a word have their bytes")
+        case .reachableNodes:
+            let count = (try? Connectivity.decode(content))?.count
+            promise(count.map { $0 * 2 <= content.count } ?? true, "each node has its bytes")
         case .logEnds:
             let count = (try? LogEnd.decode(content))?.count
             promise(count.map { $0 * 25 <= content.count } ?? true, "each end of a log has its bytes")

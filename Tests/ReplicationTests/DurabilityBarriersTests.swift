@@ -12,7 +12,7 @@ import Testing
     /// Ends a tick as the shard does: what may go at once, then the ticket.
     private func tick(_ barriers: inout DurabilityBarriers, hasRecords: Bool) -> (now: [UInt64], ticket: UInt64) {
         let now = barriers.takeUnblocked(hasRecords: hasRecords).map(\.group.rawValue)
-        return (now, barriers.close(hasRecords: hasRecords))
+        return (now, barriers.close(hasRecords: hasRecords, now: .zero))
     }
 
     private func complete(_ ticket: UInt64, in barriers: inout DurabilityBarriers) -> [UInt64] {

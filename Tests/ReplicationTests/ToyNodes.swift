@@ -27,6 +27,12 @@ final class ToyNodes {
     var stalled: Set<NodeID> = []
     /// Nodes that are dead to the others.
     var cut: Set<NodeID> = []
+    /// Pairs of nodes that cannot reach each other.
+    private var cutLinks: Set<Set<NodeID>> = []
+    /// The bytes of all payloads that each node was sent.
+    var bytesReceived: [NodeID: Int] = [:]
+    /// Entries that a node's disk cannot read.
+    var damaged: [NodeID: (group: GroupID, index: LogIndex)] = [:]
     /// What the release of each node knows, as far as the others are told. The cluster's level is raised only where a
     /// test says more, so that the others have a log of their own entries alone.
     var levels: [NodeID: FeatureLevel] = [:]
@@ -37,10 +43,10 @@ final class ToyNodes {
     /// Answers about the copies of the metadata, by the numbers of the questions.
     private(set) var metadataAnswers: [UInt64: Bool] = [:]
     /// Everything that was written.
-    private(set) var records: [NodeID: [LogRecord]] = [:]
+    var records: [NodeID: [LogRecord]] = [:]
     private var held: [NodeID: [LogCompletion]] = [:]
     /// Whether disks take their time to read.
-    private var readsLate = false
+    var readsLate = false
     private var heldReads: [() -> Void] = []
     /// Whoever listens to the leaders.
     var onLeaderMessage: (LeaderMessage, GroupID, NodeID) -> Void = { _, _, _ in }
@@ -73,10 +79,9 @@ final class ToyNodes {
             configuration: configuration, seed: UInt64(node.rawValue), now: now)
     }
 
-    /// All nodes are put on record with their stores.
     /// A cluster whose nodes all know the newest features and are registered.
-    static func registered() -> ToyNodes {
-        let toys = ToyNodes()
+    static func registered(_ configuration: ShardConfiguration = ShardConfiguration()) -> ToyNodes {
+        let toys = ToyNodes(configuration)
         for node in nodes { toys.levels[node] = .newest }
         toys.found()
         toys.advance(milliseconds: 50)
@@ -116,6 +121,17 @@ final class ToyNodes {
         for node in ToyNodes.nodes { heal(node) }
     }
 
+    /// Starts a node that is cut off on what its disk has.
+    func restart(_ node: NodeID) {
+        held[node] = nil
+        let incarnation = Incarnation((identities[node]?.incarnation.rawValue ?? 0) + 1)
+        var groups = recovered(of: node)
+        if let (group, index) = damaged[node], let place = groups.firstIndex(where: { $0.group == group }) {
+            (groups[place].damaged, groups[place].mayLead) = ([index], false)
+        }
+        shards[Int(node.rawValue) - 1] = makeShard(node, ToyNodes.store(node), incarnation, groups)
+    }
+
     /// The groups of a disk that has lost nothing, and whose snapshots are of one chunk.
     private func recovered(of node: NodeID) -> [RecoveredGroup] {
         var groups: [GroupID: RecoveredGroup] = [:]
@@ -141,7 +157,7 @@ final class ToyNodes {
                 group.retained = all.filter { entry in mark.live.contains { $0.contains(entry.index) } }
                 group.entries = all.filter { $0.index > mark.index }
                 groups[mark.group] = group
-            case .truncate: break
+            case .truncate(let group, let from): groups[group]?.entries.removeAll { $0.index >= from }
             }
         }
         return groups.values.sorted { $0.group < $1.group }
@@ -230,6 +246,25 @@ final class ToyNodes {
         settle()
     }
 
+    /// Cuts the link between two nodes, which both still reach the third.
+    func cutLink(_ a: NodeID, _ b: NodeID) {
+        cutLinks.insert([a, b])
+        for (one, other) in [(a, b), (b, a)] {
+            self[one.rawValue].linkDown(other, now: now)
+            self[one.rawValue].nodeSuspected(other, now: now)
+        }
+        settle()
+    }
+
+    /// Links two nodes and no others.
+    func link(_ a: NodeID, _ b: NodeID) {
+        cutLinks.remove([a, b])
+        cut.subtract([a, b])
+        join(self[a.rawValue], to: b)
+        join(self[b.rawValue], to: a)
+        settle()
+    }
+
     /// Does what the shards ask for until they ask for nothing.
     func settle() {
         var isBusy = true
@@ -250,8 +285,12 @@ final class ToyNodes {
         applied[shard.node, default: []] += output.topologyApplied
         for request in output.reads {
             let read = { [self] in
-                let entries = request.locations.compactMap { entry($0, of: shard) }
-                shard.readCompleted(request.id, .success(entries), now: now)
+                let readable = request.locations.prefix { location in
+                    damaged[shard.node].map { $0 != (location.group, location.index) } ?? true
+                }
+                let entries = readable.compactMap { entry($0, of: shard) }
+                let failure = readable.isEmpty ? request.locations.first.map(EntryReadFailure.damaged) : nil
+                shard.readCompleted(request.id, failure.map { .failure($0) } ?? .success(entries), now: now)
             }
             if readsLate { heldReads.append(read) } else { read() }
         }
@@ -261,6 +300,8 @@ final class ToyNodes {
                 LogCompletion(ticket: output.ticket, locations: output.records.compactMap(ToyNodes.location)))
         }
         for (to, payload) in output.payloads where !cut.contains(to) && !cut.contains(shard.node) {
+            guard !cutLinks.contains([to, shard.node]) else { continue }
+            bytesReceived[to, default: 0] += payload.count
             _ = shards[Int(to.rawValue) - 1].receive(payload, from: shard.node, now: now)
         }
         for (group, leader, _, message) in output.leaderMessages { onLeaderMessage(message, group, leader) }

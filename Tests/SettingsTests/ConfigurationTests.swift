@@ -275,17 +275,19 @@ import Testing
         #expect(try load("scrub_interval = 0").scrubInterval == .zero)
     }
 
-    @Test func keepsTheCacheWithinTheMemoryLimit() throws {
-        func cache(_ limit: String) throws -> Int {
+    @Test func fitsTheBuffersOfReplicationToTheMemoryLimit() throws {
+        /// The entry cache, the disk backlog and the read-back budget, in MiB.
+        func buffers(_ limit: String) throws -> [Int] {
             var configuration = try load("vm_memory_high_watermark.absolute = \(limit)")
             configuration.resolveLimits(memory: 1 << 40)
-            return configuration.broker.resourceLimits.entryCache(preferred: 64 << 20)
+            let shard = configuration.shard
+            return [shard.cacheLimit, shard.backlogLimit, shard.readBackLimit].map { $0 >> 20 }
         }
-        #expect(try cache("100GB") == 64 << 20)
-        #expect(try cache("256MiB") == 64 << 20)
-        #expect(try cache("200MiB") == 50 << 20)
+        #expect(try buffers("100GB") == [32, 64, 64])
+        #expect(try buffers("256MiB") == [32, 64, 32])
+        #expect(try buffers("64MiB") == [16, 16, 8])
         // One entry of full size has to fit.
-        #expect(try cache("0") == 1 << 20)
+        #expect(try buffers("0") == [1, 1, 1])
     }
 
     @Test func opensGuestToTheNetworkOnlyWhenToldTo() throws {

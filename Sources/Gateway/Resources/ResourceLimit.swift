@@ -62,14 +62,4 @@ package struct ResourceLimits: Hashable, Sendable {
         self.memory = memory
         self.diskFree = diskFree
     }
-
-    /// Least bytes of the entry cache: one entry of full size.
-    private static let leastCache = 1 << 20
-
-    /// What the cache of recent entries may take: a quarter of the memory limit.
-    ///
-    /// - Parameter preferred: its size where memory allows, in bytes.
-    package func entryCache(preferred: Int) -> Int {
-        min(preferred, max(ResourceLimits.leastCache, Int(clamping: memory / 4)))
-    }
 }
