@@ -76,6 +76,17 @@ int warren_file_length(int fd, uint64_t *length) {
     return 0;
 }
 
+int warren_file_origin(int fd, uint64_t *inode, uint64_t *birth) {
+    struct stat status;
+    if (fstat(fd, &status) < 0) return errno;
+    *inode = (uint64_t)status.st_ino;
+    // Old kernels and some container runtimes refuse statx.
+    struct statx extended;
+    int isKnown = statx(fd, "", AT_EMPTY_PATH, STATX_BTIME, &extended) == 0 && (extended.stx_mask & STATX_BTIME);
+    *birth = isKnown ? (uint64_t)extended.stx_btime.tv_sec * 1000000000u + extended.stx_btime.tv_nsec : 0;
+    return 0;
+}
+
 int warren_pread(int fd, void *buffer, size_t count, uint64_t offset, size_t *done) {
     *done = 0;
     while (*done < count) {

@@ -22,7 +22,7 @@ package struct Unreadiness: Hashable, Sendable {
     /// matter.
     init?(_ broker: NodeBroker) {
         let shard = broker.replication.shard
-        let isTelling = broker.isReady || shard.isHeldBack
+        let isTelling = broker.isReady || shard.historyObstacle != nil
         guard let obstacle = isTelling ? shard.serviceObstacle : .metadataBehind else { return nil }
         func names(_ isMeant: (NodeID) -> Bool) -> [String] {
             shard.peerNodes.filter(isMeant).map { Nodes.name(of: $0, in: broker.topology) }
@@ -41,6 +41,10 @@ extension Unreadiness: CustomStringConvertible {
         return reason + (missing.isEmpty ? "" : " (" + missing.joined(separator: "; ") + ")")
     }
 
+    private static func list(_ nodes: [NodeID]) -> String {
+        (nodes.count == 1 ? "node " : "nodes ") + nodes.map { "\($0.rawValue)" }.joined(separator: ", ")
+    }
+
     private var reason: String {
         switch obstacle {
         case .metadataBehind: "the node has not caught up with the cluster's metadata"
@@ -56,6 +60,12 @@ extension Unreadiness: CustomStringConvertible {
             "the node's data directory is an older copy of itself, and the others are no majority without it: start "
                 + "them. If they run, go on by the newest with 'warren recover --lost', or accept the copy with "
                 + "'warren recover --older-copy'"
+        case .unverifiedCopy(let nodes):
+            "the node's data directory is a copy, and \(Unreadiness.list(nodes)) must confirm that it is up to date: "
+                + "start all nodes. If the directory was only moved and that is impossible, use 'warren recover --moved'"
+        case .diverged(let nodes):
+            "the node's history differs from that of \(Unreadiness.list(nodes)), because a node was restored from an "
+                + "older copy: start all nodes, so that the side with a majority can replace the other"
         case .voteless(let copies):
             "\(copies) copies here have no vote, as the disk has lost a part of their logs: should this last, stop the "
                 + "node, delete its data directory and start it"

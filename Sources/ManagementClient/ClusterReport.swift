@@ -123,12 +123,12 @@ package struct ClusterReport: Sendable {
         return table.text
     }
 
-    /// A line for each older copy of its data that a node has set aside: what it is, and that it may go one day.
+    /// One line for each directory that a node has set aside.
     private var setAsideLines: [String] {
         nodes.flatMap { node in
             (node["set_aside"]?.array ?? []).map { directory in
-                "\(node["name"]?.text ?? "") has set \(directory.text) aside, an older copy of its data that it was "
-                    + "started with. Delete it when nothing is missing."
+                "\(node["name"]?.text ?? "") has set \(directory.text) aside, an older copy of its data. It may hold "
+                    + "confirmed messages that the cluster does not have. Delete it when nothing is missing."
             }
         }
     }

@@ -50,6 +50,8 @@ package enum PeerMessageKind: UInt8, Sendable {
     /// The nodes that the sender hears and is linked with, a u16 each. Sent only to a node that knows
     /// `ClusterFeature.partialPartitions`.
     case reachableNodes = 20
+    /// A `HistoryMessage`. Sent only to a node that knows `ClusterFeature.storeHistories`.
+    case storeHistories = 21
 }
 
 /// Collects the messages of one loop tick for one peer.

@@ -13,6 +13,21 @@ struct PeerState {
         case certain
     }
 
+    /// The result of comparing `StoreHistories` on the current link.
+    enum History {
+        /// There is no link, or the peer's release does not compare histories.
+        case unchecked
+        case awaited
+        case compatible
+        /// The two nodes have appended entries on different branches of a restored directory.
+        case diverged
+
+        var admitsMessages: Bool { self == .unchecked || self == .compatible }
+    }
+
+    var history = History.unchecked
+    /// This node's durable frame as the peer was last told.
+    var toldFrame: UInt64 = 0
     /// The node's heartbeats are heard.
     var isUp = false
     /// Its link has more than it can take.

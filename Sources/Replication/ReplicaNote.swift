@@ -17,7 +17,8 @@ package import Primitives
 /// neither.
 /// Version 3 begins as version 2 and ends with u64 `doubt.lostThrough`; what versions 1 and 2 call transferred may be
 /// lost. Version 4, written when there are `losses`, ends with a u8 count of these and for each u16 node, u64 high, u64
-/// low of the store and u8 role.
+/// low of the store and u8 role. Version 5, written for the metadata's group once all nodes know it, is version 4 with
+/// any number of losses, followed by `histories`.
 package struct ReplicaNote: Hashable, Sendable {
     /// Members that an entry brought.
     package struct Configuration: Hashable, Sendable {
@@ -56,6 +57,9 @@ package struct ReplicaNote: Hashable, Sendable {
     /// then on, whatever the configurations say.
     package var losses: [GroupDescriptor.Member] = []
 
+    /// The starts that the entries of this node's logs may depend on.
+    package var histories: StoreHistories?
+
     package init(_ doubt: LogDoubt) { self.doubt = doubt }
 
     /// The configurations that count for a log that begins behind `base`.
@@ -77,7 +81,7 @@ package struct ReplicaNote: Hashable, Sendable {
 extension ReplicaNote {
     package func encoded() -> Bytes {
         var writer = ByteWriter(capacity: 32)
-        writer.write(UInt8(losses.isEmpty ? 3 : 4))
+        writer.write(UInt8(histories != nil ? 5 : losses.isEmpty ? 3 : 4))
         writer.write(doubt.transferredThrough.rawValue)
         writer.writeVarint(UInt64(configurations.count))
         for configuration in configurations {
@@ -92,13 +96,14 @@ extension ReplicaNote {
             writer.writeLengthPrefixed(installation.descriptor.encoded())
         }
         writer.write(doubt.lostThrough.rawValue)
-        guard !losses.isEmpty else { return writer.take() }
+        guard !losses.isEmpty || histories != nil else { return writer.take() }
         writer.write(UInt8(losses.count))
         for member in losses {
             writer.write(member.node.rawValue)
             writer.write(store: member.store)
             writer.write(member.role.rawValue)
         }
+        histories?.encode(into: &writer)
         return writer.take()
     }
 
@@ -107,11 +112,13 @@ extension ReplicaNote {
         self = try bytes.withUnsafeBytes { buffer throws(DecodingFailure) in
             var reader = ByteReader(buffer)
             let version = try reader.read(UInt8.self)
-            guard (1...4).contains(version) else { throw .invalid("replica note version") }
+            guard (1...5).contains(version) else { throw .invalid("replica note version") }
             var note = ReplicaNote(LogDoubt(transferredThrough: LogIndex(try reader.read())))
             if version > 1 { try note.decodeMembers(&reader) }
             note.doubt.lostThrough = version > 2 ? LogIndex(try reader.read()) : note.doubt.transferredThrough
             if version > 3 { try note.decodeLosses(&reader) }
+            if version == 4 && note.losses.isEmpty { throw .invalid("loss count") }
+            if version > 4 { note.histories = try StoreHistories(decoding: &reader) }
             guard reader.isAtEnd else { throw .invalid("replica note length") }
             return note
         }
@@ -119,7 +126,6 @@ extension ReplicaNote {
 
     private mutating func decodeLosses(_ reader: inout ByteReader) throws(DecodingFailure) {
         let count = try reader.read(UInt8.self)
-        guard count > 0 else { throw .invalid("loss count") }
         for _ in 0..<count {
             let node = NodeID(try reader.read(UInt16.self))
             let store = try reader.readStore()

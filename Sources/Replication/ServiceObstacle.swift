@@ -22,12 +22,19 @@ package enum ServiceObstacle: Hashable, Sendable {
     case recordsLost
     /// The data directory is an older copy of itself, and without it there may be no majority.
     case olderCopy
+    /// The data directory is a file-level copy, and these nodes have not yet confirmed that it is up to date.
+    case unverifiedCopy([NodeID])
+    /// These nodes have gone on from a restored data directory without this one, or the other way round, and neither
+    /// side can replace the other.
+    case diverged([NodeID])
 
     /// An election, or a link that is made anew, may be all that there is to it.
     package var mayPass: Bool {
         switch self {
         case .noMetadataLeader, .cutOff, .partitioned: true
-        case .metadataBehind, .notTakenIn, .refilling, .late, .voteless, .recordsLost, .olderCopy: false
+        case .metadataBehind, .notTakenIn, .refilling, .late, .voteless, .recordsLost, .olderCopy, .unverifiedCopy,
+            .diverged:
+            false
         }
     }
 }

@@ -25,6 +25,7 @@ extension Shard {
         peers[node]?.storeDoubtedUntil = .zero
         considerForeign(node)
         guard !(peers[node]?.isForeign ?? true) else { return }
+        beginHistoryExchange(with: node)
         updateConnectivity(newLink: node)
         if isReplaced(identity.store, of: node) {
             stores.nextLook = min(stores.nextLook, now + Shard.storeLookInterval)
@@ -60,6 +61,7 @@ extension Shard {
         peers[node]?.isLinked = false
         survivors.logEnds[node] = nil
         peers.catchUps[node]?.reset()
+        endHistoryExchange(with: node)
         elections.connectivity.forget(node)
         updateConnectivity()
         for replica in allReplicas {
@@ -210,6 +212,8 @@ extension Shard {
         guard replica.knownLeader == nil, replica.raft.canCampaign, replica.incomingSnapshot?.install == nil else {
             return
         }
+        // The campaign is scheduled again when the directory has been verified.
+        guard !stores.histories.isIsolated || replica.peers.isEmpty else { return }
         guard mayGoOnAfterLosses(replica) else {
             return schedule(replica, campaignAfter: configuration.campaignRetry)
         }
@@ -232,7 +236,9 @@ extension Shard {
     /// The member that is to lead a new group asks for votes in the tick that creates it: its vote for itself is synced
     /// with the record of the creation.
     func campaignAtOnce(_ replica: Replica) {
-        guard !isDraining, hearsMajority(replica) else { return schedule(replica, campaignAfter: .zero) }
+        guard !isDraining, hearsMajority(replica), !stores.histories.isIsolated || replica.peers.isEmpty else {
+            return schedule(replica, campaignAfter: .zero)
+        }
         replica.election.attempts += 1
         step(replica) { $0.firstCampaign(into: &$1) }
         if !replica.isLeader { schedule(replica, campaignAfter: retryDelay(replica)) }

@@ -55,6 +55,7 @@ extension Shard {
     /// less far, has more, and leads.
     package func startsOnAcceptedCopy() {
         origin.isOnAcceptedCopy = true
+        acceptOwnStart()
         // A group that is alone here may have got other members since.
         for group in groups where replicas[group]?.isVolatile == false { copies.late.insert(group) }
     }

@@ -69,6 +69,7 @@ extension Shard {
         replica.isNoteStale = false
         var note = ReplicaNote(replica.doubt)
         note.losses = replica.losses
+        if replica.group == .topology { note.histories = historiesToRecord }
         for (index, descriptor) in replica.descriptors.sorted(by: { $0.key < $1.key }) where index > .zero {
             note.configurations.append(
                 ReplicaNote.Configuration(

@@ -9,9 +9,14 @@ extension Shard {
         self.now = now
         guard let peer = peers[node], !peer.isForeign, !peer.isOverruled else { return true }
         var reader = PeerPayloadReader(payload)
+        var isAdmitted = peer.history.admitsMessages
         do {
             while let message = try reader.next() {
+                guard isAdmitted || message.kind == .storeHistories else { continue }
                 try receive(message.kind, message.content, group: message.group, from: node)
+                guard message.kind == .storeHistories else { continue }
+                guard let peer = peers[node], !peer.isOverruled else { return true }
+                isAdmitted = peer.history.admitsMessages
             }
             return true
         } catch {
@@ -24,6 +29,10 @@ extension Shard {
         _ kind: PeerMessageKind, _ content: Bytes, group: GroupID, from node: NodeID
     ) throws(DecodingFailure) {
         switch kind {
+        case .raft where stores.histories.isIsolated, .snapshot where stores.histories.isIsolated,
+            .repair where stores.histories.isIsolated, .repairRequest where stores.histories.isIsolated:
+            break
+        case .storeHistories: try received(histories: content, from: node)
         case .raft: try received(raft: content, group: group, from: node)
         case .client: receive(try ClientMessage(decoding: content, from: node), group: group, from: node)
         case .leader: output.leaderMessages.append((group, node, 0, try LeaderMessage(decoding: content)))

@@ -98,6 +98,9 @@ extension Shard {
 
     /// Takes an entry into the log: memory now, disk with this tick's records.
     func append(_ replica: Replica, _ entry: Entry) {
+        if stores.histories.needsRecord && !replica.peers.isEmpty {
+            recordHistories(isNewTerm: entry.header.kind == .noop)
+        }
         replica.tail.append(entry)
         replica.groupTime.adjust(to: entry.header.timestamp, at: now)
         cache.added(entry.bytes.count, group: replica.group, index: entry.index)
@@ -123,6 +126,10 @@ extension Shard {
     // MARK: Sending
 
     func send(_ message: RaftMessage, to node: NodeID, group: GroupID) {
+        switch message {
+        case .vote, .voteReply: sendHistory(beforeVoteTo: node)
+        default: break
+        }
         peers.outboxes[node]?.outbox.append(.raft, group: group) { message.encode(into: &$0) }
     }
 

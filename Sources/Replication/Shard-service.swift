@@ -12,7 +12,7 @@ extension Shard {
     /// others have what was committed while the node was down: by it people stop nodes and replace disks one after the
     /// other. It costs the same with any number of queues, but for a node that comes back.
     package var serviceObstacle: ServiceObstacle? {
-        if isHeldBack { return .olderCopy }
+        if let historyObstacle { return historyObstacle }
         // A start tells of the past first. Once it has come to itself, every queue of before has its replica here.
         guard let metadata = replicas[.topology], isMetadataCurrent else { return .metadataBehind }
         guard let leader = metadata.knownLeader, reaches(leader) else { return .noMetadataLeader }

@@ -1,18 +1,21 @@
 package import PeerLink
 package import Primitives
 import Raft
-import Topology
+package import Topology
 
 // The data directories of nodes: lost, replaced, away for a time, or put back to an older copy.
 
 /// What is to become of a node that wants to be linked.
 package enum StoreVerdict: Hashable, Sendable {
     case welcome
-    /// Its data directory is an older copy of itself. The cluster's metadata have a leader without it, so the node can
-    /// be given everything anew.
+    /// Its data directory is an older copy of itself, and every group has a majority without it. The node can set its
+    /// data aside and be refilled.
     case isReplaceable
-    /// The same, and nobody leads the metadata: it may be needed, and an operator has to decide.
+    /// Its data directory is an older copy of itself, and some group cannot do without it. The node must not vote.
     case isOlder
+    /// Its data directory looks like an older copy, but a majority may have gone on with it. The node is let in so that
+    /// both can compare their `StoreHistories`, and nothing else that it says counts before that.
+    case awaitsHistory
     /// A later process was on its data directory. By its number nobody can tell whether it has what that one had.
     case isOutrun(by: Incarnation)
 }
@@ -20,12 +23,13 @@ package enum StoreVerdict: Hashable, Sendable {
 /// How this node looks after the others' data directories.
 struct StoreWatch {
     var memory = StoreMemory()
+    var histories = HistoryWatch()
     /// When to see which queues go on without stores that were replaced; never while there are none.
     var nextLook = Instant.distantFuture
     /// When the metadata are told next how far the nodes' logs have come.
     var nextReaches = Instant.zero
 
-    var next: Instant { min(nextLook, nextReaches) }
+    var next: Instant { min(nextLook, nextReaches, histories.nextMessage) }
 }
 
 extension Shard {
@@ -190,7 +194,10 @@ extension Shard {
     // MARK: Older copies
 
     /// A peer's heartbeat said how far its log is durable.
-    package func heard(_ identity: PeerIdentity, frame: UInt64) { stores.memory.heard(identity, frame: frame) }
+    package func heard(_ identity: PeerIdentity, frame: UInt64) {
+        stores.memory.heard(identity, frame: frame)
+        noteFrame(frame, of: identity)
+    }
 
     /// Whether the cluster looks after data directories. The metadata of a start may not be far enough yet to say so.
     private var watchesStores: Bool { topology.isEnabled(.returningStores) || stores.memory.isRemembering }
@@ -205,14 +212,20 @@ extension Shard {
     /// A process says that an operator has accepted its data directory as it is.
     package func accepted(_ identity: PeerIdentity) {
         // The metadata hear of it, too, before the next start comes.
+        stores.histories.suspects = stores.histories.suspects.filter { $0.store != identity.store }
         if stores.memory.accept(identity) {
             stores.nextReaches = min(stores.nextReaches, now + Shard.storeLookInterval)
         }
     }
 
-    /// Looks at a node before it is linked.
-    /// - Parameter found: what it found in its data directory when it started; nil for an older release.
-    package func verdict(on identity: PeerIdentity, found: StoreMark?) -> StoreVerdict {
+    /// Judges a node before it is linked.
+    ///
+    /// - Parameters:
+    ///   - found: what it found in its data directory when it started; nil for an older release.
+    ///   - level: what its release knows.
+    package func verdict(
+        on identity: PeerIdentity, found: StoreMark?, knowing level: FeatureLevel = .first
+    ) -> StoreVerdict {
         guard watchesStores else { return .welcome }
         if let known = stores.memory.reach(of: identity.store)?.incarnation, known > identity.incarnation {
             return .isOutrun(by: known)
@@ -223,8 +236,36 @@ extension Shard {
         // What it had acknowledged counts no more, nor does what is still on its way from then.
         peers[identity.node]?.isOverruled = true
         for replica in allReplicas where replica.isLeader { replica.raft.peerRestarted(identity.node) }
-        guard let leader = topologyLeader, leader != identity.node, isUp(leader) else { return .isOlder }
-        return .isReplaceable
+        if level >= ClusterFeature.storeHistories.level && !stores.memory.isKnownToHaveForgotten(identity) {
+            stores.histories.suspects = stores.histories.suspects.filter { $0.node != identity.node }.union([identity])
+            return .awaitsHistory
+        }
+        return canReplace(identity.node) ? .isReplaceable : .isOlder
+    }
+
+    /// Whether the metadata have a leader and a majority that this node reaches without a peer.
+    func hasMetadataMajority(without peer: NodeID) -> Bool {
+        replicas[.topology].map { hasMajority(in: $0, without: peer) } ?? false
+    }
+
+    /// Whether a peer may be emptied: every group that it votes in has a leader and a majority without it. Otherwise a
+    /// second node could be emptied while the first is still being refilled. Queues with one or two voters never have
+    /// such a majority, and do not count.
+    func canReplace(_ peer: NodeID) -> Bool {
+        hasMetadataMajority(without: peer)
+            && allReplicas.allSatisfy { replica in
+                let voters = replica.raft.configuration.voters
+                return !voters.contains(peer) || voters.count <= replica.quorum
+                    || hasMajority(in: replica, without: peer)
+            }
+    }
+
+    private func hasMajority(in replica: Replica, without peer: NodeID) -> Bool {
+        guard let leader = replica.knownLeader, leader != peer, reaches(leader) else { return false }
+        let others = reachableVoters(of: replica).filter { voter in
+            voter != peer && hasAdmitted(voter) && (!replica.isLeader || hasCaughtUp(voter, replica))
+        }
+        return others.count + (replica.isVoter && replica.raft.mayVoteNow ? 1 : 0) >= replica.quorum
     }
 
     /// Whether the metadata know more of a directory than a later process found there.
@@ -280,7 +321,8 @@ extension Shard {
         let reaches = peerNodes.compactMap { peer -> StoreReach? in
             // A process that was not let in may have been heard, and says nothing of what was there before it.
             guard let store = topology.store(of: peer), let (incarnation, frame) = stores.memory.reach(of: store),
-                peers[peer]?.process == incarnation
+                peers[peer]?.process == incarnation, !stores.histories.suspects.contains(where: { $0.store == store }),
+                !stores.memory.isKnownToHaveForgotten(PeerIdentity(node: peer, store: store, incarnation: incarnation))
             else { return nil }
             let reach = StoreReach(node: peer, store: store, incarnation: incarnation, frame: frame)
             return topology.reach(of: peer) == reach ? nil : reach

@@ -145,6 +145,7 @@ extension Shard {
             followMembers()
         case .featureLevelRaised(let level):
             output.events.append(.featureLevelRaised(level))
+            if !stores.histories.isRecorded { writeHistories() }
             for peer in peerNodes { announceLed(to: peer) }
             peers.haveChanged = true
             policiesChanged()

@@ -185,6 +185,7 @@ extension Shard {
         var isLeaders = false
         step(replica) { isLeaders = $0.receiveSnapshotOffer(term: offer.leaderTerm, from: node, into: &$1) }
         guard isLeaders, replica.incomingSnapshot?.isOpen ?? true else { return }
+        if stores.histories.needsRecord { recordHistories(isNewTerm: true) }
         guard offer.name.index > replica.raft.commit || replica.isStuck(before: offer.name.index) else {
             step(replica) {
                 $0.installSnapshot(

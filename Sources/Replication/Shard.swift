@@ -82,7 +82,9 @@ package final class Shard {
         self.origin = Origin(recovered, now: now)
         self.now = now
         for peer in peers { addPeer(peer) }
+        restoreHistories(recovered)
         for group in recovered.groups { restore(group) }
+        writeHistories()
         followMembers()
         removeDeleted(at: topologyApplied)
         stores.nextReaches = now + .seconds(60)
@@ -319,6 +321,7 @@ package final class Shard {
         runLeaderReturns()
         runStoreLook()
         runReaches()
+        runHistories()
         runMetadataQuestions()
         runClock()
         sweep()

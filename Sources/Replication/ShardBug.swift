@@ -12,6 +12,8 @@ package enum ShardBug: Sendable {
     case endsLeasesUnsealed
     /// After the loss of a majority, survivors that have not reported yet count as having empty logs.
     case skipsSurvivorReports
+    /// Nodes link without comparing the histories of the data directories.
+    case mergesHistories
 }
 
 #if TEST_HOOKS

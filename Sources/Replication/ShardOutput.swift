@@ -96,6 +96,12 @@ package enum ShardEvent: Equatable, Sendable {
     case storeReplaced(node: NodeID, by: StoreID)
     /// A node was started again and lacks what it had acknowledged.
     case wentBack(node: NodeID, store: StoreID)
+    /// All nodes have confirmed that this node's copied data directory is up to date.
+    case copyVerified
+    /// This node and a peer have appended entries on different branches of a restored data directory.
+    case historiesDiverged(from: NodeID)
+    /// The peer's branch has a majority, so this node has to set its data aside.
+    case historyAbandoned(for: NodeID)
     /// The metadata take no requests of this process: they know a later one of the node.
     case outrun(by: Incarnation)
     /// Groups that lost their majority wait until these nodes are heard, or named as lost.

@@ -63,6 +63,11 @@ package struct StoreMemory {
     /// A process lacks what an earlier one on its directory had acknowledged.
     package mutating func forgot(_ identity: PeerIdentity) { forgetful[identity.store] = identity.incarnation }
 
+    /// Whether `forgot` was called for this process.
+    package func isKnownToHaveForgotten(_ identity: PeerIdentity) -> Bool {
+        forgetful[identity.store] == identity.incarnation
+    }
+
     /// The last frame of a node's log, and who said it; nil when nobody has.
     package func reach(of store: StoreID) -> (incarnation: Incarnation, frame: UInt64)? {
         reaches[store].map { ($0.incarnation, $0.frame) }
@@ -71,7 +76,7 @@ package struct StoreMemory {
     /// Whether a process started on less than what others before it had.
     /// - Parameter found: what it says that it found; nil for a release that does not say.
     package func hasGoneBack(_ identity: PeerIdentity, found: StoreMark?) -> Bool {
-        if forgetful[identity.store] == identity.incarnation { return true }
+        if isKnownToHaveForgotten(identity) { return true }
         guard let found, let known = reaches[identity.store], known.incarnation <= identity.incarnation else {
             return false
         }

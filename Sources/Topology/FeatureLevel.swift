@@ -64,6 +64,8 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
     case queueRules4 = "queue_rules_4"
     /// Nodes report which peers they reach, and leaders move to nodes that reach more.
     case partialPartitions = "partial_partition_handling"
+    /// Nodes record and compare the starts of all data directories, so that two histories are never merged.
+    case storeHistories = "data_directory_histories"
 
     /// From which level on it is there.
     package var level: FeatureLevel {
@@ -77,7 +79,7 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
         case .localRandomExchanges, .recentHistoryExchanges: FeatureLevel(known: 8)
         case .queueTypes: FeatureLevel(known: 9)
         case .conditionalChanges, .queueRules4: FeatureLevel(known: 10)
-        case .partialPartitions: FeatureLevel(known: 11)
+        case .partialPartitions, .storeHistories: FeatureLevel(known: 11)
         }
     }
 
@@ -97,6 +99,7 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
         case .localRandomExchanges: "Exchanges of the type x-local-random"
         case .recentHistoryExchanges: "Exchanges of the type x-recent-history"
         case .partialPartitions: "Leaders move to nodes that all other nodes can reach"
+        case .storeHistories: "Nodes that went on with a restored data directory never merge with its former peers"
         case .queueTypes: "New queues follow the rules of their type, classic or quorum"
         case .queueRules4: "Dead letters leave before their queue does, and what a full queue buries goes there once"
         case .conditionalChanges: "Changes to the same thing through several nodes at once add up"

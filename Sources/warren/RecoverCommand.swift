@@ -15,6 +15,7 @@ struct RecoverCommand: StoreUsing {
             data directory, bring it back instead. Otherwise stop all nodes that are left, run this with the same \
             --lost on each of them, and start all of them. Without --unsafe it only shows what is lost. Where most \
             nodes were put back to older copies of their disks, run it with --older-copy on each of these instead. \
+            Use --moved for a directory that was moved to another disk while some node cannot be started. \
             Exit codes: 0 fine, 1 it was not done, or not for every group.
             """)
 
@@ -27,6 +28,9 @@ struct RecoverCommand: StoreUsing {
     @Flag(help: "The directory is an older copy of itself, and the node goes on by it.")
     var olderCopy = false
 
+    @Flag(help: "The directory was moved after the node's last stop, and need not be verified by all other nodes.")
+    var moved = false
+
     @Flag(name: .customLong("unsafe"), help: "Write it: the lost nodes count no more.")
     var writes = false
 
@@ -34,13 +38,15 @@ struct RecoverCommand: StoreUsing {
     var isAgreed = false
 
     func validate() throws {
-        guard lost.isEmpty == olderCopy else {
-            throw ValidationError("either --lost names each node that is lost for good, or --older-copy is given")
+        guard [!lost.isEmpty, olderCopy, moved].count(where: \.self) == 1 else {
+            throw ValidationError(
+                "either --lost names each node that is lost for good, or --older-copy or --moved is given")
         }
     }
 
     func run() throws {
         guard !olderCopy else { return try acceptOlderCopy() }
+        guard !moved else { return try acceptMove() }
         let report = try attempt { () throws(LogStoreFailure) in try look() }
         guard !report.hasDamagedMetadata else {
             report.lines.forEach { print($0) }
@@ -69,6 +75,17 @@ struct RecoverCommand: StoreUsing {
         defer { giveToOwner() }
         _ = try attempt { () throws(LogStoreFailure) in try opened() }
         print("The next start goes on by this copy")
+    }
+
+    private func acceptMove() throws {
+        _ = try attempt { () throws(LogStoreFailure) in try self.contents() }
+        print(
+            "The node will vote with this directory. If it is a backup and not the latest state, messages can be lost.")
+        guard writes else { return print("Nothing was written; add --unsafe to accept the directory") }
+        guard isAgreed || isConfirmed() else { return try refuse("nothing was written") }
+        defer { giveToOwner() }
+        _ = try attempt { () throws(LogStoreFailure) in try opened() }
+        print("The next start uses this directory without waiting for all other nodes")
     }
 
     /// The node runs as the directory's owner, and has to read what an administrator has written.
@@ -127,7 +144,7 @@ struct RecoverCommand: StoreUsing {
 
     private func isConfirmed() -> Bool {
         print(
-            olderCopy
+            lost.isEmpty
                 ? "What is missing here is gone for good then, where no other node has it. Go on? (yes/no)"
                 : "What only the lost nodes had is gone for good then, even if they come back. Go on? (yes/no)",
             terminator: " ")
@@ -145,6 +162,7 @@ struct RecoverCommand: StoreUsing {
             order.setAside = nil
             if olderCopy { order.acceptsOlderCopy = true }
             try order.write(to: disk)
+            try DirectoryStamp.renew(on: disk)
         } catch {
             throw .disk(error)
         }

@@ -41,6 +41,14 @@ enum PeerMessages {
         case .reachableNodes:
             let count = (try? Connectivity.decode(content))?.count
             promise(count.map { $0 * 2 <= content.count } ?? true, "each node has its bytes")
+        case .storeHistories:
+            guard let message = try? HistoryMessage(decoding: content) else { return }
+            _ = message.histories.merged(with: message.histories.followed)
+            promiseRoundTrip(message, "the histories of data directories") { message in
+                encoded { message.encode(into: &$0) }
+            } decode: {
+                try HistoryMessage(decoding: $0)
+            }
         case .logEnds:
             let count = (try? LogEnd.decode(content))?.count
             promise(count.map { $0 * 25 <= content.count } ?? true, "each end of a log has its bytes")

@@ -97,6 +97,7 @@ enum PeerSeeds {
                 (.leadershipInquiry, Bytes([UInt8](repeating: 1, count: 32))),
                 (.leadershipNews, Bytes([UInt8](repeating: 1, count: 32))), (.logInquiry, Bytes()),
                 (.logEnds, Bytes([UInt8](repeating: 1, count: 50))), (.reachableNodes, Bytes([1, 0, 3, 0])),
+                (.storeHistories, Bytes([0, 1] + [UInt8](repeating: 1, count: 32))),
                 (.repair, encoded { $0.write(noop(7).bytes) }),
                 (
                     .gateway,

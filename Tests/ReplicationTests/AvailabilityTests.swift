@@ -106,7 +106,10 @@ import Topology
         nodes.advance(milliseconds: 30)
         nodes.onLeaderMessage = { _, _, _ in }
         for node in [one, three] { nodes.cut(node) }
-        nodes.records[one]?.removeAll { if case .snapshotCurrent = $0 { $0.group == queue.group } else { false } }
+        nodes.records[one] = nodes.records[one]?.map { record in
+            guard case .snapshotCurrent = record, record.group == queue.group else { return record }
+            return .truncate(group: queue.group, from: LogIndex(1_000))
+        }
         nodes.damaged[one] = (queue.group, LogIndex(7))
         nodes.restart(one)
         nodes.link(one, two)

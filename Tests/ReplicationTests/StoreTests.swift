@@ -117,7 +117,7 @@ import Topology
         let next = PeerIdentity(node: NodeID(2), store: old.store, incarnation: Incarnation(2))
         nodes[1].heard(old, frame: 50)
         let found = StoreMark(incarnation: Incarnation(1), frame: 49)
-        #expect(nodes[1].verdict(on: next, found: found) == .isReplaceable)
+        #expect(nodes[1].verdict(on: next, found: found) == .isOlder)
         let applied = nodes[1].topologyApplied
         _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: "w")), now: nodes.now)
         nodes.advance(milliseconds: 100)

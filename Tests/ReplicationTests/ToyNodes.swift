@@ -71,12 +71,15 @@ final class ToyNodes {
         _ node: NodeID, _ store: StoreID, _ incarnation: Incarnation, _ groups: [RecoveredGroup]? = nil
     ) -> Shard {
         identities[node] = PeerIdentity(node: node, store: store, incarnation: incarnation)
-        let recovered = RecoveredStore(
+        var recovered = RecoveredStore(
             storeID: store, incarnation: incarnation, isFresh: groups == nil, mayVote: true, groups: groups ?? [],
             removedGroups: [])
+        recovered.previousIncarnation = Incarnation(incarnation.rawValue - 1)
+        recovered.lastFrame = UInt64(groups == nil ? 0 : records[node]?.count ?? 0)
         return Shard(
             node: node, peers: ToyNodes.nodes.filter { $0 != node }, recovered: recovered,
-            configuration: configuration, seed: UInt64(node.rawValue), now: now)
+            configuration: configuration, seed: UInt64(node.rawValue) + UInt64(incarnation.rawValue - 1) << 16, now: now
+        )
     }
 
     /// A cluster whose nodes all know the newest features and are registered.
@@ -219,7 +222,12 @@ final class ToyNodes {
 
     private func join(_ shard: Shard, to peer: NodeID) {
         guard let identity = identities[peer] else { return }
-        shard.linkUp(identity, knowing: levels[peer] ?? .first, now: now)
+        var level = levels[peer] ?? .first
+        // Histories are exchanged only if both releases know them.
+        if levels[shard.node] ?? .first < ClusterFeature.storeHistories.level {
+            level = min(level, ClusterFeature.queueRules4.level)
+        }
+        shard.linkUp(identity, knowing: level, now: now)
         shard.nodeUp(peer, identity.incarnation, now: now)
         shard.received(nil, sequence: now.nanoseconds, from: peer, now: now)
     }
@@ -328,6 +336,8 @@ final class ToyNodes {
 
     private func answer(_ shard: Shard) {
         guard !stalled.contains(shard.node), let completions = held.removeValue(forKey: shard.node) else { return }
+        // Each record counts as a frame.
+        shard.noteDurable(frame: UInt64(records[shard.node]?.count ?? 0))
         shard.logCompleted(completions, now: now)
     }
 

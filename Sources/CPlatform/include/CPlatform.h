@@ -27,6 +27,9 @@ int warren_lock_at(int directory, const char *_Nonnull name, int *_Nonnull fd);
 int warren_list_directory(int directory, void (*_Nonnull each)(void *_Nullable, const char *_Nonnull),
                           void *_Nullable context);
 
+/// The file's inode number, and its birth time in nanoseconds since 1970; 0 if the file system records no birth time.
+int warren_file_origin(int fd, uint64_t *_Nonnull inode, uint64_t *_Nonnull birth);
+
 /// The file's length in bytes.
 int warren_file_length(int fd, uint64_t *_Nonnull length);
 

@@ -14,11 +14,16 @@ extension FileDisk {
     /// before what the file holds.
     /// - Parameter isDurable: it is there after a power failure, too; otherwise the one before may be.
     package func replace(_ name: String, with text: String, isDurable: Bool) throws(DiskFailure) {
+        try replace(name, isDurable: isDurable) { _ in text }
+    }
+
+    /// Replaces a text file with one whose text depends on the new file itself.
+    func replace(_ name: String, isDurable: Bool, text: (File) throws(DiskFailure) -> String) throws(DiskFailure) {
         let temporaryName = name + ".new"
         if try list().contains(temporaryName) { try remove(temporaryName) }
         let file = try create(temporaryName)
         defer { close(file) }
-        try write(file, at: 0, [Bytes(text)])
+        try write(file, at: 0, [Bytes(text(file))])
         try sync(file)
         try rename(temporaryName, to: name)
         if isDurable { try syncDirectory() }

@@ -23,6 +23,10 @@ package enum KnownStores {
         return stores
     }
 
+    static func remove(from disk: FileDisk) throws(DiskFailure) {
+        if try disk.list().contains(fileName) { try disk.remove(fileName) }
+    }
+
     /// All or nothing. A power failure may bring back the one before, which is a few seconds older.
     package static func write(_ stores: [StoreID: ProcessFrame], to disk: FileDisk) throws(DiskFailure) {
         let lines = stores.sorted { $0.key < $1.key }.map { store, last in

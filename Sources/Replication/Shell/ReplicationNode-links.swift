@@ -22,8 +22,8 @@ extension ReplicationNode: PeerLinksDelegate {
         if peer.found == nil && level >= ClusterFeature.returningStores.level { shard.accepted(peer.identity) }
         if links?.isRewound(peer.identity) ?? false { shard.rewound(peer.identity) }
         let older = "the data directory of node \(node.rawValue) is an older copy of itself"
-        switch shard.verdict(on: peer.identity, found: peer.found) {
-        case .welcome: return nil
+        switch shard.verdict(on: peer.identity, found: peer.found, knowing: level) {
+        case .welcome, .awaitsHistory: return nil
         case .isOutrun(let known): return .outrun(peer.identity, by: known)
         case .isReplaceable: return PeerRefusal(.wentBack, older)
         case .isOlder:
@@ -191,6 +191,9 @@ extension ReplicationNode: PeerLinksDelegate {
         // It is told at the next handshake: to end, or that it gets everything anew.
         case .foreignStore(let node, _), .wentBack(let node, _): links?.reset(node, .closed)
         case .outrun(let known): outrun(by: known)
+        case .copyVerified: renewStamp()
+        case .historyAbandoned:
+            setAside("the cluster has gone on without this data directory, which may hold confirmed messages")
         default: break
         }
     }
@@ -215,6 +218,7 @@ extension ReplicationNode: PeerLinksDelegate {
     /// The data connection to a peer is gone.
     package func linkDown(_ node: NodeID, reason: LinkDownReason) {
         formation?.forget(node)
+        if let process = shard.process(on: node) { hearFrames(of: process) }
         shard.linkDown(node, now: .now)
         delegate?.take(.linkReset(node))
         setNeedsFlush()

@@ -61,6 +61,8 @@ package struct OpenedStore: Sendable {
     let found: StoreMark?
     /// How far the directories of other nodes had come, as far as an earlier start knew.
     let knownStores: [StoreID: ProcessFrame]
+    /// The directory is a file-level copy; see `DirectoryStamp`.
+    let isCopy: Bool
 
     /// Opens the data directory and recovers the log; `logger` is told how far it has come, each second, and what it
     /// found. Blocks; not for an event loop.
@@ -77,6 +79,8 @@ package struct OpenedStore: Sendable {
             do throws(DiskFailure) {
                 disk = try FileDisk(path: configuration.directory)
                 order = try NextStart(on: disk)
+                // What the abandoned data knew of other nodes must not be held against them.
+                if order.setAside != nil { try KnownStores.remove(from: disk) }
             } catch {
                 throw .disk(error)
             }
@@ -105,6 +109,9 @@ package struct OpenedStore: Sendable {
             left.acceptsOlderCopy = order.acceptsOlderCopy
             do throws(DiskFailure) { try left.write(to: disk) } catch { throw .disk(error) }
             knownStores = KnownStores.read(from: disk)
+            isCopy = (try? DirectoryStamp.isCopy(disk)) ?? false
+            // On a full disk the previous stamp stays valid.
+            if !isCopy { try? DirectoryStamp.renew(on: disk) }
         } catch {
             throw .store(directory: configuration.directory, error)
         }
@@ -163,6 +170,7 @@ extension ReplicationNode {
             reader: reader,
             eventLoop: eventLoop, otherLoops: otherLoops, logger: logger, seed: .random(in: .min ... .max))
         inbox.node.withLock { $0 = UncheckedReference(self) }
+        if store.isCopy { shard.startsOnUnverifiedCopy() }
     }
 
     /// Listens for peers, dials them and begins to take part.
@@ -212,6 +220,13 @@ extension ReplicationNode {
                 'warren recover' has taken the majority from data directories that are lost for good: what only they \
                 had is lost
                 """, metadata: ["nodes": "\(lost)"])
+        }
+        if !shard.missingVerifiers.isEmpty {
+            logger.warning(
+                """
+                this data directory is a copy. The node does not vote until all other nodes have confirmed that it is \
+                up to date. If it was only moved and one of them cannot be started, use 'warren recover --moved'
+                """, metadata: ["directory": directory, "nodes": "\(shard.missingVerifiers)"])
         }
         if recovery.tornBytes > 0 {
             logger.notice(

@@ -198,6 +198,7 @@ package final class ReplicationNode {
     }
 
     func logCompleted(_ completions: [LogCompletion]) {
+        shard.noteDurable(frame: writer.lastFrame)
         shard.logCompleted(completions, now: .now)
         if isFlushScheduled { return }
         flush()
@@ -299,6 +300,18 @@ package final class ReplicationNode {
                 try order.write(to: disk)
             } catch {
                 logger.warning("the file 'next-start' cannot be changed: \(error)")
+            }
+        }
+    }
+
+    /// Marks the data directory as an original. If that fails, the next start verifies it again.
+    func renewStamp() {
+        let (disk, logger) = (disk, logger)
+        snapshotThread.submit { _ in
+            do throws(DiskFailure) {
+                try DirectoryStamp.renew(on: disk)
+            } catch {
+                logger.warning("the file 'stamp' cannot be written: \(error)")
             }
         }
     }

@@ -38,8 +38,16 @@ extension ShardEvent {
             logger.error(
                 "a node lacks what it had acknowledged: its data directory was put back, or its disk has lied",
                 metadata: ["node": "\(node)", "store": "\(store)"])
+        case .copyVerified: logger.notice("all nodes have confirmed that this copied data directory is up to date")
+        case .historiesDiverged(let node):
+            logger.error(
+                """
+                this node and a peer hold different histories, because some node was restored from an older copy \
+                while the nodes that knew better were down. They do not replicate to each other; the side without a \
+                majority will set its data aside
+                """, metadata: ["node": "\(node)"])
         // The restart has its own line.
-        case .outrun: break
+        case .outrun, .historyAbandoned: break
         case .storeReplaced(let node, let store) where store.isAwaited:
             logger.warning("the cluster goes on without the data directory of node \(node.rawValue), lost for good")
         case .storeReplaced(let node, let store):

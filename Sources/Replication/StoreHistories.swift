@@ -1,0 +1,208 @@
+package import PeerLink
+package import Primitives
+
+/// One start of a node on a data directory.
+package struct StoreStart: Hashable, Sendable {
+    package var incarnation: Incarnation
+    /// A random number. A restored directory can use an incarnation for the second time.
+    package var nonce: UInt32
+    /// What the start found: the previous incarnation and the last frame of the log.
+    package var found: StoreMark
+    /// The highest frame that this process is known to have made durable.
+    package var frame: UInt64
+    /// Some node has appended entries while it worked with this process. Until then the start is *pending*: if it turns
+    /// out to be a rollback, only its own node is affected.
+    package var isFollowed = false
+    /// An operator has accepted the directory as this start found it.
+    package var isAccepted = false
+
+    package init(incarnation: Incarnation, nonce: UInt32, found: StoreMark) {
+        self.incarnation = incarnation
+        self.nonce = nonce
+        self.found = found
+        frame = found.frame
+    }
+
+    /// Whether this start found everything that an earlier process is known to have written.
+    fileprivate func continues(_ earlier: StoreStart) -> Bool {
+        found.incarnation >= earlier.incarnation && found.frame >= earlier.frame
+    }
+}
+
+/// The latest starts on each data directory of a cluster, as one node knows them.
+///
+/// The starts of a directory form a chain: each finds at least what the previous one wrote. Two nodes whose knowledge
+/// cannot be merged into chains have worked with different branches of a directory, which was restored in between.
+///
+/// Encoding: a varint count of directories; for each its identity and a varint count of starts; for each start the u32
+/// incarnation, u32 nonce, u32 previous incarnation, varint found frame, varint highest frame and u8 flags.
+package struct StoreHistories: Hashable, Sendable {
+    package static let startLimit = 32
+    private static let storeLimit = 24
+
+    /// Ascending by incarnation, and never empty.
+    private var starts: [StoreID: [StoreStart]] = [:]
+
+    package init() {}
+
+    package subscript(store: StoreID) -> [StoreStart] { starts[store] ?? [] }
+
+    package var hasPending: Bool { starts.values.contains { $0.contains { !$0.isFollowed } } }
+
+    /// Whether both differ at most in their frames.
+    func hasSameStarts(as other: StoreHistories) -> Bool {
+        starts.mapValues { $0.map(\.nonce) } == other.starts.mapValues { $0.map(\.nonce) }
+    }
+
+    /// The same without the pending starts.
+    package var followed: StoreHistories { filter { _, start in start.isFollowed } }
+
+    /// The pending starts that an operator has accepted. Nothing that came before them counts.
+    package var acceptances: [StoreID: Incarnation] {
+        starts.compactMapValues { $0.last { $0.isAccepted && !$0.isFollowed }?.incarnation }
+    }
+
+    /// The same without the starts that precede the given ones.
+    package func dropping(before acceptances: [StoreID: Incarnation]) -> StoreHistories {
+        filter { store, start in acceptances[store].map { start.incarnation >= $0 } ?? true }
+    }
+
+    private func filter(_ isKept: (StoreID, StoreStart) -> Bool) -> StoreHistories {
+        var result = StoreHistories()
+        for (store, known) in starts {
+            let kept = known.filter { isKept(store, $0) }
+            if !kept.isEmpty { result.starts[store] = kept }
+        }
+        return result
+    }
+
+    /// Adds this node's own start.
+    package mutating func add(_ start: StoreStart, on store: StoreID) {
+        let earlier = self[store].filter { $0.incarnation < start.incarnation }
+        starts[store] = Array((earlier + [start]).suffix(StoreHistories.startLimit))
+    }
+
+    package mutating func followAll() {
+        starts = starts.mapValues { known in
+            known.map { start in
+                var start = start
+                start.isFollowed = true
+                return start
+            }
+        }
+    }
+
+    /// Raises the highest frame of a known start.
+    ///
+    /// - Returns: whether that was new.
+    package mutating func note(frame: UInt64, of process: PeerIdentity) -> Bool {
+        guard let place = starts[process.store]?.lastIndex(where: { $0.incarnation == process.incarnation }),
+            frame > self[process.store][place].frame
+        else { return false }
+        starts[process.store]?[place].frame = frame
+        return true
+    }
+
+    /// Returns the knowledge of both, or nil if they contradict each other.
+    package func merged(with other: StoreHistories) -> StoreHistories? {
+        var result = self
+        for (store, theirs) in other.starts {
+            guard let chain = StoreHistories.chain(of: self[store] + theirs) else { return nil }
+            result.starts[store] = Array(chain.suffix(StoreHistories.startLimit))
+        }
+        // Directories that were replaced long ago are forgotten first.
+        let byAge = result.starts.map { ($0.value[$0.value.count - 1].incarnation, $0.key) }.sorted { $0 < $1 }
+        for (_, store) in byAge.dropLast(StoreHistories.storeLimit) { result.starts[store] = nil }
+        return result
+    }
+
+    private static func chain(of starts: [StoreStart]) -> [StoreStart]? {
+        var chain: [StoreStart] = []
+        for start in starts.sorted(by: { $0.incarnation < $1.incarnation }) {
+            guard let last = chain.last, last.incarnation == start.incarnation else {
+                chain.append(start)
+                continue
+            }
+            guard last.nonce == start.nonce else { return nil }
+            chain[chain.count - 1].frame = max(last.frame, start.frame)
+            chain[chain.count - 1].isFollowed = last.isFollowed || start.isFollowed
+        }
+        return zip(chain, chain.dropFirst()).allSatisfy { $1.continues($0) } ? chain : nil
+    }
+
+    package func encode(into writer: inout ByteWriter) {
+        writer.writeVarint(UInt64(starts.count))
+        for store in starts.keys.sorted() {
+            writer.write(store: store)
+            writer.writeVarint(UInt64(self[store].count))
+            for start in self[store] {
+                writer.write(start.incarnation.rawValue)
+                writer.write(start.nonce)
+                writer.write(start.found.incarnation.rawValue)
+                writer.writeVarint(start.found.frame)
+                writer.writeVarint(start.frame)
+                writer.write(UInt8(start.isFollowed ? 1 : 0) | (start.isAccepted ? 2 : 0))
+            }
+        }
+    }
+
+    package init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+        let count = try reader.readVarint()
+        // A node's own directory may come on top of the limit.
+        guard count <= StoreHistories.storeLimit + 1 else { throw .invalid("directory count") }
+        for _ in 0..<count {
+            let store = try reader.readStore()
+            let length = try reader.readVarint()
+            guard (1...UInt64(StoreHistories.startLimit)).contains(length), starts[store] == nil else {
+                throw .invalid("start count")
+            }
+            for _ in 0..<length {
+                let start = try StoreHistories.start(from: &reader)
+                guard self[store].last.map({ $0.incarnation < start.incarnation }) ?? true else {
+                    throw .invalid("order of starts")
+                }
+                starts[store, default: []].append(start)
+            }
+        }
+    }
+
+    private static func start(from reader: inout ByteReader) throws(DecodingFailure) -> StoreStart {
+        var start = StoreStart(
+            incarnation: Incarnation(try reader.read()), nonce: try reader.read(),
+            found: StoreMark(incarnation: Incarnation(try reader.read()), frame: try reader.readVarint()))
+        start.frame = try reader.readVarint()
+        let flags = try reader.read(UInt8.self)
+        (start.isFollowed, start.isAccepted) = (flags & 1 != 0, flags & 2 != 0)
+        return start
+    }
+}
+
+/// The first message on a link, repeated when it changes: u8 flags and the sender's `StoreHistories`.
+package struct HistoryMessage: Hashable, Sendable {
+    package var histories: StoreHistories
+    /// The sender's directory is a copy that not all nodes have verified. Its start must not be followed.
+    package var isUnverified = false
+    /// The sender has other evidence that the receiver's directory was rolled back.
+    package var suspectsReceiver = false
+    /// The sender's side of a divergence serves without the receiver, which is to set its data aside.
+    package var replacesReceiver = false
+
+    package init(_ histories: StoreHistories) { self.histories = histories }
+
+    package func encode(into writer: inout ByteWriter) {
+        writer.write(UInt8(isUnverified ? 1 : 0) | (suspectsReceiver ? 2 : 0) | (replacesReceiver ? 4 : 0))
+        histories.encode(into: &writer)
+    }
+
+    package init(decoding content: Bytes) throws(DecodingFailure) {
+        self = try content.withUnsafeBytes { buffer throws(DecodingFailure) in
+            var reader = ByteReader(buffer)
+            let flags = try reader.read(UInt8.self)
+            var message = HistoryMessage(try StoreHistories(decoding: &reader))
+            message.isUnverified = flags & 1 != 0
+            message.suspectsReceiver = flags & 2 != 0
+            message.replacesReceiver = flags & 4 != 0
+            return message
+        }
+    }
+}
