@@ -27,6 +27,15 @@ struct Reign {
 extension Checker {
     fileprivate static let calm = Interval.milliseconds(1_500)
 
+    /// A replica campaigns because its leader asked it to, which may be long ago if its disk is slow.
+    func noteTransfer(to process: SimulatedProcess, _ group: GroupID, in term: Term) {
+        reigns[group]?.movedAt = simulation.now
+        guard process.shard.replicaState(of: group)?.term == term, process.shard.isReplaying(group),
+            process.shard.replicaState(of: group)?.leader == nil
+        else { return }
+        fail("hand-overs", "\(process.node) takes \(group) over while it is still replaying its log")
+    }
+
     /// A leader was elected. If the one before was there, up and connected with enough voters to be a majority with it,
     /// for a good while, and did not give up, somebody was disturbed by whom it should not have listened to.
     func checkCause(_ process: SimulatedProcess, _ group: GroupID, _ term: Term) {

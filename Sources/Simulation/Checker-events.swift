@@ -3,7 +3,15 @@ import Raft
 import Replication
 import Topology
 
-// What a process says of itself.
+/// How often some events happened, for the result of a run.
+struct EventTotals {
+    var elections: UInt64 = 0
+    var repairs: UInt64 = 0
+    var snapshotsTaken: UInt64 = 0
+    var snapshotsInstalled: UInt64 = 0
+}
+
+// The events that a process reports.
 extension Checker {
     func observe(_ event: ShardEvent, _ process: SimulatedProcess) {
         switch event {
@@ -25,7 +33,7 @@ extension Checker {
             }
         case .entryRepaired(let group, let index):
             simulation.trace.tell("\(process.node) repaired \(index) of \(group)")
-            repairs += 1
+            totals.repairs += 1
             simulation.coverage.add(.repairedEntry)
         case .foreignStore(let node, let store):
             // One in whose place another has come may be linked still, and come back in the same tick.
@@ -52,13 +60,17 @@ extension Checker {
             fail("snapshot", "\(process.node) in \(group) got from \(from): \(reason)")
         case .snapshotTooLarge(let group): fail("snapshot", "\(process.node): the state of \(group) is too large")
         case .snapshotUnreadable(let group, let reason): fail("snapshot", "\(process.node) in \(group): \(reason)")
-        case .snapshotTaken: snapshots.taken += 1
+        case .snapshotTaken: totals.snapshotsTaken += 1
         case .snapshotInstalled(let group, _, _):
-            snapshots.installed += 1
+            totals.snapshotsInstalled += 1
             if process.shard.configurations(of: group).first?.index ?? .zero > .zero {
                 simulation.coverage.add(.installedConfiguration)
             }
         case .recordDamaged(let record): simulation.trace.tell("\(process.node) writes \(record) again")
+        case .historiesDiverged(let node):
+            guard simulation.plan.disks.unwitnessedCopies == nil || simulation.strays.putBack.isEmpty else { break }
+            fail("older copies", "\(process.node) and \(node) diverge, although no witness was absent")
+        case .copyVerified, .historyAbandoned: break
         case .steppedDown, .replicaCreated, .replicaRemoved, .featureLevelRaised, .outrun: break
         }
     }

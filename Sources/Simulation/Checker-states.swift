@@ -7,7 +7,7 @@ import Topology
 extension Checker {
     /// Compares the states of replicas that have applied the same entries.
     func compareStates() {
-        for process in simulation.processes {
+        for process in simulation.processes where process.node != simulation.strays.stranded {
             for group in process.shard.replicaGroups {
                 guard let state = process.shard.replicaState(of: group) else { continue }
                 if group == .topology {

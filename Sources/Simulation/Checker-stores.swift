@@ -1,3 +1,4 @@
+import LogStore
 import PeerLink
 import Primitives
 import Raft
@@ -22,6 +23,26 @@ extension Checker {
     func hasCounted(_ store: StoreID) -> Bool {
         acknowledgements.keys.contains { $0.group == .topology && $0.copy.store == store }
             || votes.keys.contains { $0.group == .topology && $0.voter.store == store }
+    }
+
+    /// Checks what applies to every tick, and returns whether the other checks apply too. They do not to a stranded
+    /// witness, whose history the checker has given up: that process must never write an entry.
+    func isWatched(_ process: SimulatedProcess, _ output: ShardOutput) -> Bool {
+        checkMemory(of: process, output)
+        guard process.node == simulation.strays.stranded else { return true }
+        for case .entry(let entry) in output.records {
+            fail(
+                "histories never merge", "\(process.node) writes \(entry.index) of \(entry.group) into its old history")
+        }
+        return false
+    }
+
+    /// A data directory was restored while its only witness was down, and these logs are left for the others.
+    func restoredWithoutWitness(_ store: StoreID, _ remains: Remains) {
+        forgetPromises(of: store)
+        votes = votes.filter { $0.key.voter.store != store }
+        lostMajority([], remains)
+        forgetMessages(lostWith: remains)
     }
 
     // MARK: Processes

@@ -122,9 +122,8 @@ final class Checker {
     var topologyApplied = LogIndex.zero
     /// Since then new queues follow the rules of their type; nil before all nodes know them.
     var typesSince: LogIndex?
-    var elections: UInt64 = 0
-    var repairs: UInt64 = 0
-    var snapshots: (taken: UInt64, installed: UInt64) = (0, 0)
+    var totals = EventTotals()
+    var memory = MemoryCheck()
 
     struct Published {
         var group: GroupID
@@ -160,6 +159,7 @@ final class Checker {
 
     /// A tick of a process has ended with this output, of which nothing has happened yet.
     func observe(_ process: SimulatedProcess, _ output: ShardOutput) {
+        guard isWatched(process, output) else { return }
         var truncated: [GroupID: LogIndex] = [:]
         for record in output.records {
             guard case .truncate(let group, let from) = record else { continue }
@@ -271,8 +271,7 @@ final class Checker {
             revealed = vote.term
             voted(item.group, vote.term, voter: process, for: process.node)
             reigns[item.group]?.challenged(in: vote.term, at: simulation.now)
-            // Long after it was asked to, if its disk is slow.
-            if vote.isTransfer { reigns[item.group]?.movedAt = simulation.now }
+            if vote.isTransfer { noteTransfer(to: process, item.group, in: vote.term) }
         case .voteReply(let reply):
             revealed = reply.term
             if reply.isGranted { voted(item.group, reply.term, voter: process, for: node) }
@@ -311,7 +310,7 @@ final class Checker {
     }
 
     func becameLeader(_ process: SimulatedProcess, _ group: GroupID, _ term: Term) {
-        elections += 1
+        totals.elections += 1
         simulation.trace.tell("\(process.node) leads \(group) in \(term)")
         checkCause(process, group, term)
         let name = GroupTerm(group: group, term: term)
@@ -422,7 +421,7 @@ final class Checker {
         guard let entry = unapplied.removeValue(forKey: name) else {
             return fail("checker", "\(process.node) applied \(index) of \(group), which nobody appended")
         }
-        if simulation.plan.disks.majority != nil { history[group, default: []].append(entry) }
+        if simulation.plan.disks.losesEntries { history[group, default: []].append(entry) }
         if group == .topology { apply(metadata: entry) } else { apply(entry) }
     }
 

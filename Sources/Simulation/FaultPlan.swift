@@ -162,6 +162,7 @@ struct FaultPlan {
         shard.entriesInFlightLimit = 1 + Int(random.next(below: 12))
         shard.sessionExpiry = .milliseconds(500 + random.next(below: random.oneIn(2) ? 3_000 : 60_000))
         if random.oneIn(3) { shard.readAhead = 4 << (10 + random.next(below: 6)) }
+        if random.oneIn(2) { shard.readBackLimit = 4 << (10 + random.next(below: 8)) }
         shard.snapshotThreshold = 2 << (10 + random.next(below: 6))
         damage = maybe(50, 50, 3_000)
         hasUnreadableSectors = random.oneIn(2)
@@ -211,7 +212,7 @@ struct FaultPlan {
         hasPair = queues > 1 && random.oneIn(3)
         hasMoves = queues > 1 && random.oneIn(3)
         // What was answered may be lost with most of the disks.
-        if disks.majority != nil || !(plant?.isBrokers ?? true) {
+        if disks.losesEntries || !(plant?.isBrokers ?? true) {
             (freshQueues, policies, hasPair, hasMoves) = (nil, nil, false, false)
         }
         if plant == .settledBeforeStored { (queues, hasMoves) = (max(queues, 2), true) }
@@ -242,6 +243,9 @@ struct FaultPlan {
         case .dismissedCopyCounts:
             (nodes, hasSmallGroups, hasLargeGroups, readmission) = (5, true, false, .milliseconds(500))
         case .olderCopyTrusted, .incarnationReused: take(DiskFaults(copies: .milliseconds(500)))
+        case .historiesMerged:
+            (nodes, move) = (3, nil)
+            take(DiskFaults(unwitnessedCopies: .seconds(1)))
         case .awayDiskRetired: take(DiskFaults(away: .milliseconds(500), losesAnother: true))
         case .survivorsNotHeard:
             nodes = 5
@@ -255,7 +259,7 @@ struct FaultPlan {
         guard disks.needsOthersWhole else { return }
         (damage, misdirection, diskLoss) = (nil, 0, nil)
         // All entries stay in memory, for what is left of them.
-        if disks.majority != nil { largestPadding = 256 }
+        if disks.losesEntries { largestPadding = 256 }
     }
 }
 
@@ -272,8 +276,13 @@ struct DiskFaults: Equatable {
     /// Most disks are lost for good.
     var majority: Interval?
 
+    /// A disk is put back while the only node that could notice is down.
+    var unwitnessedCopies: Interval?
+
+    /// Whether committed entries may leave the cluster's history.
+    var losesEntries: Bool { majority != nil || unwitnessedCopies != nil }
     /// Whether nothing else may be wrong with a disk.
-    var needsOthersWhole: Bool { losesAnother || renewal != nil || majority != nil }
+    var needsOthersWhole: Bool { losesAnother || renewal != nil || losesEntries }
 }
 
 extension DiskFaults {
@@ -287,6 +296,7 @@ extension DiskFaults {
         case 2: copies = mean
         case 3: renewal = mean / 4
         case 4: majority = mean + .seconds(10)
+        case 5: unwitnessedCopies = mean
         default: break
         }
     }

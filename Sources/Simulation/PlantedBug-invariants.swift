@@ -37,6 +37,7 @@ extension PlantedBug {
         case .deletionNotSealed: "conditional deletions"
         case .leaseNotSealed: "queues in use stay"
         case .answeredByOne: "policies"
+        case .historiesMerged: "histories never merge"
         }
     }
 

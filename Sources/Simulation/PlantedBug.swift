@@ -106,6 +106,8 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case leaseNotSealed = "lease-not-sealed"
     /// A change of the metadata is answered when one node has it.
     case answeredByOne = "answered-by-one"
+    /// A witness of a restore links with nodes that have gone on from the restored directory.
+    case historiesMerged = "histories-merged"
 }
 
 extension PlantedBug {
@@ -142,6 +144,7 @@ extension PlantedBug {
         case .emptyStoreVotes: .acceptsAnyStore
         case .leaseNotSealed: .endsLeasesUnsealed
         case .survivorsNotHeard: .skipsSurvivorReports
+        case .historiesMerged, .olderCopyTrusted, .lostRecordsVote: .mergesHistories
         default: nil
         }
     }

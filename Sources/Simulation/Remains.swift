@@ -22,8 +22,12 @@ struct Remains {
     /// All that is left of the logs, whoever has it.
     private var entries: Set<Checker.EntryName> = []
 
+    /// One of the disks that are left is an older copy, so every group may have lost entries.
+    private let hasOlderCopy: Bool
+
     /// - Parameter stores: what a start would find on the disks that are left.
-    init(_ stores: [(node: NodeID, contents: StoreContents)], lost: Set<NodeID>) {
+    init(_ stores: [(node: NodeID, contents: StoreContents)], lost: Set<NodeID>, hasOlderCopy: Bool = false) {
+        self.hasOlderCopy = hasOlderCopy
         survivors = stores.map(\.node)
         for (node, contents) in stores {
             for group in contents.groups.map(\.recovered) {
@@ -40,7 +44,7 @@ struct Remains {
     /// Whether some copy of the group has to go on without a majority of the members that it knows, or none is left: a
     /// member that had not begun one begins with nothing.
     func isBroken(_ group: GroupID) -> Bool {
-        copies[group]?.contains { $0.losses.prospect != .goesOn } ?? (groups[group] == nil)
+        hasOlderCopy || copies[group]?.contains { $0.losses.prospect != .goesOn } ?? (groups[group] == nil)
     }
 
     func has(_ name: Checker.EntryName) -> Bool { entries.contains(name) }

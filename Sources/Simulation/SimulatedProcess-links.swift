@@ -46,12 +46,13 @@ extension SimulatedProcess {
         // A store that has lost records has gone back, too.
         if simulation.plant == .olderCopyTrusted || simulation.plant == .lostRecordsVote { return nil }
         hearFrames(of: far.node, on: store)
-        let verdict = shard.verdict(on: far.identity, found: far.found)
+        let verdict = shard.verdict(on: far.identity, found: far.found, knowing: simulation.plan.featureLevel)
         if case .isOutrun(let known) = verdict { return .outrun(by: known) }
         guard verdict != .welcome else { return nil }
         // What its node had acknowledged here counts no more.
         simulation.checker.restarted(far, at: self)
         setNeedsFlush()
+        if verdict == .awaitsHistory { return nil }
         return verdict == .isReplaceable ? .wentBack : .older
     }
 
@@ -90,7 +91,7 @@ extension SimulatedProcess {
     /// A process is linked: perhaps another one than the last on its node.
     private func meet(_ far: SimulatedProcess) {
         // One whose own disk was put back with the other's cannot tell.
-        if !simulation.strays.outdated.contains(node) {
+        if !simulation.strays.outdated.contains(node) && !shard.suspects(far.identity) {
             simulation.checker.linked(far)
             // If its disk is an older copy, it is too late to notice that.
             simulation.strays.outdated.remove(far.node)
@@ -107,6 +108,7 @@ extension SimulatedProcess {
             guard let link = links[peer], link.other(than: self).shard.store == store else { return }
             loop(after: .zero) { [unowned self] in simulation.network.close(link, by: link.end(of: self)) }
         case .outrun(let known): outrun(by: known)
+        case .historyAbandoned: end { $0.setAside($1) }
         default: break
         }
     }
@@ -163,6 +165,7 @@ extension SimulatedProcess {
         if links[far] === link { links[far] = nil }
         simulation.trace.note(node, "link down", UInt64(far.rawValue), 0)
         formation?.forget(far)
+        hearFrames(of: far, on: link.ends[1 - end].shard.store)
         shard.linkDown(far, now: now)
         broker.take(.linkReset(far))
         setNeedsFlush()

@@ -220,6 +220,7 @@ extension SimulatedProcess {
     }
 
     func completed(_ completions: [LogCompletion]) {
+        shard.noteDurable(frame: log.lastFrame)
         shard.logCompleted(completions, now: now)
         if !isFlushScheduled { flush() }
     }

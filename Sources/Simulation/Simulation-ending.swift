@@ -11,6 +11,7 @@ extension Simulation {
         keptDown = []
         if plan.rawLoss > 0 || plan.clientLoss > 0 { network.resetAll() }
         returnOwedDisk()
+        let absent = beginLastingOutage()
         for node in nodes {
             process(node)?.diskSlowness = 1
             disk(of: node).recover()
@@ -20,6 +21,7 @@ extension Simulation {
         // What faults have delayed until now is not over yet.
         let busy = processes.map { max($0.busyUntil, $0.diskBusyUntil) }
         advance(to: busy.reduce(max(now, network.busyUntil), max))
+        if let absent { endureOutage(of: absent) }
         if !strays.away.isEmpty { mountMissedDisks() }
         let healed = now
         reach("every group has a leader within 2 s", within: .seconds(2)) { leaderlessGroup }
@@ -29,12 +31,14 @@ extension Simulation {
         // The metadata's group waits for the queues before it goes on without a disk that may come back.
         let patience = Interval.seconds(plan.disks.away == nil ? 10 : 20)
         reach("every member votes in time", within: patience) { voteless }
+        endureCutLink()
         isDraining = true
         reach("all queues drain, and every request is answered", within: .seconds(30)) { undrained }
         reach("all replicas agree", within: .seconds(5)) { differing }
         reach("no copy passes for late", within: .seconds(5)) { late }
         reach("what rotted is repaired, read or not", within: .seconds(60)) { rotten }
         reach("disk use is back to what is needed", within: .seconds(60)) { overfull }
+        reach("idle queues hold no read buffers", within: .seconds(5)) { reading }
         guard failure == nil else { return }
         checker.compareStates()
         checker.account()
@@ -42,7 +46,7 @@ extension Simulation {
     }
 
     /// Lets time pass until `problem` finds none.
-    private func reach(_ aim: String, within limit: Interval, _ problem: () -> String?) {
+    func reach(_ aim: String, within limit: Interval, _ problem: () -> String?) {
         let deadline = now + limit
         while failure == nil {
             guard let found = problem() else { return }
@@ -140,6 +144,11 @@ extension Simulation {
             return "\(process.node) takes \(process.shard.lateCopies) copies for late"
         }
         return nil
+    }
+
+    private var reading: String? {
+        processes.first { $0.shard.memoryUse.windows + $0.shard.memoryUse.reading > 0 }
+            .map { "\($0.node) has \($0.shard.memoryUse)" }
     }
 
     private var rotten: String? {

@@ -21,11 +21,13 @@ struct StrayDisks {
     var putBack: Set<StoreID> = []
     /// The node whose other disk has to come back, as a third one was lost meanwhile.
     var owed: NodeID?
+    /// The only witness of a restored directory, after the other nodes have gone on without it.
+    var stranded: NodeID?
     /// The highest number that a process of the node had.
     var newest: [NodeID: Incarnation] = [:]
 
     /// No disk is needed but those that are in their machines.
-    var isSettled: Bool { outdated.isEmpty && owed == nil }
+    var isSettled: Bool { outdated.isEmpty && owed == nil && stranded == nil }
     var volumes: [Volume] { away.keys.sorted().compactMap { away[$0] } }
 
     mutating func forget(_ node: NodeID) {
@@ -51,6 +53,7 @@ extension Simulation {
                 process.setNeedsFlush()
             }
         }
+        chain(plan.disks.unwitnessedCopies) { [unowned self] in restoreWithoutWitness() }
         chain(plan.misnaming) { [unowned self] in startUnderAnotherNumber(anyNode) }
     }
 
@@ -72,7 +75,7 @@ extension Simulation {
 
     /// The seconds of a node's clock. Here nodes start fifty times as often as anywhere else: so a second is as much
     /// shorter, and they are counted from when the slowest clock began.
-    private func seconds(of node: NodeID) -> Incarnation {
+    func seconds(of node: NodeID) -> Incarnation {
         Incarnation(UInt32(clamping: 1 + (wall(of: node).milliseconds - Simulation.epoch) / 20))
     }
 
@@ -311,7 +314,10 @@ extension Simulation {
     /// `ReplicationNode` has it do.
     func setAside(_ process: SimulatedProcess) {
         let node = process.node
-        if !strays.putBack.contains(process.shard.store) && !isSuspect(node) {
+        if strays.stranded == node {
+            strays.stranded = nil
+            coverage.add(.strandedWitness)
+        } else if !strays.putBack.contains(process.shard.store) && !isSuspect(node) {
             return fail("older copies", "\(node) has to set a directory aside that nobody put back")
         }
         crash(node, isMachine: false)

@@ -321,8 +321,9 @@ package final class Simulation {
         for volume in volumes + strays.volumes { count(volume.disk) }
         let result = SimulationResult(
             seed: options.seed, nodes: size, queues: plan.queues, hash: trace.hash, operations: operations,
-            elections: checker.elections, crashes: crashes, snapshotsTaken: checker.snapshots.taken,
-            snapshotsInstalled: checker.snapshots.installed, segmentsRetired: segmentsRetired, repairs: checker.repairs,
+            elections: checker.totals.elections, crashes: crashes, snapshotsTaken: checker.totals.snapshotsTaken,
+            snapshotsInstalled: checker.totals.snapshotsInstalled, segmentsRetired: segmentsRetired,
+            repairs: checker.totals.repairs,
             confirmed: checker.confirmedCount, events: scheduler.count, simulated: simulated, coverage: coverage,
             failure: failure)
         for process in processes { process.crash() }
