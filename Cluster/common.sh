@@ -125,6 +125,8 @@ give_own_disk() {
     as_root rmdir "$dir/disk.mount/lost+found"
     as_root chown "$(id -u):$(id -g)" "$dir/disk.mount"
     cp -a "$data/." "$dir/disk.mount/"
+    # This copy is the latest state, so the node need not wait for all others to verify it.
+    rm -f "$dir/disk.mount/stamp"
     as_root umount "$dir/disk.mount"
     rmdir "$dir/disk.mount"
     sync -f "$image.new"

@@ -1,0 +1,112 @@
+"""Backlogs cost neither memory nor restart time, and a returning node is sent only what it lacks."""
+import os
+import pathlib
+import re
+
+import pytest
+
+from conftest import NODES, ask, connect, run, wait_for
+from test_chaos import PERSISTENT, leader
+from test_disks import needs_root
+from test_identity import count, declare, publish
+
+MIB = 1 << 20
+
+
+@pytest.fixture
+def limited(tmp_path):
+    """A new cluster whose nodes have a memory limit of 128 MiB."""
+    settings = tmp_path / "limit.conf"
+    settings.write_text("vm_memory_high_watermark.absolute = 128MiB\n")
+    run("Cluster/up", "--fresh", "--config", settings)
+    yield
+    run("Cluster/up", "--fresh")
+
+
+def peak_memory(node):
+    status = pathlib.Path(f"/proc/{int(run('Cluster/node', node, 'pid').stdout)}/status").read_text()
+    return int(re.search(r"VmHWM:\s+(\d+)", status)[1]) << 10
+
+
+def received(node):
+    """The bytes that a node has received on its present links."""
+    return sum(link["recv_bytes"] for each in ask("nodes", node) if each["id"] == node for link in each["cluster_links"])
+
+
+def is_up_to_date(node):
+    return run("Cluster/status", check=False).returncode == 0 and count(node, "q") is not None
+
+
+def test_drained_queues_give_their_memory_back(limited):
+    queues = [f"q{number}" for number in range(160)]
+    with connect(1, blocked_connection_timeout=20) as connection:
+        channel = connection.channel()
+        channel.confirm_delivery()
+        for queue in queues:
+            channel.queue_declare(queue, durable=True)
+            channel.basic_publish("", queue, bytes(1_200_000), PERSISTENT)
+        for queue in queues:
+            assert channel.basic_get(queue, auto_ack=True)[0]
+        channel.basic_publish("", queues[0], b"not blocked", PERSISTENT)
+    assert max(map(peak_memory, NODES)) < 192 * MIB
+
+
+def test_a_former_leader_is_sent_only_what_it_lacks(alone):
+    declare(1, "q")
+    publish(1, "q", 100, size=MIB)
+    killed = leader("q")
+    run("Cluster/node", killed, "kill")
+    publish(killed % 3 + 1, "q", 20, size=MIB)
+    run("Cluster/node", killed, "start")
+    wait_for(lambda: is_up_to_date(killed), what="the node")
+    assert 20 * MIB < received(killed) < 24 * MIB
+
+
+def test_snapshots_of_many_queues_do_not_flood_the_leader(limited):
+    queues = [f"q{number}" for number in range(20)]
+    for queue in ["q", *queues]:
+        declare(1, queue)
+    run("Cluster/node", 3, "stop")
+    with connect(1, blocked_connection_timeout=20) as connection:
+        channel = connection.channel()
+        channel.confirm_delivery()
+        for queue in queues:
+            # The purged message makes the leader take a snapshot, which refers to the second one.
+            channel.basic_publish("", queue, bytes(10 * MIB), PERSISTENT)
+            channel.queue_purge(queue)
+            channel.basic_publish("", queue, os.urandom(15 * MIB), PERSISTENT)
+    run("Cluster/node", 3, "start")
+    wait_for(lambda: is_up_to_date(3), seconds=60, what="the node")
+    assert received(3) < 1.2 * 25 * MIB * len(queues)
+    assert max(map(peak_memory, NODES)) < 256 * MIB
+
+
+def test_a_restart_replays_only_the_end_of_a_backlog(alone):
+    declare(1, "q")
+    publish(1, "q", 200, size=MIB)
+    for node in NODES:
+        run("Cluster/node", node, "kill")
+    run("Cluster/up")
+    publish(1, "q", 1)
+    assert count(1, "q") == 201
+    for node in NODES:
+        io = pathlib.Path(f"/proc/{int(run('Cluster/node', node, 'pid').stdout)}/io").read_text()
+        # A start scans the open segment, and the scrub begins to read the others.
+        assert int(re.search(r"rchar: (\d+)", io)[1]) < 150 * MIB
+
+
+@needs_root
+def test_clients_behind_a_cut_link_are_served(alone):
+    declare(1, "q")
+    leading = leader("q")
+    behind, middle = [node for node in NODES if node != leading]
+    with connect(behind) as connection:
+        channel = connection.channel()
+        channel.confirm_delivery()
+        run("Chaos/partition", behind, "--from", leading)
+        try:
+            wait_for(lambda: leader("q") == middle, what="a leader that all nodes reach")
+            channel.basic_publish("", "q", b"through the middle node", PERSISTENT)
+        finally:
+            run("Chaos/heal")
+    assert count(leading, "q") == 1

@@ -1,0 +1,120 @@
+"""A data directory that is restored or moved never makes replicas diverge, and destroys no confirmed message."""
+import pathlib
+import shutil
+
+import pytest
+
+from conftest import NODES, ask, exchange, run, wait_for
+from test_disks import log_of
+from test_identity import await_new_number, count, declare, keep_copy, publish, put_back
+from test_members import warren
+from test_recover import recover
+from test_rejoin import after, directory
+
+
+def readiness(node):
+    try:
+        return exchange(node, "health/checks/ready-to-serve-clients")[1].decode()
+    except OSError:
+        return ""
+
+
+def restore_without_a_witness(elections=0, block_level=False):
+    """Node 2 is restored while node 3 has been down since before the copy, and node 1 is down now.
+
+    Only node 1 still has the 20 messages that were confirmed after the copy. Nodes 2 and 3 are started.
+    """
+    declare(1, "q")
+    wait_for(lambda: all(flag["state"] == "enabled" for flag in ask("feature-flags", 1)), what="the feature level")
+    run("Cluster/node", 3, "stop")
+    keep_copy(2)
+    run("Cluster/node", 2, "start")
+    for _ in range(elections):
+        run("Cluster/node", 1, "kill")
+        run("Cluster/node", 1, "start")
+    publish(1, "q", 20)
+    for node in (1, 2):
+        run("Cluster/node", node, "kill")
+    await_new_number(2)
+    put_back(2)
+    if block_level:
+        # A snapshot of the volume leaves no trace in the files. A directory without a stamp is trusted alike.
+        (pathlib.Path(directory(2)) / "stamp").unlink(missing_ok=True)
+    for node in (2, 3):
+        run("Cluster/node", node, "start", "--no-wait")
+
+
+def test_a_restored_copy_does_not_vote_before_its_witness_returns(alone):
+    restore_without_a_witness()
+    wait_for(lambda: "node 1 must confirm that it is up to date" in readiness(2), what="the reason")
+    after(3, 0, "out of service, as there is no leader")
+    run("Cluster/node", 1, "start", "--no-wait")
+    after(2, 0, "node 2 has all of its")
+    assert [count(node, "q") for node in NODES] == [20, 20, 20]
+
+
+@pytest.mark.parametrize("elections", [0, 1, 3])
+def test_a_witness_sets_its_history_aside_after_a_block_level_restore(alone, elections):
+    restore_without_a_witness(elections, block_level=True)
+    wait_for(lambda: count(3, "q") == 0, what="a majority without the witness")
+    publish(3, "q", 30, size=200)
+    offset = len(log_of(1))
+    run("Cluster/node", 1, "start", "--no-wait")
+    after(1, offset, "the cluster has gone on without this data directory")
+    after(1, offset, "node 1 has all of its")
+    aside = pathlib.Path(directory(1)) / "set-aside-1"
+    assert any(b"00000019" + b"." * 92 in segment.read_bytes() for segment in aside.glob("segment-*"))
+    assert "It may hold confirmed messages" in warren("status", check=False).stdout
+    assert not any(pathlib.Path(directory(node), "set-aside-1").exists() for node in (2, 3))
+    for stopped in NODES:
+        run("Cluster/node", stopped, "stop")
+        wait_for(lambda asked=stopped % 3 + 1: count(asked, "q") == 30, what=f"30 messages without node {stopped}")
+        run("Cluster/node", stopped, "start")
+
+
+def move(node):
+    """Moves a stopped node's directory as to another file system: by copying its files."""
+    keep_copy(node)
+    put_back(node)
+
+
+@pytest.mark.parametrize("nodes", [[2], NODES])
+def test_directories_can_be_moved(alone, nodes):
+    declare(1, "q")
+    publish(1, "q", 10)
+    for node in nodes:
+        move(node)
+    run("Cluster/up")
+    after(2, 0, "all nodes have confirmed that this copied data directory is up to date")
+    # From now on the directory is an original, and needs only a majority.
+    for node in (1, 2):
+        run("Cluster/node", node, "stop")
+    run("Cluster/node", 2, "start")
+    wait_for(lambda: count(2, "q") == 10, what="the messages without node 1")
+    assert not (pathlib.Path(directory(2)) / "set-aside-1").exists()
+
+
+def test_an_operator_can_accept_a_move_while_a_node_is_down(alone):
+    declare(1, "q")
+    run("Cluster/node", 1, "stop")
+    publish(2, "q", 10)
+    move(2)
+    run("Cluster/node", 2, "start", "--no-wait")
+    wait_for(lambda: "warren recover --moved" in readiness(2), what="the advice")
+    run("Cluster/node", 2, "stop")
+    assert "Nothing was written" in recover("--moved", node=2).stdout
+    recover("--moved", "--unsafe", "--yes", node=2)
+    run("Cluster/node", 2, "start")
+    wait_for(lambda: count(2, "q") == 10, what="the messages")
+
+
+def test_a_backup_that_overwrites_the_files_in_place_is_detected(alone):
+    keep_copy(2)
+    run("Cluster/node", 2, "start")
+    for node in (1, 2):
+        run("Cluster/node", node, "stop")
+    shutil.copytree(directory(2) + ".copy", directory(2), dirs_exist_ok=True)
+    offset = len(log_of(2))
+    run("Cluster/node", 2, "start", "--no-wait")
+    after(2, offset, "this data directory is a copy")
+    run("Cluster/node", 2, "kill")
