@@ -5,7 +5,8 @@ import Topology
 
 /// What headers ask of the queues:
 ///
-/// - `x-delay`: milliseconds until the message can be delivered, as for RabbitMQ's delayed message exchange;
+/// - `x-delay`: milliseconds until the message can be delivered, as for RabbitMQ's delayed message exchange. It may be
+///   a number of any type, or decimal text; other values are ignored;
 /// - `x-publisher-name` and `x-publishing-id`: a queue drops, and confirms, what does not have a higher id than all
 ///   before it of that name, so that a publisher may send again what it does not know the fate of, even after a crash.
 ///   The number is stored negative, and a negative one asks for nothing.
@@ -24,7 +25,7 @@ extension MessageWishes {
             // Most headers are somebody else's: their length says so.
             switch header.count {
             case 7 where header.elementsEqual("x-delay".utf8):
-                if let delay = value.decoded?.integer, delay > 0 { self.delay = UInt64(delay) }
+                if let delay = value.decoded?.milliseconds, delay > 0 { self.delay = UInt64(delay) }
             case 7 where header.elementsEqual("x-trace".utf8): trace = value.traceName
             case 15 where header.elementsEqual("x-publishing-id".utf8): id = value.decoded
             case 16 where header.elementsEqual("x-publisher-name".utf8): name = value.decoded
@@ -41,5 +42,31 @@ extension MessageWishes {
         }
         publishingID = PublishingID(
             publisher: Bytes(name).withUnsafeBytes { StableHash.hash($0) }, number: UInt64(number))
+    }
+}
+
+extension FieldValue {
+    /// The whole milliseconds that a number or decimal text stands for; nil for any other value.
+    fileprivate var milliseconds: Int64? {
+        switch self {
+        case .float(let value): FieldValue.truncated(Double(value))
+        case .double(let value): FieldValue.truncated(value)
+        case .decimal(let scale, let value): (0..<scale).reduce(Int64(value)) { rest, _ in rest / 10 }
+        case .string(let text): FieldValue.milliseconds(in: text)
+        case .bytes(let bytes): FieldValue.milliseconds(in: String(decoding: bytes))
+        default: integer
+        }
+    }
+
+    private static func milliseconds(in text: String) -> Int64? {
+        if let exact = Int64(text) { return exact }
+        // `Double` would also accept hexadecimal numbers and words such as "inf".
+        guard text.utf8.allSatisfy({ "0123456789+-.eE".utf8.contains($0) }) else { return nil }
+        return Double(text).flatMap { truncated($0) }
+    }
+
+    private static func truncated(_ value: Double) -> Int64? {
+        guard value.isFinite, value >= 0 else { return nil }
+        return value < 0x1p63 ? Int64(value) : .max
     }
 }
