@@ -132,15 +132,16 @@ package struct Handshake: Sendable {
         if answer.frameMax != 0 && answer.frameMax < FrameFormat.minimumMaximumSize {
             throw refuse("frame_max=\(answer.frameMax) is below the minimum (\(FrameFormat.minimumMaximumSize))")
         }
-        // 0 stands for no limit.
-        if answer.frameMax == 0 || answer.frameMax > offer.frameMax {
+        // An answer of 0 asks for no limit, which only a node that offers its largest value can grant.
+        let frameMax = answer.frameMax == 0 ? BrokerConfiguration.unlimitedFrameMax : answer.frameMax
+        let channelMax = answer.channelMax == 0 ? BrokerConfiguration.unlimitedChannelMax : answer.channelMax
+        if frameMax > offer.frameMax {
             throw refuse("frame_max=\(answer.frameMax) is above the offered \(offer.frameMax)")
         }
-        if answer.channelMax == 0 || answer.channelMax > offer.channelMax {
+        if channelMax > offer.channelMax {
             throw refuse("channel_max=\(answer.channelMax) is above the offered \(offer.channelMax)")
         }
-        return ConnectionTuning(
-            frameMax: answer.frameMax, channelMax: answer.channelMax, heartbeat: answer.heartbeat)
+        return ConnectionTuning(frameMax: frameMax, channelMax: channelMax, heartbeat: answer.heartbeat)
     }
 
     // MARK: SASL

@@ -3,6 +3,11 @@ package import Topology
 
 /// The limits and names of a broker. The defaults are RabbitMQ's where it has the same limit.
 package struct BrokerConfiguration: Sendable {
+    /// The value of `frameMax` that stands for no limit.
+    package static let unlimitedFrameMax: UInt32 = 1 << 30
+    /// The value of `channelMax` that stands for no limit.
+    package static let unlimitedChannelMax = UInt16.max
+
     /// `product` of the server properties.
     package var product = "Warren"
     /// `version` of the server properties: `x.y.z`, since clients parse it to tell what a RabbitMQ server can do.

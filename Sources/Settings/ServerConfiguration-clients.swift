@@ -21,7 +21,8 @@ extension ServerConfiguration {
             let digits = value.prefix { $0.isNumber }
             let unit = ["": 0, "kb": 10, "mb": 20, "gb": 30][value.dropFirst(digits.count).lowercased()]
             let bytes = Int(digits).flatMap { number in unit.map { number.multipliedReportingOverflow(by: 1 << $0) } }
-            return number(\.broker.frameMax, 8_192...(1 << 30), unlimited: (["0"], 1 << 30))(
+            let most = BrokerConfiguration.unlimitedFrameMax
+            return number(\.broker.frameMax, 8_192...Int(most), unlimited: (["0"], most))(
                 &configuration, bytes.map { $0.overflow ? value : "\($0.partialValue)" } ?? value)
         },
         "max_message_size": { configuration, value in
@@ -50,7 +51,8 @@ extension ServerConfiguration {
     /// What a replicated entry has room for, in bytes.
     private static let largestMessage = 100 << 20
 
-    private static let channels = number(\.broker.channelMax, 1...65_535, unlimited: (["0"], 65_535))
+    private static let channels = number(
+        \.broker.channelMax, 1...65_535, unlimited: (["0"], BrokerConfiguration.unlimitedChannelMax))
     private static let connections = number(
         \.broker.connectionLimit, 1...1_000_000, unlimited: (["infinity"], 1_000_000))
 
