@@ -38,7 +38,26 @@ extension BrokerLoop {
     func connectionGone(_ owner: ConnectionOwner, completion: @escaping () -> Void) {
         let queues = node.topology.exclusiveQueues(of: owner)
         whenBuried(queues, within: BrokerLoop.shortLetterPatience) { [self] in
-            cleanUp(.connectionClosed(owner), completion: completion)
+            deleteInBatches(queues[...]) { [self] in cleanUp(.connectionClosed(owner), completion: completion) }
+        }
+    }
+
+    /// The most queues of a closed connection that are deleted together. Every node applies a batch in one turn.
+    private static let deletionBatch = 256
+
+    /// Deletes queues one batch after another, until at most one batch is left or a deletion fails. The caller's
+    /// `connectionClosed` command removes the rest.
+    private func deleteInBatches(_ queues: ArraySlice<QueueRecord>, then completion: @escaping () -> Void) {
+        guard queues.count > BrokerLoop.deletionBatch else { return completion() }
+        var (unanswered, hasFailed) = (BrokerLoop.deletionBatch, false)
+        for queue in queues.prefix(BrokerLoop.deletionBatch) {
+            node.propose(.deleteQueue(vhost: queue.vhost, name: queue.name, expected: queue.id)) { [self] result in
+                precondition(unanswered > 0, "a proposal is answered once")
+                unanswered -= 1
+                if case .failure = result { hasFailed = true }
+                guard unanswered == 0 else { return }
+                deleteInBatches(hasFailed ? [] : queues.dropFirst(BrokerLoop.deletionBatch), then: completion)
+            }
         }
     }
 
@@ -71,11 +90,8 @@ extension BrokerLoop {
         let ordered = [here] + others.filter { node.isUp($0) } + others.filter { !node.isUp($0) }
         let members = ordered.prefix(max(1, min(size, GroupDescriptor.voterLimit))).sorted()
         guard isBalanced else { return .quorum(members: members, preferredLeader: here) }
-        var load: [NodeID: Int] = [:]
-        for queue in topology.queues {
-            if case .quorum(_, let leader) = queue.placement { load[leader, default: 0] += 1 }
-        }
-        let leader = members.min { (load[$0] ?? 0, $0) < (load[$1] ?? 0, $1) } ?? here
+        func load(_ node: NodeID) -> (Int, NodeID) { (topology.queueCount(preferring: node), node) }
+        let leader = members.min { load($0) < load($1) } ?? here
         return .quorum(members: members, preferredLeader: leader)
     }
 }

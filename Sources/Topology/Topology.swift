@@ -162,11 +162,13 @@ extension Topology {
     /// Whether there are queues that `node` alone has.
     package func hasTransientQueues(of node: NodeID) -> Bool { box.state.transients[node] != nil }
 
-    /// The queues that go with a connection, by their ids.
+    /// The exclusive queues of a connection, sorted by id.
     package func exclusiveQueues(of owner: ConnectionOwner) -> [QueueRecord] {
-        box.state.transients[owner.node, default: []].compactMap { box.state.queue(id: $0) }
-            .filter { $0.exclusiveOwner == owner }.sorted { $0.id < $1.id }
+        box.state.exclusives[owner, default: []].sorted().compactMap { box.state.queue(id: $0) }
     }
+
+    /// The number of replicated queues that prefer `node` as their leader.
+    package func queueCount(preferring node: NodeID) -> Int { box.state.preferredLeaders[node] ?? 0 }
 
     /// Sorted by id.
     package var nodes: [NodeRecord] { box.state.sortedNodes }

@@ -50,7 +50,7 @@ extension TopologyState {
         }
         let held = queueIDs.count { queue(id: $0).map { !$0.isTransient && $0.copy(on: node) != nil } ?? false }
         guard held == 0 else { return .invalid("node \(node.rawValue) still has copies of \(held) queues") }
-        removeTransients(of: node, &changes) { _ in true }
+        removeTransients(of: node, &changes)
         lastID = max(lastApplied.rawValue, lastID + 1)
         stores[node] = tenures + [StoreTenure(store: .gone, since: lastID)]
         nodes[node] = nil
@@ -75,6 +75,8 @@ extension TopologyState {
         let known = record.copies
         let kept = known.map { QueueCopy(node: $0.node, since: $0.since, isLeaving: !members.contains($0.node)) }
         let new = members.filter { record.copy(on: $0) == nil }.map { QueueCopy(node: $0, since: lastID) }
+        preferredLeaders[record.preferredLeader, default: 0] -= 1
+        preferredLeaders[preferredLeader, default: 0] += 1
         record.membership = QueueMembership(
             revision: lastID, preferredLeader: preferredLeader, copies: (kept + new).sorted { $0.node < $1.node })
         hosts[Bytes(record.vhost)]?.update(record)

@@ -69,7 +69,7 @@ extension TopologyState {
     }
 
     mutating func connectionClosed(_ owner: ConnectionOwner, _ changes: inout [TopologyChange]) -> TopologyOutcome {
-        removeTransients(of: owner.node, &changes) { $0.exclusiveOwner == owner }
+        removeQueues(exclusives[owner, default: []], &changes)
         return .done
     }
 
@@ -126,7 +126,7 @@ extension TopologyState {
         if let newest = incarnations[node], incarnation <= newest { return incarnation == newest ? .done : .stale }
         incarnations[node] = incarnation
         changes.append(.nodeIncarnation(node, incarnation))
-        removeTransients(of: node, &changes) { _ in true }
+        removeTransients(of: node, &changes)
         return .done
     }
 
@@ -135,7 +135,7 @@ extension TopologyState {
         _ node: NodeID, _ incarnation: Incarnation, _ changes: inout [TopologyChange]
     ) -> TopologyOutcome {
         guard observe(node, incarnation, &changes) == .done else { return .stale }
-        removeTransients(of: node, &changes) { _ in true }
+        removeTransients(of: node, &changes)
         return .done
     }
 
@@ -144,6 +144,8 @@ extension TopologyState {
     mutating func remember(_ record: QueueRecord) {
         places[record.id] = Place(vhost: Bytes(record.vhost), name: Bytes(record.name))
         if case .transient(let owner, _, _) = record.placement { transients[owner, default: []].insert(record.id) }
+        if let owner = record.exclusiveOwner { exclusives[owner, default: []].insert(record.id) }
+        if !record.isTransient { preferredLeaders[record.preferredLeader, default: 0] += 1 }
     }
 
     mutating func forget(_ record: QueueRecord) {
@@ -152,6 +154,12 @@ extension TopologyState {
         if case .transient(let owner, _, _) = record.placement {
             transients[owner]?.remove(record.id)
             if transients[owner]?.isEmpty == true { transients[owner] = nil }
+        } else {
+            preferredLeaders[record.preferredLeader, default: 0] -= 1
+        }
+        if let owner = record.exclusiveOwner {
+            exclusives[owner]?.remove(record.id)
+            if exclusives[owner]?.isEmpty == true { exclusives[owner] = nil }
         }
     }
 
@@ -160,12 +168,13 @@ extension TopologyState {
         forget(record)
     }
 
-    mutating func removeTransients(
-        of node: NodeID, _ changes: inout [TopologyChange], where condition: (QueueRecord) -> Bool
-    ) {
-        for id in transients[node, default: []].sorted() {
-            guard let record = queue(id: id), condition(record) else { continue }
-            remove(record, &changes)
+    mutating func removeTransients(of node: NodeID, _ changes: inout [TopologyChange]) {
+        removeQueues(transients[node, default: []], &changes)
+    }
+
+    private mutating func removeQueues(_ ids: Set<UInt64>, _ changes: inout [TopologyChange]) {
+        for id in ids.sorted() {
+            if let record = queue(id: id) { remove(record, &changes) }
         }
     }
 }

@@ -47,6 +47,10 @@ struct TopologyState: Sendable {
     var places: TreeDictionary<UInt64, Place> = [:]
     /// Transient queues of each node, by id, to find them when their owner goes.
     var transients: [NodeID: Set<UInt64>] = [:]
+    /// The ids of each connection's exclusive queues; no set is empty. Derived from the queues, and not stored.
+    var exclusives: [ConnectionOwner: Set<UInt64>] = [:]
+    /// How many replicated queues prefer each node as their leader. Derived from the queues, and not stored.
+    var preferredLeaders: [NodeID: Int] = [:]
 }
 
 // MARK: - Queries

@@ -35,6 +35,8 @@ final class FakeCluster {
     private(set) var queues: [GroupID: Queue] = [:]
     /// Whether the topology takes proposals.
     var hasTopologyLeader = true
+    /// The most changes that the commands of one round have made.
+    private(set) var mostChangesAtOnce = 0
     private(set) var now = Instant(nanoseconds: 1_000_000_000_000)
 
     /// - Parameters:
@@ -144,6 +146,8 @@ final class FakeCluster {
     private func commitTopology() -> Bool {
         let due = proposals
         proposals = []
+        var changes = 0
+        defer { mostChangesAtOnce = max(mostChangesAtOnce, changes) }
         for (node, command, completion) in due {
             guard hasTopologyLeader else {
                 completion(.failure(.unavailable))
@@ -165,6 +169,7 @@ final class FakeCluster {
             for each in nodes {
                 for applied in each.topology.apply(entry) {
                     outcome = applied.outcome
+                    if each === node { changes += applied.changes.count }
                     host(applied.changes)
                     each.broker.topologyChanged(applied.changes)
                 }
