@@ -51,6 +51,7 @@ extension Shard {
             readStatus(replica, gateway: gateway, requestID: requestID)
             return
         }
+        refreshRules(replica)
         var answers: [(GatewayID, LeaderMessage)] = []
         let action = inPlace(&queue.machine) { leadership.port.receive(message, machine: $0, into: &answers) }
         if case .propose(let batch) = action { leadership.pending.append(batch) }

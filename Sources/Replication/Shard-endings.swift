@@ -179,6 +179,7 @@ extension Shard {
 
     func runEndings() {
         while let group = timers.leases.pop(due: now) {
+            if let replica = replicas[group] { refreshRules(replica) }
             // It may have been looked at before, and be due later.
             guard let replica = replicas[group], let due = replica.leadership?.lease?.nextLook, due <= now else {
                 continue

@@ -30,16 +30,40 @@ extension Shard {
         proposeOwn(replica) { $0.configure(rules, asOf: topology.lastApplied) }
     }
 
-    /// Policies of a virtual host have changed, or anything in any.
+    /// Begins to refresh the queues that this node leads. A few queues are refreshed at once, many over several ticks.
+    ///
+    /// - Parameter vhost: the virtual host whose policies have changed; nil when any queue may be affected.
     func policiesChanged(in vhost: String? = nil) {
-        for group in groups {
-            guard let replica = replicas[group], replica.isServing, let record = topology.queue(group: group),
-                vhost == nil || record.vhost == vhost
-            else { continue }
-            upgrade(replica)
-            configure(replica)
-            renewLease(replica)
+        let wasUnderWay = metadata.rules.isUnderWay
+        metadata.rules.noteChange(in: vhost)
+        if !wasUnderWay { continueRulePass() }
+    }
+
+    private func continueRulePass() {
+        while let cursor = metadata.rules.cursor, metadata.rules.hasWorkLeft(at: now) {
+            let place = groups.firstPlace { $0 >= cursor }
+            guard place < groups.count else {
+                metadata.rules.endRound()
+                continue
+            }
+            let group = groups[place]
+            let work = replicas[group].map { refreshRules($0) } ?? 0
+            metadata.rules.advance(past: group, work: 1 + work)
         }
+    }
+
+    /// Brings a queue up to date if the pass under way has not reached it yet.
+    ///
+    /// - Returns: the work done, in the units of `RulePass`.
+    @discardableResult
+    func refreshRules(_ replica: Replica) -> Int {
+        guard metadata.rules.isUnderWay, replica.isServing, let record = topology.queue(group: replica.group),
+            metadata.rules.takeStale(replica.group, in: record.vhost)
+        else { return 0 }
+        upgrade(replica)
+        configure(replica)
+        renewLease(replica)
+        return RulePass.refreshCost + topology.policyCount(vhost: record.vhost)
     }
 
     // MARK: Time
@@ -75,10 +99,12 @@ extension Shard {
     }
 
     func runTimeouts() {
+        continueRulePass()
         while let group = timers.machines.pop(due: now) {
             guard let replica = replicas[group], replica.listed.timeoutAt <= now else { continue }
             replica.listed.timeoutAt = .distantFuture
             guard replica.isServing else { continue }
+            refreshRules(replica)
             if let due = replica.machine?.nextTimeout, due <= time(of: replica) {
                 // Applied, it comes back here.
                 submit(stateType(of: group).tick, to: replica)

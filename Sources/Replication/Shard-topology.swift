@@ -11,8 +11,9 @@ struct MetadataWork {
     var raisedFeatures = (level: FeatureLevel.first, term: Term.zero)
     /// The group has other members than when `Shard.followMembers` looked last.
     var areMembersNew = false
+    var rules = RulePass()
 
-    var next: Instant { min(requests.nextDeadline, questions.nextLook) }
+    var next: Instant { min(requests.nextDeadline, questions.nextLook, rules.next) }
 }
 
 // The topology group: proposing from any node, and what its changes mean for the replicas here.

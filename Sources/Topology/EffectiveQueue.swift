@@ -52,6 +52,9 @@ extension Topology {
         policies(vhost)?.records.filter { $0.kind == kind } ?? []
     }
 
+    /// The number of policies of both kinds in a virtual host.
+    package func policyCount(vhost: String) -> Int { policies(vhost)?.count ?? 0 }
+
     private func policies(_ vhost: String) -> PolicyTable? { box.state.hosts[Bytes(vhost)]?.policies }
 }
 

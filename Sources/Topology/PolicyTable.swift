@@ -23,6 +23,7 @@ struct PolicyTable: Sendable {
     private var rows: [Row] = []
 
     var isEmpty: Bool { rows.isEmpty }
+    var count: Int { rows.count }
     var records: [PolicyRecord] { rows.map(\.record) }
 
     func find(_ kind: PolicyKind, _ name: String) -> PolicyRecord? {

@@ -54,10 +54,32 @@ struct Routing: Sendable {
         return router
     }
 
-    /// Follows one change. Changes come in the order in which they happened.
+    /// Follows the changes of one entry.
     ///
-    /// - Parameter state: behind all changes of the entry.
-    mutating func apply(_ change: TopologyChange, _ state: TopologyState) {
+    /// - Parameter state: the state after the whole entry.
+    mutating func apply(_ applied: [TopologyApplied], _ state: TopologyState) {
+        var hostsWithNewPolicies: Set<Bytes> = []
+        for request in applied {
+            for change in request.changes {
+                switch change {
+                case .policySet(let policy), .policyCleared(let policy):
+                    hostsWithNewPolicies.insert(Bytes(policy.vhost))
+                default: apply(change, state)
+                }
+            }
+        }
+        // Policies can name alternate exchanges. These are evaluated once per entry, however many policies it sets.
+        for name in hostsWithNewPolicies {
+            guard let host = state.hosts[name] else { continue }
+            update(host.record.name) { router in
+                for exchange in host.exchanges.values {
+                    router.setAlternate(of: Bytes(exchange.record.name), host.alternate(of: exchange.record))
+                }
+            }
+        }
+    }
+
+    private mutating func apply(_ change: TopologyChange, _ state: TopologyState) {
         switch change {
         case .virtualHostCreated(let name):
             let router = add(name)
@@ -72,17 +94,10 @@ struct Routing: Sendable {
         case .queueDeleted(let record): update(record.vhost) { $0.removeQueue(Bytes(record.name)) }
         case .bindingCreated(let binding): update(binding.vhost) { $0.bind(binding) }
         case .bindingDeleted(let binding): update(binding.vhost) { $0.unbind(binding) }
-        case .policySet(let policy), .policyCleared(let policy):
-            guard let host = state.hosts[Bytes(policy.vhost)] else { return }
-            update(policy.vhost) { router in
-                for exchange in host.exchanges.values {
-                    router.setAlternate(of: Bytes(exchange.record.name), host.alternate(of: exchange.record))
-                }
-            }
         case .userCreated, .userChanged, .userDeleted, .permissionsSet, .permissionsCleared, .topicPermissionsSet,
             .topicPermissionsCleared, .limitsChanged, .nodeRegistered, .nodeForgotten, .storeReplaced,
             .storeRetired, .nodeIncarnation,
-            .queueMembersChanged, .queueLeft, .featureLevelRaised, .replaced:
+            .queueMembersChanged, .queueLeft, .featureLevelRaised, .replaced, .policySet, .policyCleared:
             break
         }
     }

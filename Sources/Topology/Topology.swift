@@ -32,9 +32,7 @@ package struct Topology: Sendable {
         guard entry.index > box.state.lastApplied else { return [] }
         if !isKnownUniquelyReferenced(&box) { box = Box(box.state) }
         let applied = box.state.apply(entry)
-        for request in applied {
-            for change in request.changes { routing.apply(change, box.state) }
-        }
+        routing.apply(applied, box.state)
         return applied
     }
 }
