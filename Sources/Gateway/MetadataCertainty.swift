@@ -15,7 +15,19 @@ struct MetadataCertainty {
     private(set) var openedWays: UInt64 = 0
 
     mutating func note(_ changes: [TopologyChange], in topology: Topology) {
-        if changes.contains(where: { $0.opensWay(in: topology) }) { openedWays += 1 }
+        var checked: Binding?
+        for change in changes {
+            if case .bindingDeleted(let binding) = change {
+                // A deletion removes its bindings in the order of their sources, and the answer depends on the source.
+                if let checked, checked.source.hasSameBytes(as: binding.source),
+                    checked.vhost.hasSameBytes(as: binding.vhost)
+                {
+                    continue
+                }
+                checked = binding
+            }
+            if change.opensWay(in: topology) { return openedWays += 1 }
+        }
     }
 
     /// Whether the copy is known to show what was there then.

@@ -50,6 +50,14 @@ struct ChoosingTable: Sendable {
 
     init(_ rule: Rule) { self.rule = rule }
 
+    /// The bindings that `choose` looks at.
+    var work: Int {
+        switch rule {
+        case .consistentHash, .localRandom: rows.count
+        case .modulusHash, .random: 1
+        }
+    }
+
     mutating func insert(_ binding: Binding, _ destination: RouterDestination) {
         let row = ChoosingTable.row(binding, destination)
         let index = rows.firstIndex { ($0.identity, $0.weight) > (row.identity, row.weight) }

@@ -49,35 +49,108 @@ extension TopologyValue {
     }
 }
 
-/// The bindings of a headers exchange, tried one after another.
+extension TopologyValue {
+    /// One representative of the values that `isMet` treats as equal.
+    fileprivate var indexed: TopologyValue {
+        switch self {
+        case .string(let text): .bytes(Bytes(text))
+        case .timestamp(let seconds): Int64(exactly: seconds).map { .int($0) } ?? self
+        default: self
+        }
+    }
+}
+
+/// The bindings of a headers exchange, indexed so that a message tries only those that share a header with it.
+///
+/// A rule that needs all its fields is listed under one of them, and a rule that needs any is listed under each.
 struct HeadersTable: Sendable {
+    /// The bindings with the same arguments.
     private struct Row: Sendable {
         let rule: HeadersRule
-        let arguments: TopologyArguments
-        let destination: RouterDestination
+        /// The fields under which the index lists the row.
+        let anchors: [TopologyArguments.Field]
+        var destinations = DestinationSet()
     }
 
-    private var rows: [Row] = []
+    /// The rows that are listed under one header name.
+    private struct Column: Sendable {
+        let name: String
+        /// Slots by indexed value; no set is empty. `void` lists the rows that only ask for the header's presence.
+        var slots: [TopologyValue: Set<Int>] = [:]
+    }
+
+    private var rows: [Row?] = []
+    private var freeSlots: [Int] = []
+    private var slots: [TopologyArguments: Int] = [:]
+    /// By header name; no column is empty.
+    private var columns: [Bytes: Column] = [:]
+    /// The rows that match every message.
+    private var unconditional: Set<Int> = []
 
     mutating func insert(_ arguments: TopologyArguments, _ destination: RouterDestination) {
-        guard let rule = HeadersRule(arguments) else { return }
-        rows.append(Row(rule: rule, arguments: arguments, destination: destination))
+        guard let slot = slots[arguments] ?? addRow(arguments) else { return }
+        rows[slot]?.destinations.insert(destination)
+    }
+
+    private mutating func addRow(_ arguments: TopologyArguments) -> Int? {
+        guard let rule = HeadersRule(arguments) else { return nil }
+        let slot = freeSlots.popLast() ?? rows.count
+        if slot == rows.count { rows.append(nil) }
+        // The rarest field so far keeps the lists short when many bindings have a field in common.
+        let rarest = rule.fields.min { rowCount(under: $0) < rowCount(under: $1) }
+        let anchors = rule.needsAll ? rarest.map { [$0] } ?? [] : rule.fields
+        for field in anchors {
+            columns[Bytes(field.name), default: Column(name: field.name)].slots[field.value.indexed, default: []]
+                .insert(slot)
+        }
+        if rule.needsAll && anchors.isEmpty { unconditional.insert(slot) }
+        rows[slot] = Row(rule: rule, anchors: anchors)
+        slots[arguments] = slot
+        return slot
+    }
+
+    private func rowCount(under field: TopologyArguments.Field) -> Int {
+        columns[Bytes(field.name)]?.slots[field.value.indexed]?.count ?? 0
     }
 
     /// Removes one such binding: others may differ from it in key only.
     mutating func remove(_ arguments: TopologyArguments, _ destination: RouterDestination) {
-        guard let index = rows.firstIndex(where: { $0.destination == destination && $0.arguments == arguments })
-        else { return }
-        rows.remove(at: index)
+        guard let slot = slots[arguments] else { return }
+        rows[slot]?.destinations.remove(destination)
+        guard let row = rows[slot], row.destinations.isEmpty else { return }
+        for field in row.anchors {
+            let (name, value) = (Bytes(field.name), field.value.indexed)
+            columns[name]?.slots[value]?.remove(slot)
+            if columns[name]?.slots[value]?.isEmpty == true { columns[name]?.slots[value] = nil }
+            if columns[name]?.slots.isEmpty == true { columns[name] = nil }
+        }
+        unconditional.remove(slot)
+        rows[slot] = nil
+        slots[arguments] = nil
+        freeSlots.append(slot)
     }
 
     /// Appends what matches to the buffer: queues may be repeated.
     func match(_ headers: (String) -> TopologyValue?, into buffer: inout RouteBuffer) {
-        for row in rows where row.rule.matches(headers) {
-            switch row.destination {
-            case .queue(let target): buffer.targets.append(target)
-            case .exchange(let slot): buffer.pending.append(slot)
-            }
+        let firstPending = buffer.pending.count
+        append(unconditional, headers, &buffer)
+        buffer.work += columns.count
+        for column in columns.values {
+            guard let value = headers(column.name)?.indexed else { continue }
+            if let found = column.slots[value] { append(found, headers, &buffer) }
+            if value != .void, let found = column.slots[.void] { append(found, headers, &buffer) }
+        }
+        // The order of a set differs between runs, and the order in which exchanges are visited must not.
+        buffer.pending[firstPending...].sort()
+    }
+
+    private func append(_ candidates: Set<Int>, _ headers: (String) -> TopologyValue?, _ buffer: inout RouteBuffer) {
+        for slot in candidates {
+            guard let row = rows[slot] else { preconditionFailure("the index lists a free slot") }
+            buffer.work += 1 + row.rule.fields.count
+            guard row.rule.matches(headers) else { continue }
+            buffer.targets.append(contentsOf: row.destinations.queues)
+            buffer.pending.append(contentsOf: row.destinations.exchanges)
         }
     }
 }

@@ -25,6 +25,9 @@ package struct RouteBuffer: Sendable {
     /// key may route elsewhere.
     package internal(set) var dependsOnHeaders = false
 
+    /// The steps that routing took beyond a single lookup: bindings tried, trie nodes and exchanges visited.
+    package internal(set) var work = 0
+
     /// More routing keys of the message, besides the one that it is routed by: each exchange on the way looks at all.
     package var otherKeys: [Bytes] = []
 
@@ -50,10 +53,14 @@ package struct RouteBuffer: Sendable {
         self.node = node
     }
 
+    /// Restarts the random choices, as in a new buffer.
+    package mutating func reseed(_ seed: UInt64) { random = SeededRandom(seed: seed) }
+
     mutating func removeAll() {
         targets.removeAll(keepingCapacity: true)
         histories.removeAll(keepingCapacity: true)
         pending.removeAll(keepingCapacity: true)
         dependsOnHeaders = false
+        work = 0
     }
 }

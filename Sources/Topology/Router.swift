@@ -201,6 +201,7 @@ extension Router {
         while cursor < buffer.pending.count {
             let slot = Int(buffer.pending[cursor])
             cursor += 1
+            buffer.work += 1
             if seen[slot] { continue }
             seen[slot] = true
             _ = visit(exchanges[slot], key, &buffer, headers, properties, isLocal)
@@ -237,6 +238,7 @@ extension Router {
             rows.match(headers, into: &buffer)
             isUnique = buffer.targets.count - targets < 2
         case .choosing(let table):
+            buffer.work += table.work
             switch table.choose(buffer.hash(for: table.rule, key, headers, properties), isLocal) {
             case .queue(let target)?: buffer.targets.append(target)
             case .exchange(let slot)?: buffer.pending.append(slot)

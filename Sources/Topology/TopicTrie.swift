@@ -71,6 +71,7 @@ package struct TopicTrie: Sendable {
 
     private func advance(_ word: UnsafeRawBufferPointer, _ buffer: inout RouteBuffer) {
         buffer.step += 1
+        buffer.work &+= buffer.active.count
         buffer.next.removeAll(keepingCapacity: true)
         for place in buffer.active.indices {
             // Field by field: a copy of the node would retain all it refers to.
