@@ -20,6 +20,8 @@ extension ClientChannel {
         let tag = source.take(got.number)
         got.withEnvelope { envelope in
             gateway.noteDelivery(envelope, from: source.queue, tag: noAck ? nil : tag, redelivered: got.redelivered)
+            let start = connection.output.count
+            defer { connection.noteAnswer(from: start) }
             connection.output.writeGetOk(
                 channel: number, deliveryTag: tag, redelivered: got.redelivered, exchange: envelope.exchange,
                 routingKey: envelope.routingKey, messageCount: UInt32(clamping: got.remaining))

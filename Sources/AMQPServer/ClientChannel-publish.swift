@@ -50,7 +50,17 @@ extension ClientChannel {
         let isRouted = try asking(for: BasicPublish.id) { () throws(Refusal) in
             try publisher.finish(body, age: replayedAge)
         }
-        if !isRouted { finishWhenSure(Bytes(copying: body)) }
+        if !isRouted {
+            finishWhenSure(Bytes(copying: body))
+        } else if publisher.mustWait {
+            awaitPublisher()
+        }
+    }
+
+    /// Keeps the channel's next frames back until the publisher is ready for them.
+    private func awaitPublisher() {
+        let token = begin(BasicPublish.id)
+        publisher.whenReady { [self] in finish(token) { () throws(AMQPError) in } }
     }
 
     /// What follows on the channel waits.
@@ -65,6 +75,7 @@ extension ClientChannel {
     // MARK: Answers
 
     func returned(_ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer) {
+        let start = connection.output.count
         head.withParts { exchange, key, properties in
             connection.output.writeReturn(channel: number, .noRoute, exchange: exchange, routingKey: key)
             ContentRoom.returned(properties, room: gateway.connection.propertiesRoom).withUnsafeBytes {
@@ -72,6 +83,8 @@ extension ClientChannel {
                     channel: number, properties: $0, body: body, frameMax: connection.tuning.frameMax)
             }
         }
+        connection.noteAnswer(from: start)
+        if connection.output.count >= ClientConnection.spillSize { connection.spill() }
         connection.markDirty()
     }
 

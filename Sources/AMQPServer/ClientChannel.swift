@@ -221,10 +221,13 @@ final class ClientChannel {
         replay()
     }
 
-    private func replay() {
+    /// Performs the frames that were kept back, until one has to wait or the client is behind on its answers.
+    func replay() {
         guard !isReplaying else { return }
         isReplaying = true
-        while operation == 0, !isClosing, !hasEnded, let frame = deferred.popFirst() {
+        while operation == 0, !isClosing, !hasEnded, !gateway.connection.isBehindOnAnswers,
+            let frame = deferred.popFirst()
+        {
             deferredBytes -= frame.payload.count + FrameFormat.overhead
             replayedAge = frame.age
             do throws(AMQPError) {
@@ -328,7 +331,10 @@ final class ClientChannel {
         }
         // Whoever stops a consumer while its queue has no leader is not to wait for one.
         if let endCancel, now - operationSince > ClientChannel.cancelPatience { endCancel() }
-        guard operation != 0, now - operationSince > broker.configuration.operationTimeout else { return }
+        // Back-pressure on a publish has no time limit. A commit fails when it makes no progress.
+        if publisher.isWaiting && transaction == nil { return }
+        guard operation != 0, now - max(operationSince, publisher.lastProgress) > broker.configuration.operationTimeout
+        else { return }
         fail(
             AMQPError(
                 .internalError, "the queue has no leader, or it did not answer in time", method: operationMethod,

@@ -8,6 +8,7 @@ extension ClientConnection {
     /// Closes the connection for a reason.
     package func fail(_ error: AMQPError) {
         guard stage != .closed, stage != .closing, stage != .leaving else { return }
+        guard !hasLostSocket else { return release() }
         broker.logger.warning(
             "connection closed: \(error.replyText)",
             metadata: ["connection": "\(endpoints.name)", "code": "\(error.code.rawValue)", "user": "\(gateway.user)"])
@@ -15,13 +16,17 @@ extension ClientConnection {
         sayLast(.connectionClose(error.connectionClose))
     }
 
-    /// The client closes the connection: what it has sent before that is done first. When it hears that all is done it
-    /// may declare its exclusive queues again.
+    /// The client has closed the connection or its socket. What it sent before is done first. Once it hears that all
+    /// is done, it may declare its exclusive queues again.
     func leave() {
         if openChannels.contains(where: \.isBusy) {
             guard let leavesSince else { return leavesSince = broker.now }
-            guard broker.now - leavesSince > broker.configuration.closeTimeout else { return }
+            // Publishes that are held back get more time: while the client is there, or while they make progress.
+            if hasWaitingPublisher && !hasLostSocket { return self.leavesSince = broker.now }
+            let since = openChannels.reduce(leavesSince) { max($0, $1.publisher.lastProgress) }
+            guard broker.now - since > broker.configuration.closeTimeout else { return }
         }
+        guard !hasLostSocket else { return release() }
         gateway.log("connection closed by its client")
         guard gateway.ownsExclusiveQueues else { return confirmClose() }
         closingSince = broker.now
@@ -46,6 +51,15 @@ extension ClientConnection {
 
     package func disconnected() {
         if stage == .open { gateway.log("client unexpectedly closed its socket", level: .warning) }
+        hasLostSocket = true
+        // Otherwise a commit could reach only some of its queues, and messages that were read would be dropped.
+        if stage == .open && hasWaitingPublisher { leave() } else { release() }
+    }
+
+    private var hasWaitingPublisher: Bool { openChannels.contains { $0.publisher.isWaiting } }
+
+    /// Gives back everything of a connection whose socket is gone.
+    private func release() {
         tearDown(to: .closed)
         output.removeAll()
         gateway.disconnected()
@@ -53,6 +67,7 @@ extension ClientConnection {
 
     /// Everything is said: the socket closes once it is written.
     func finish() {
+        guard !hasLostSocket else { return release() }
         tearDown(to: .closed)
         markDirty()
     }

@@ -42,8 +42,10 @@ package final class ClientConnection: Door {
     /// The stream can no longer be cut into frames: what still comes is thrown away.
     private var hasLostFraming = false
     var closingSince = Instant.zero
-    /// The client's `connection.close` came while channels had something to do.
+    /// When the client closed the connection or its socket while channels had something to do.
     var leavesSince: Instant?
+    /// The socket is gone, and the connection only finishes the publishes that it had read.
+    var hasLostSocket = false
 
     var tuning: ConnectionTuning { didSet { gateway.propertiesRoom = tuning.propertiesRoom } }
     var capabilities: ClientCapabilities { handshake.capabilities }
@@ -64,7 +66,8 @@ package final class ClientConnection: Door {
     /// Bytes from the client that are done with.
     private var receivedBytes: UInt64 = 0
     /// Bytes handed to the transport.
-    private var sentBytes: UInt64 = 0
+    private(set) var sentBytes: UInt64 = 0
+    var unreadAnswers = UnreadAnswers()
     private var lastSent: Instant
 
     package init(_ gateway: GatewayConnection, transport: any ConnectionTransport) {
@@ -211,7 +214,9 @@ package final class ClientConnection: Door {
 
     /// Appends a method frame.
     func send(_ method: Method, channel: UInt16) {
+        let start = output.count
         method.encodeFrame(channel: channel, into: &output)
+        noteAnswer(from: start)
         markDirty()
     }
 
@@ -224,13 +229,16 @@ package final class ClientConnection: Door {
     /// Hands everything over to the transport.
     package func flush() {
         if !confirming.isEmpty {
+            let start = output.count
             for channel in confirming { channel.writeConfirms() }
+            noteAnswer(from: start)
             confirming.removeAll(keepingCapacity: true)
         }
         spill()
         if stage == .closed {
             transport.close()
         } else {
+            checkAnswers()
             settleAutoAcks()
             if isBackedUp { noteBacklog() }
             if !isBackedUp && !narrowed.isEmpty { widen() }
@@ -240,7 +248,7 @@ package final class ClientConnection: Door {
     /// Hands the output over to the transport.
     func spill() {
         guard !output.isEmpty else { return }
-        output.withUnsafeBytes { transport.write($0) }
+        if !hasLostSocket { output.withUnsafeBytes { transport.write($0) } }
         noteBacklog()
         sentBytes &+= UInt64(output.count)
         if output.count > ClientConnection.keptOutput { output = ByteWriter() } else { output.removeAll() }
@@ -250,7 +258,7 @@ package final class ClientConnection: Door {
 
     /// The socket keeps up again: the next flush settles what it took.
     package func becameWritable() {
-        if !autoAcks.isEmpty || isBackedUp { markDirty() }
+        if !autoAcks.isEmpty || isBackedUp || gateway.isBehindOnAnswers { markDirty() }
     }
 
     /// Bytes for the client that its socket has not taken.
@@ -268,7 +276,7 @@ package final class ClientConnection: Door {
 
     /// The socket keeps up: what it took is settled.
     package func settleAutoAcks() {
-        guard !autoAcks.isEmpty && transport.isWritable else { return }
+        guard !autoAcks.isEmpty && transport.isWritable && !hasLostSocket else { return }
         var settling: [DeliverySource] = []
         swap(&settling, &autoAcks)
         for source in settling { source.settleWritten() }
@@ -333,6 +341,8 @@ package final class ClientConnection: Door {
             if now - closingSince > broker.configuration.closeTimeout { finish() }
         case .open:
             channels.forEach { $0.tick(now: now) }
+            expireAnswers(now: now)
+            guard stage == .open else { return }
             if leavesSince != nil { return leave() }
             if holdsOutputMemory && output.isEmpty && now - lastSent > ClientConnection.outputRest {
                 holdsOutputMemory = false

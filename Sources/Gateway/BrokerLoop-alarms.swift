@@ -15,6 +15,8 @@ struct Alarms {
     var peerResources: [NodeID: NodeResources] = [:]
     /// When the other nodes were last told of this one's.
     var lastReport = Instant.zero
+    /// When blocked transactions are next considered; nil while this node has no memory alarm.
+    var nextRelief: Instant?
 }
 
 /// Memory and disk alarms. An alarm of any node keeps the publishers of all nodes waiting, as in RabbitMQ: what is
@@ -26,6 +28,7 @@ extension BrokerLoop {
     /// Takes a measurement of this node, and tells the other nodes. To be called a few times a second.
     package func observe(_ reading: ResourceReading) {
         let changed = alarms.monitor.observe(reading)
+        clientMemory.isShort = alarms.monitor.state.alarms.contains(.memory)
         note(changed)
         guard !changed.isEmpty || now - alarms.lastReport >= BrokerLoop.reportInterval else { return }
         tellResources()
@@ -109,6 +112,33 @@ extension BrokerLoop {
         alarms.reason = reason
         guard reason == nil else { return }
         for connection in connections.values.sorted(by: { $0.id < $1.id }) { connection.alarmCleared() }
+    }
+
+    var clientMemory: ClientMemory { connectionCount.memory }
+
+    /// How long a memory alarm may last before transactions are ended for it, and the time between two such rounds.
+    private static let reliefDelay = Interval.seconds(10)
+    private static let reliefInterval = Interval.seconds(2)
+
+    /// Ends transactions that may be what keeps this node's memory alarm raised. Their connections are not read, so
+    /// their commits cannot arrive. A round frees this loop's part of a sixteenth of the limit, the largest first, and
+    /// nothing if they hold less than that.
+    func relieveMemoryAlarm() {
+        guard clientMemory.isShort else { return alarms.nextRelief = nil }
+        guard let due = alarms.nextRelief else { return alarms.nextRelief = now + BrokerLoop.reliefDelay }
+        guard now >= due else { return }
+        alarms.nextRelief = now + BrokerLoop.reliefInterval
+        func size(_ channel: GatewayChannel) -> Int { channel.publisher.held.countedBytes }
+        let blocked = channels.values.filter {
+            $0.connection.isAlarmed && size($0) > 0 && $0.publisher.pace.distribution == nil
+        }
+        var wanted = configuration.resourceLimits.alarmRelief / max(1, configuration.eventLoops)
+        guard blocked.reduce(0, { $0 + size($1) }) >= wanted else { return }
+        for channel in blocked.sorted(by: { (size($0), $0.serial) > (size($1), $1.serial) }) where wanted > 0 {
+            wanted -= size(channel)
+            channel.connection.log("transaction ended to clear the memory alarm", level: .warning)
+            channel.door?.fail(.invalid("the transaction was ended because the node is low on memory"))
+        }
     }
 
     private func logMemory() {

@@ -1,5 +1,6 @@
 import Primitives
 import QueueClient
+import Topology
 
 /// What waits for the end of the tick, or for a link.
 struct Flushing {
@@ -11,7 +12,13 @@ struct Flushing {
     var waitingForLink: [GatewayConnection] = []
     /// Queues whose commands wait for others.
     var deferring = PerDeferral<[QueueHandle]>([])
+    /// The work that publishers may still cause before the next flush.
+    var turn = TurnBudget()
+    /// Publishers that wait for their turn or for room, in order.
+    var pausedPublishers: [Publisher] = []
+    var isResumptionScheduled = false
     fileprivate var hasAskedForFlush = false
+    var spareRouteBuffer: RouteBuffer?
     var spareEvents: [QueueClientEvent] = []
     fileprivate var spareMessages: [(NodeID, ClientMessage)] = []
 }
@@ -55,6 +62,7 @@ extension BrokerLoop {
             // What a new leader knows to be applied leaves the client here.
             handle.relieve()
         }
+        endTurn()
         admitBodies()
         swap(&messages, &flushing.spareMessages)
         connections.removeAll(keepingCapacity: true)

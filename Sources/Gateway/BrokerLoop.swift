@@ -184,6 +184,7 @@ package final class BrokerLoop {
         guard isHalfSecond else { return }
         tracing.follow(node.topology)
         for connection in connections.values.sorted(by: { $0.id < $1.id }) { connection.door?.tick(now: now) }
+        relieveMemoryAlarm()
         retryCleanups()
     }
 

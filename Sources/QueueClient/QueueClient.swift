@@ -158,6 +158,11 @@ extension QueueClient {
         place(of: session).map { sessions[$0].answered >= sequence } ?? true
     }
 
+    /// Whether a message of the session has no answer yet; false for a session that is gone.
+    public func hasUnansweredPublishes(_ session: SessionID) -> Bool {
+        place(of: session).map { sessions[$0].lastPublish > sessions[$0].answered } ?? false
+    }
+
     /// Whether the session is open or closing.
     public func isKnown(_ session: SessionID) -> Bool { place(of: session) != nil }
 

@@ -41,6 +41,10 @@ package final class GatewayConnection {
     private var waitsForLink = false
     /// Channels that receive a large body which has room.
     var bodiesWithRoom = 0
+    /// The bytes of answers that the client has not read, as they are counted in `ClientMemory`.
+    package private(set) var unreadAnswerBytes = 0
+    /// The connection is not read until the client has read its answers.
+    package private(set) var isBehindOnAnswers = false
 
     init(_ broker: BrokerLoop, endpoints: ConnectionEndpoints) {
         id = broker.nextSerial()
@@ -110,12 +114,35 @@ package final class GatewayConnection {
         releaseReading()
     }
 
+    /// Counts the answers that the client has not read. While the node's clients together exceed their share, a
+    /// connection that has such answers is not read until its socket keeps up again.
+    package func noteUnreadAnswers(_ bytes: Int, socketKeepsUp: Bool) {
+        precondition(bytes >= 0)
+        if bytes != unreadAnswerBytes { broker.clientMemory.addAnswerBytes(bytes - unreadAnswerBytes) }
+        unreadAnswerBytes = bytes
+        let isBehind =
+            bytes > 0 && !socketKeepsUp
+            && (isBehindOnAnswers
+                || broker.clientMemory.answerBytes > broker.configuration.resourceLimits.unreadAnswers)
+        guard isBehind != isBehindOnAnswers else { return }
+        isBehindOnAnswers = isBehind
+        if isBehind { holdReading() } else { releaseReading() }
+        // A commit may be waiting for this.
+        broker.askForFlush()
+    }
+
+    /// Whether the node needs the memory of the answers that the client has not read.
+    package var areUnreadAnswersInTheWay: Bool {
+        isBehindOnAnswers || (unreadAnswerBytes > 0 && broker.clientMemory.isShort)
+    }
+
     // MARK: Ending
 
     /// Leaves the virtual host, once the door has ended its channels. Idempotent.
     ///
     /// - Parameter done: called when its exclusive queues are gone, or will be in a while.
     package func close(done: @escaping () -> Void = {}) {
+        noteUnreadAnswers(0, socketKeepsUp: true)
         guard isOpen else { return done() }
         isOpen = false
         broker.usage.leave(Usage(.connections, of: .virtualHost(vhost)))

@@ -20,7 +20,9 @@ struct LargeBodies {
     /// Announced sizes of the bodies being received.
     private(set) var receiving = 0
     /// Bytes of commands that no queue has answered.
-    var unanswered = 0
+    var unanswered = 0 { didSet { precondition(unanswered >= 0) } }
+    /// Bytes of copies for several queues that were made in this turn, and that the flush will add to `unanswered`.
+    var unflushed = 0
     /// Publishers with a body that waits for room, in order.
     private var waiters = Ring<(publisher: Publisher, since: Instant)>()
 
@@ -31,6 +33,12 @@ struct LargeBodies {
         let share = memory / LargeBodies.share
         limit = Int(min(max(share, LargeBodies.bounds.lowerBound), LargeBodies.bounds.upperBound)) / max(1, loops)
     }
+
+    /// Whether the unanswered commands alone exceed the limit.
+    var isFull: Bool { unanswered &+ unflushed > limit }
+
+    /// Whether so many more bytes of commands stay within the limit.
+    func hasRoom(forCopies bytes: Int) -> Bool { unanswered + unflushed + bytes <= limit }
 
     private func hasRoom(for size: Int) -> Bool {
         let used = receiving + unanswered
@@ -50,7 +58,10 @@ struct LargeBodies {
     mutating func wait(_ publisher: Publisher, since now: Instant) { waiters.append((publisher, now)) }
 
     /// Gives `size` bytes back.
-    mutating func release(_ size: Int) { receiving -= size }
+    mutating func release(_ size: Int) {
+        precondition(size <= receiving)
+        receiving -= size
+    }
 
     /// The next publisher whose body has room, or has waited long enough; its bytes are taken.
     mutating func nextAdmitted(now: Instant) -> Publisher? {

@@ -46,7 +46,8 @@ extension Publisher {
             let keys = [head.withParts { _, key, _ in Bytes(copying: key) }] + extraKeys
             for key in keys { try access.check(.write, key: String(decoding: key), of: record) }
         }
-        var buffer = RouteBuffer(seed: broker.randomNumber(), at: broker.node.nodeID)
+        var buffer = broker.borrowRouteBuffer()
+        defer { broker.giveBack(buffer) }
         buffer.otherKeys = extraKeys
         let groups = head.withParts { _, key, _ in
             _ = topology.route(
@@ -55,6 +56,7 @@ extension Publisher {
             guard buffer.targets.isEmpty && names.isEmpty else { return buffer.targets }
             return topology.queueTarget(forLineEndsIn: key, in: host).map { [$0] } ?? []
         }
+        broker.flushing.turn.charge(TurnBudget.routing + buffer.work + (head.count + buffer.targets.count) / 64)
         let isCacheable = !buffer.dependsOnHeaders && extraKeys.isEmpty
         // What is to be routed again keeps its keys.
         let isRouted = !groups.isEmpty || isLast
@@ -108,6 +110,19 @@ extension Publisher {
         else { return nil }
         return .requester(address)
     }
+}
+
+extension BrokerLoop {
+    /// The loop's buffer for routing, to be given back after use. A new buffer would have to clear a mark for every
+    /// node of a topic exchange.
+    func borrowRouteBuffer() -> RouteBuffer {
+        var buffer = flushing.spareRouteBuffer.take() ?? RouteBuffer(at: node.nodeID)
+        buffer.reseed(randomNumber())
+        buffer.otherKeys = []
+        return buffer
+    }
+
+    func giveBack(_ buffer: RouteBuffer) { flushing.spareRouteBuffer = buffer }
 }
 
 extension BasicProperties {

@@ -25,7 +25,7 @@ extension Publisher {
             } catch {
                 return done(error)
             }
-            done(nil)
+            whenDistributed { done(nil) }
         }
     }
 

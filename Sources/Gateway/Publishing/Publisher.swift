@@ -21,8 +21,9 @@ struct PublishState {
 
 /// A channel's way for messages into queues: checks, marks, routes, confirms and back-pressure.
 ///
-/// A door that reads a message in parts calls `begin`, `checkSize`, `describe` and `finish`; others call `publish`. On
-/// that way nothing is allocated, and head and body are copied once, into the batch for the queue's leader.
+/// A door that reads a message in parts calls `begin`, `checkSize`, `describe` and `finish`, and then `whenReady` if
+/// `mustWait` says so. Other doors call `publish`. A message for one queue allocates nothing, and its head and body are
+/// copied once, into the batch for the queue's leader.
 package final class Publisher {
     /// What the client hears of its messages.
     package enum Mode: Sendable {
@@ -44,13 +45,14 @@ package final class Publisher {
     var routes = RouteCache()
     var ledger = ConfirmLedger()
     var held = HeldPublishes()
+    var pace = PublisherPace()
     var publishedCount: UInt64 = 0
     /// The publish whose way to its confirm is timed, and when it came; 0 for none.
     private var timed = (tag: UInt64(0), since: Instant.zero)
     /// The door knows that there are confirms to take.
     private var isDoorTold = false
     /// Queues that are too far behind for more publishes of this connection.
-    private var blockedOn: [QueueHandle] = []
+    private var blockedOn: [ObjectIdentifier: QueueHandle] = [:]
 
     init(_ channel: GatewayChannel) {
         self.channel = channel
@@ -61,9 +63,10 @@ package final class Publisher {
     func end() {
         publish = PublishState()
         head = EnvelopeHead()
-        held = HeldPublishes()
+        releaseHeld()
+        endPacing()
         giveRoomBack()
-        for handle in blockedOn { handle.forgetWaiter(self) }
+        for handle in blockedOn.values { handle.forgetWaiter(self) }
         for _ in blockedOn { connection.releaseReading() }
         blockedOn.removeAll()
         routes.removeAll()
@@ -80,6 +83,8 @@ package final class Publisher {
         _ body: Bytes, to exchange: String, key: String, properties: Bytes, mandatory: Bool = false,
         _ done: @escaping (Refusal?) -> Void
     ) {
+        // Such a door has one message under way at a time, which bounds its memory.
+        pace.forgetOverdraft()
         do throws(Refusal) {
             guard exchange.utf8.count <= 255, key.utf8.count <= 255 else {
                 throw .invalid("the names of exchanges and routing keys have at most 255 bytes")
@@ -100,7 +105,7 @@ package final class Publisher {
                 try describe(try PropertyScan(checking: raw), raw, bodySize: body.count)
             }
             let isRouted = try body.withUnsafeBytes { bytes throws(Refusal) in try finish(bytes, age: nil) }
-            if isRouted { done(nil) } else { finishWhenSure(body, done) }
+            if isRouted { whenDistributed { done(nil) } } else { finishWhenSure(body, done) }
         } catch {
             giveRoomBack()
             done(error)
@@ -196,7 +201,8 @@ package final class Publisher {
     package func finish(_ body: UnsafeRawBufferPointer, age: MetadataAge?) throws(Refusal) -> Bool {
         publishedCount &+= 1
         if let alarm = broker.alarms.reason { connection.blockForAlarm(alarm) }
-        defer { if publish.bodySize >= LargeBodies.least { giveRoomBack() } }
+        // A body that is being distributed keeps its room until the last queue has it.
+        defer { if publish.bodySize >= LargeBodies.least && pace.distribution == nil { giveRoomBack() } }
         let generation = broker.topologyGeneration
         let known = head.withAddress { routes.find($0, generation: generation) }
         let targets: [RouteTarget]
@@ -216,43 +222,59 @@ package final class Publisher {
         return true
     }
 
-    /// The message's way is sure.
+    /// Routing is final: stores the message in its targets, or holds it for later.
     @inline(__always)
     func take(_ targets: [RouteTarget], _ body: UnsafeRawBufferPointer) throws(Refusal) {
         publish.ways = broker.certainty.openedWays
         broker.statistics.exchanges.count(copies: targets.count, at: publish.tally)
         if targets.isEmpty { countUnroutable() }
         if publish.trace != nil || broker.tracing.isCopying { channel.noteReceived(targets, body) }
-        if mode == .transactional { try hold(targets, body) } else { store(targets, body) }
+        if mode == .transactional {
+            try hold(targets, body)
+        } else if targets.count > 1 {
+            fanOut(targets, body)
+        } else {
+            store(targets, body)
+        }
     }
 
     @inline(__always)
     func store(_ targets: [RouteTarget], _ body: UnsafeRawBufferPointer) {
-        let tag = mode == .unconfirmed ? 0 : ledger.publish(targets: targets.count)
-        if timed.tag == 0 && mode == .confirming { timed = (tag, broker.node.instant) }
-        defer { if publish.trace != nil { channel.follow(targets, tag: tag) } }
-        if targets.isEmpty {
-            if publish.mandatory {
-                channel.earlierTraffic.returned &+= 1
-                channel.door?.returned(head, body)
-            } else {
-                channel.earlierTraffic.dropped &+= 1
-            }
-            if mode == .confirming { tellDoor() }
-            return
-        }
+        let tag = nextTag(targets: targets.count)
+        if targets.isEmpty { giveUp(body) }
         for index in targets.indices {
             switch targets[index] {
-            case .queue(let session): session.publish(self, body, tag: tag)
-            case .requester(let address):
-                reply(head.message(body: body), to: address)
-                if tag != 0 { confirm(tag...tag) }
+            case .queue(let session):
+                session.publish(self, body, tag: tag)
+                if broker.largeBodies.isFull { overdraw(head.count + body.count, at: session) }
+            case .requester(let address): reply(body, to: address, tag: tag)
             }
         }
+        if publish.trace != nil { channel.follow(targets, tag: tag) }
     }
 
-    private func reply(_ message: Bytes, to address: ReplyAddress) {
-        broker.deliverReply(message, to: address)
+    /// Gives the present message its publish number; 0 when nobody waits for an answer.
+    @inline(__always)
+    func nextTag(targets: Int) -> UInt64 {
+        let tag = mode == .unconfirmed ? 0 : ledger.publish(targets: targets)
+        if timed.tag == 0 && mode == .confirming { timed = (tag, broker.node.instant) }
+        return tag
+    }
+
+    /// Returns or drops the present message, which has no target.
+    func giveUp(_ body: UnsafeRawBufferPointer) {
+        if publish.mandatory {
+            channel.earlierTraffic.returned &+= 1
+            channel.door?.returned(head, body)
+        } else {
+            channel.earlierTraffic.dropped &+= 1
+        }
+        if mode == .confirming { tellDoor() }
+    }
+
+    func reply(_ body: UnsafeRawBufferPointer, to address: ReplyAddress, tag: UInt64) {
+        defer { if tag != 0 { confirm(tag...tag) } }
+        broker.deliverReply(head.message(body: body), to: address)
         guard address.gateway != broker.gateway, broker.node.commandRoom(to: address.node) == nil else { return }
         connection.waitForLink()
     }
@@ -293,16 +315,14 @@ package final class Publisher {
 
     /// Stops reading from the connection until the queue has caught up.
     func block(on handle: QueueHandle) {
-        guard !blockedOn.contains(where: { $0 === handle }) else { return }
-        blockedOn.append(handle)
+        guard blockedOn.updateValue(handle, forKey: ObjectIdentifier(handle)) == nil else { return }
         handle.waiters.append(self)
         connection.holdReading()
     }
 
     /// The queue has caught up.
     func unblock(from handle: QueueHandle) {
-        guard let index = blockedOn.firstIndex(where: { $0 === handle }) else { return }
-        blockedOn.remove(at: index)
+        guard blockedOn.removeValue(forKey: ObjectIdentifier(handle)) != nil else { return }
         connection.releaseReading()
     }
 }

@@ -62,4 +62,22 @@ package struct ResourceLimits: Hashable, Sendable {
         self.memory = memory
         self.diskFree = diskFree
     }
+
+    /// The smallest share for clients. A tiny memory limit is a way to block publishers, and should not refuse them.
+    private static let leastShare = 16 << 20
+    /// Room for one transaction of the largest size, with its bookkeeping.
+    private static let largestTransaction: UInt64 = 320 << 20
+
+    /// The bytes that all open transactions of the node may hold: half of the memory limit, or up to three quarters
+    /// where half is too little for one transaction of the largest size.
+    package var transactions: Int {
+        let share = min(memory / 4 * 3, max(memory / 2, ResourceLimits.largestTransaction))
+        return max(ResourceLimits.leastShare, Int(clamping: share))
+    }
+
+    /// The bytes of answers that the node's clients may leave unread: an eighth of the memory limit.
+    package var unreadAnswers: Int { max(ResourceLimits.leastShare, Int(clamping: memory / 8)) }
+
+    /// The bytes of blocked transactions that are freed at a time while a memory alarm lasts: a sixteenth of the limit.
+    var alarmRelief: Int { max(ResourceLimits.leastShare / 2, Int(clamping: memory / 16)) }
 }

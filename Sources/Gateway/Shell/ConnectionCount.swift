@@ -5,6 +5,8 @@ package final class ConnectionCount: Sendable {
     private let count = Atomic<Int>(0)
     /// By user and virtual host, of those that are open.
     let usage = UsageCount()
+    /// What they make the node hold.
+    let memory = ClientMemory()
     /// Who guesses passwords.
     let logins = Mutex(LoginThrottle())
 

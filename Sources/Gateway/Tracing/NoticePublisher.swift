@@ -47,7 +47,8 @@ final class NoticePublisher {
             made = new
             return new
         }
-        var buffer = RouteBuffer(seed: broker.randomNumber(), at: broker.node.nodeID)
+        var buffer = broker.borrowRouteBuffer()
+        defer { broker.giveBack(buffer) }
         key.withUnsafeBytes { key in
             _ = topology.route(
                 source, in: host, key: key, into: &buffer,

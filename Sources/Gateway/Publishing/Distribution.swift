@@ -1,0 +1,141 @@
+import Primitives
+import Topology
+
+/// The progress of handing a publisher's held messages to their queues.
+///
+/// First every message gets its publish number, and is returned or sent to its requester. Then the queues get their
+/// shares one after another, a batch at a time. A share that fits into one entry is one batch.
+final class Distribution {
+    /// Messages that go to one queue together.
+    fileprivate struct Batch {
+        let share: HeldPublishes.Share
+        var positions: [Int] = []
+        var bytes = 0
+        var endsShare = false
+    }
+
+    fileprivate let messages: [HeldPublishes.Message]
+    private let shares: [HeldPublishes.Share]
+    /// Settles the transaction's acknowledgements, within the last batch.
+    fileprivate let settle: (() -> Void)?
+    /// How many messages have their publish numbers, which are consecutive.
+    fileprivate var numbered = 0
+    /// The publish number of the first message; 0 when nobody waits for answers.
+    fileprivate var firstTag: UInt64 = 0
+    private var next = (share: 0, run: 0, offset: 0)
+
+    init(_ held: HeldPublishes, settle: (() -> Void)? = nil) {
+        messages = held.messages
+        // Queues without a leader come last, so that the others do not wait for them.
+        shares = held.shares.filter(\.session.hasLeader) + held.shares.filter { !$0.session.hasLeader }
+        self.settle = settle
+    }
+
+    fileprivate var isComplete: Bool { numbered == messages.count && next.share == shares.count }
+
+    fileprivate func takeBatch() -> Batch {
+        precondition(numbered == messages.count && next.share < shares.count)
+        var batch = Batch(share: shares[next.share])
+        while next.run < batch.share.runs.count {
+            let run = batch.share.runs[next.run]
+            let position = run.lowerBound + next.offset
+            let size = messages[position].size
+            let fits = batch.bytes + size <= EntryHeader.sizeLimit && batch.positions.count < EntryHeader.commandLimit
+            guard fits || batch.positions.isEmpty else { return batch }
+            batch.positions.append(position)
+            batch.bytes += size
+            next.offset += 1
+            if next.offset == run.count { next = (next.share, next.run + 1, 0) }
+        }
+        next = (next.share + 1, 0, 0)
+        batch.endsShare = true
+        return batch
+    }
+}
+
+extension Publisher {
+    /// Stores a message that has several targets, or begins a distribution if its copies are too much for one turn or
+    /// for the loop's room.
+    func fanOut(_ targets: [RouteTarget], _ body: UnsafeRawBufferPointer) {
+        let size = head.count + body.count
+        let (bytes, work) = (size * targets.count, TurnBudget.copy(of: size) * targets.count)
+        guard work <= TurnBudget.limit, bytes < LargeBodies.least || broker.largeBodies.hasRoom(forCopies: bytes) else {
+            precondition(held.messages.isEmpty && pace.distribution == nil, "one message at a time")
+            _ = held.append(publish, head, body, to: targets)
+            pace.distribution = Distribution(held)
+            return
+        }
+        broker.flushing.turn.charge(work)
+        // The sessions count large bodies at once themselves.
+        if body.count < LargeBodies.least { broker.largeBodies.unflushed += bytes }
+        store(targets, body)
+    }
+
+    /// Continues the distribution under way until it is complete, the turn is spent or the room is used up.
+    func distribute() {
+        // The channel may end in one of the steps, and has to outlive them.
+        withExtendedLifetime(channel) {
+            while let distribution = pace.distribution {
+                if distribution.isComplete {
+                    pace.distribution = nil
+                    releaseHeld()
+                    giveRoomBack()
+                } else if broker.flushing.turn.isSpent || !mayContinue() {
+                    return
+                } else if distribution.numbered < distribution.messages.count {
+                    numberNext(of: distribution)
+                } else {
+                    send(distribution.takeBatch(), of: distribution)
+                }
+            }
+        }
+    }
+
+    private func restore(_ message: HeldPublishes.Message) {
+        publish = message.state
+        head.restore(message.head, addressEnd: message.addressEnd)
+        broker.flushing.turn.charge(TurnBudget.copy(of: message.size))
+    }
+
+    private func numberNext(of distribution: Distribution) {
+        let message = distribution.messages[distribution.numbered]
+        restore(message)
+        let tag = nextTag(targets: message.targetCount)
+        if distribution.numbered == 0 { distribution.firstTag = tag }
+        precondition(tag == 0 || tag == distribution.firstTag + UInt64(distribution.numbered))
+        distribution.numbered += 1
+        message.body.withUnsafeBytes { body in
+            if message.targetCount == 0 { giveUp(body) }
+            if let requester = message.requester { reply(body, to: requester, tag: tag) }
+        }
+        if publish.trace != nil { channel.follow([], tag: tag) }
+    }
+
+    private func send(_ batch: Distribution.Batch, of distribution: Distribution) {
+        let session = current(batch.share.session)
+        let settlements = batch.endsShare ? batch.share.settlements : 0
+        session.beginGroup(commands: batch.positions.count + settlements, bytes: batch.bytes)
+        for position in batch.positions {
+            let message = distribution.messages[position]
+            restore(message)
+            let tag = distribution.firstTag == 0 ? 0 : distribution.firstTag + UInt64(position)
+            message.body.withUnsafeBytes { session.publish(self, $0, tag: tag) }
+            if let trace = publish.trace { session.handle.follow(trace) }
+        }
+        if distribution.isComplete { distribution.settle?() }
+        session.endGroup()
+        session.handle.noteUnanswered()
+        broker.flushing.turn.charge(TurnBudget.batch)
+        if broker.largeBodies.isFull { overdraw(batch.bytes, at: session) }
+    }
+
+    /// A queue may have ended the channel's idle session while the message waited. The old session would treat the
+    /// message as one for a deleted queue.
+    private func current(_ session: QueueSession) -> QueueSession {
+        let group = session.handle.group
+        guard channel.sessions[group] !== session, broker.node.topology.queue(group: group) != nil else {
+            return session
+        }
+        return channel.session(for: group)
+    }
+}

@@ -1,0 +1,77 @@
+import Primitives
+
+/// Routed messages that their queues do not have yet: those of an open transaction, or one message for many queues.
+/// Each message is stored once, whatever the number of its queues.
+struct HeldPublishes {
+    struct Message {
+        let state: PublishState
+        let head: Bytes
+        let addressEnd: Int
+        let body: Bytes
+        /// The number of its queues, and of its requester if it has one.
+        let targetCount: Int
+        let requester: ReplyAddress?
+
+        var size: Int { head.count + body.count }
+    }
+
+    /// What one queue is to get.
+    struct Share {
+        let session: QueueSession
+        /// Positions in `messages`, ascending; no range is empty.
+        var runs: [Range<Int>] = []
+        /// The commands that the transaction's acknowledgements add.
+        var settlements = 0
+    }
+
+    /// An estimate of the bytes that a message needs besides its head and body.
+    private static let messageOverhead = 256
+
+    private(set) var messages: [Message] = []
+    /// In the order in which their queues were first named.
+    private(set) var shares: [Share] = []
+    private var places: [ObjectIdentifier: Int] = [:]
+    /// The bytes of all heads and bodies.
+    private(set) var byteCount = 0
+    /// The bytes that are counted in `ClientMemory`.
+    var countedBytes = 0
+
+    /// - Returns: the memory that the message takes, in bytes.
+    mutating func append(
+        _ state: PublishState, _ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer, to targets: [RouteTarget]
+    ) -> Int {
+        let position = messages.count
+        var (requester, newRuns) = (ReplyAddress?.none, 0)
+        for target in targets {
+            switch target {
+            case .requester(let address): requester = address
+            case .queue(let session):
+                let place = place(of: session)
+                if let last = shares[place].runs.last, last.upperBound == position {
+                    shares[place].runs[shares[place].runs.count - 1] = last.lowerBound..<position + 1
+                } else {
+                    shares[place].runs.append(position..<position + 1)
+                    newRuns += 1
+                }
+            }
+        }
+        let message = Message(
+            state: state, head: head.withUnsafeBytes { Bytes(copying: $0) }, addressEnd: head.addressEnd,
+            body: Bytes(copying: body), targetCount: targets.count, requester: requester)
+        messages.append(message)
+        byteCount += message.size
+        return message.size + HeldPublishes.messageOverhead + newRuns * MemoryLayout<Range<Int>>.stride
+    }
+
+    mutating func addSettlement(at session: QueueSession) {
+        let place = place(of: session)
+        shares[place].settlements += 1
+    }
+
+    private mutating func place(of session: QueueSession) -> Int {
+        if let known = places[ObjectIdentifier(session)] { return known }
+        places[ObjectIdentifier(session)] = shares.count
+        shares.append(Share(session: session))
+        return shares.count - 1
+    }
+}

@@ -1,0 +1,136 @@
+package import Primitives
+import QueueClient
+
+/// Why a publisher's channel may have to wait before its next message.
+struct PublisherPace {
+    /// Held messages that are on their way to the queues.
+    var distribution: Distribution?
+    /// Set while the channel waits. The publisher then holds the connection's reading, once.
+    fileprivate var continuation: (() -> Void)?
+    /// The bytes that the publisher has handed over while the loop had no room, and the sessions that took them.
+    fileprivate var overdraft = 0
+    fileprivate var overdrawn: [QueueSession] = []
+    fileprivate var lastProgress = Instant.zero
+
+    mutating func forgetOverdraft() { (overdraft, overdrawn) = (0, []) }
+}
+
+// A publisher waits for the next turn when the loop's turn budget is spent, and for answers when the loop has too many
+// unanswered bytes. In the second case it also continues once its own messages are answered, so queues that do not
+// answer slow down the publishers of other queues but never stop them.
+extension Publisher {
+    /// Whether the door has to call `whenReady` before the channel's next frame.
+    @inline(__always)
+    package var mustWait: Bool {
+        pace.distribution != nil || pace.overdraft >= LargeBodies.least || broker.flushing.turn.isSpent
+    }
+
+    /// Whether a call of `whenReady` has not been answered yet.
+    package var isWaiting: Bool { pace.continuation != nil }
+
+    /// When the publisher last began to wait or was resumed.
+    package var lastProgress: Instant { pace.lastProgress }
+
+    /// Calls `done` when the channel may go on, unless it has ended by then. The connection is not read meanwhile.
+    package func whenReady(_ done: @escaping () -> Void) {
+        precondition(pace.continuation == nil, "a channel waits for one thing at a time")
+        if pace.distribution != nil {
+            let channel = channel
+            distribute()
+            guard !channel.hasEnded else { return }
+            guard pace.distribution != nil else { return done() }
+        } else if !broker.flushing.turn.isSpent && mayContinue() {
+            return done()
+        }
+        pace.continuation = done
+        pace.lastProgress = broker.now
+        connection.holdReading()
+        broker.pause(self)
+    }
+
+    /// Calls `done` when all targets have been handed the last message.
+    func whenDistributed(_ done: @escaping () -> Void) {
+        if pace.distribution == nil { done() } else { whenReady(done) }
+    }
+
+    /// Records bytes that were handed to a queue although the loop had no room.
+    func overdraw(_ bytes: Int, at session: QueueSession) {
+        pace.overdraft += bytes
+        if pace.overdrawn.last !== session { pace.overdrawn.append(session) }
+    }
+
+    /// Returns whether memory allows the publisher to go on, and clears its overdraft if that is repaid.
+    func mayContinue() -> Bool {
+        // A commit may have returns to write.
+        if pace.distribution != nil && connection.isBehindOnAnswers { return false }
+        guard pace.overdraft >= LargeBodies.least else { return true }
+        if broker.largeBodies.isFull {
+            while let last = pace.overdrawn.last, !last.handle.client.hasUnansweredPublishes(last.id) {
+                pace.overdrawn.removeLast()
+            }
+            guard pace.overdrawn.isEmpty else { return false }
+        }
+        pace.forgetOverdraft()
+        return true
+    }
+
+    fileprivate func resume() {
+        precondition(isWaiting)
+        pace.lastProgress = broker.now
+        distribute()
+        guard pace.distribution == nil else { return broker.pause(self) }
+        guard let done = pace.continuation else { return }
+        pace.continuation = nil
+        done()
+        connection.releaseReading()
+    }
+
+    func endPacing() {
+        let wasWaiting = isWaiting
+        pace = PublisherPace()
+        if wasWaiting { connection.releaseReading() }
+    }
+}
+
+extension BrokerLoop {
+    /// The time before paused publishers are resumed, in which the loop polls its sockets.
+    private static let turnPause = Interval.microseconds(200)
+
+    fileprivate func pause(_ publisher: Publisher) {
+        flushing.pausedPublishers.append(publisher)
+        askForFlush()
+    }
+
+    /// Ends a turn: renews the budget, and arranges the next turn of paused publishers that can continue.
+    func endTurn() {
+        flushing.turn.renew()
+        largeBodies.unflushed = 0
+        guard !flushing.pausedPublishers.isEmpty, !flushing.isResumptionScheduled else { return }
+        let paused = flushing.pausedPublishers.filter(\.isWaiting)
+        flushing.pausedPublishers = paused
+        guard paused.contains(where: { $0.mayContinue() }) else { return }
+        flushing.isResumptionScheduled = true
+        // The pause begins after the rest of this flush, which may take longer than the pause itself.
+        node.schedule(after: .zero) { [self] in
+            node.schedule(after: BrokerLoop.turnPause) { [self] in resumePublishers() }
+        }
+    }
+
+    /// Publishers take turns: one that pauses again goes behind those that were not reached.
+    private func resumePublishers() {
+        flushing.isResumptionScheduled = false
+        flushing.turn.renew()
+        let paused = flushing.pausedPublishers
+        flushing.pausedPublishers = []
+        var skipped: [Publisher] = []
+        for publisher in paused where publisher.isWaiting {
+            if flushing.turn.isSpent || !publisher.mayContinue() {
+                skipped.append(publisher)
+            } else {
+                publisher.resume()
+            }
+        }
+        flushing.pausedPublishers.insert(contentsOf: skipped, at: 0)
+        askForFlush()
+    }
+}

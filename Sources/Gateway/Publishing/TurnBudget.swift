@@ -1,0 +1,22 @@
+/// Limits the routing and copying that publishers cause between two flushes of their event loop.
+///
+/// Work is counted and not timed, so the simulator sees the same pauses in every run. One unit is roughly a
+/// microsecond. A message with a cached route to one queue is not counted: the size of a read bounds that work.
+struct TurnBudget {
+    static let limit = 16_384
+    /// Routing a message through the topology, in addition to `RouteBuffer.work`.
+    static let routing = 4
+    /// Beginning a batch for one queue.
+    static let batch = 16
+
+    /// Copying a message of `size` bytes once.
+    static func copy(of size: Int) -> Int { 1 + size / 1_024 }
+
+    private var spent = 0
+
+    var isSpent: Bool { spent >= TurnBudget.limit }
+
+    mutating func charge(_ work: Int) { spent += work }
+
+    mutating func renew() { spent = 0 }
+}

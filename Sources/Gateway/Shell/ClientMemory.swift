@@ -1,0 +1,30 @@
+import Synchronization
+
+/// The memory that only its clients can release, counted for all event loops of a node.
+final class ClientMemory: Sendable {
+    private let transactions = Atomic<Int>(0)
+    private let answers = Atomic<Int>(0)
+    private let alarm = Atomic<Bool>(false)
+
+    /// The bytes of open transactions.
+    var transactionBytes: Int { transactions.load(ordering: .relaxed) }
+
+    /// The bytes of returns and other answers that clients have not read.
+    var answerBytes: Int { answers.load(ordering: .relaxed) }
+
+    /// Whether this node's own memory alarm is raised.
+    var isShort: Bool {
+        get { alarm.load(ordering: .relaxed) }
+        set { alarm.store(newValue, ordering: .relaxed) }
+    }
+
+    func addTransactionBytes(_ change: Int) {
+        let total = transactions.add(change, ordering: .relaxed).newValue
+        precondition(total >= 0)
+    }
+
+    func addAnswerBytes(_ change: Int) {
+        let total = answers.add(change, ordering: .relaxed).newValue
+        precondition(total >= 0)
+    }
+}

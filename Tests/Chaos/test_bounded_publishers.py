@@ -1,0 +1,114 @@
+"""Publishers cannot make a node exceed its memory limit by much, or keep an alarm raised."""
+import contextlib
+import pathlib
+
+import pika
+import pytest
+from conftest import NODES, ask, connect, run, wait_for
+
+MIB = 1 << 20
+LIMIT = 256 * MIB
+MOST_RESIDENT = 384 * MIB
+
+
+@pytest.fixture
+def limited(tmp_path):
+    """A new cluster with the memory limit."""
+    configuration = tmp_path / "limit.conf"
+    configuration.write_text(f"vm_memory_high_watermark.absolute = {LIMIT}\n")
+    run("Cluster/up", "--fresh", "--config", configuration)
+    yield
+    run("Cluster/up", "--fresh")
+
+
+def peak(node):
+    """The most bytes that the node has had resident."""
+    pid = int(run("Cluster/node", node, "pid").stdout)
+    lines = pathlib.Path(f"/proc/{pid}/status").read_text().splitlines()
+    return 1024 * next(int(line.split()[1]) for line in lines if line.startswith("VmHWM"))
+
+
+def assert_bounded():
+    """No node has exceeded the bound, no alarm lasts, and a publisher on another node gets its confirm."""
+    peaks = [peak(node) for node in NODES]
+    print("peak resident MiB:", [size // MIB for size in peaks])
+    assert max(peaks) <= MOST_RESIDENT
+    wait_for(lambda: not any(node["mem_alarm"] for node in ask("nodes")), 45, "the end of all alarms")
+    with connect(2, blocked_connection_timeout=20) as connection:
+        channel = connection.channel()
+        channel.queue_declare("bystander", durable=True)
+        channel.confirm_delivery()
+        channel.basic_publish("", "bystander", b"x")
+
+
+def bind_queues(channel, count):
+    names = [f"q{number}" for number in range(count)]
+    for name in names:
+        channel.queue_declare(name, durable=True)
+        channel.queue_bind(name, "amq.fanout")
+    return names
+
+
+def counts(channel, names):
+    return {channel.queue_declare(name, passive=True).method.message_count for name in names}
+
+
+def test_a_large_message_to_many_queues(limited):
+    with connect(1, heartbeat=0) as connection:
+        channel = connection.channel()
+        names = bind_queues(channel, 60)
+        channel.confirm_delivery()
+        channel.basic_publish("amq.fanout", "", bytes(8 * MIB))
+        assert counts(channel, names) == {1}
+    assert_bounded()
+
+
+def test_a_transaction_to_many_queues(limited):
+    with connect(1, heartbeat=0) as connection:
+        channel = connection.channel()
+        names = bind_queues(channel, 60)
+        channel.tx_select()
+        for _ in range(80):
+            channel.basic_publish("amq.fanout", "", bytes(100_000))
+        channel.tx_commit()
+        assert counts(channel, names) == {80}
+    assert_bounded()
+
+
+def test_transactions_beyond_their_share_are_refused(limited):
+    first, second = (connect(1, heartbeat=0, blocked_connection_timeout=30) for _ in range(2))
+    kept, refused = first.channel(), second.channel()
+    kept.queue_declare("q", durable=True)
+    for channel in (kept, refused):
+        channel.tx_select()
+
+    def fill(channel):
+        for _ in range(150):
+            channel.basic_publish("", "q", bytes(MIB))
+        channel.queue_declare("q", passive=True)
+
+    fill(kept)
+    with pytest.raises(pika.exceptions.ChannelClosedByBroker, match="406.*share of its memory limit"):
+        fill(refused)
+    kept.tx_commit()
+    assert counts(kept, ["q"]) == {150}
+    assert_bounded()
+
+
+def test_a_publisher_that_does_not_read_its_returns_is_disconnected(limited):
+    connection = connect(1, heartbeat=0)
+    channel = connection.channel()
+    number, body = channel.channel_number, bytes(100_000)
+    frames = [
+        pika.frame.Method(number, pika.spec.Basic.Publish(routing_key="nowhere", mandatory=True)),
+        pika.frame.Header(number, len(body), pika.spec.BasicProperties()),
+        pika.frame.Body(number, body),
+    ]
+    message = b"".join(frame.marshal() for frame in frames)
+    # pika reads whenever it writes, so the messages go to its socket directly.
+    with contextlib.closing(connection._impl._transport._sock) as socket:
+        socket.settimeout(50)
+        with pytest.raises(ConnectionError):
+            for _ in range(2 * LIMIT // len(message)):
+                socket.sendall(message)
+        assert_bounded()
