@@ -43,6 +43,7 @@ package enum CoveragePoint: String, CaseIterable, Sendable {
     case outrun = "starts behind a later one of their node"
     case otherNumber = "starts under another node's number"
     case renewedDisk = "disks replaced as the probes allowed"
+    case lateHandshake = "heartbeat connections that opened after a newer one"
     case severedLink = "links that could not be made"
     case maintenance = "nodes stopped as the probe allowed"
     case readmission = "copies taken off a node and put there again"

@@ -233,6 +233,7 @@ struct FaultPlan {
         case .leaseNotSealed: leasedQueues = .milliseconds(20)
         case .oldMetadataTrusted, .deletionNotSealed: freshQueues = .milliseconds(50)
         case .answeredByOne: (policies, latency) = (.milliseconds(5), .milliseconds(3))
+        case .lateConnectionOpens: (partition, damage) = (.seconds(2), nil)
         case .blindTransfer: transfer = transfer ?? .milliseconds(300)
         case .emptyStoreVotes: diskLoss = .milliseconds(500)
         case .changeBeforeBarrier, .twoChangesAtOnce, .learnerCounts, .removedLeaderCountsItself, .earlyPromotion:

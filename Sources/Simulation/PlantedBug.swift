@@ -1,4 +1,5 @@
 import Gateway
+import PeerLink
 import Primitives
 import QuorumQueue
 import Raft
@@ -108,6 +109,8 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case answeredByOne = "answered-by-one"
     /// A witness of a restore links with nodes that have gone on from the restored directory.
     case historiesMerged = "histories-merged"
+    /// A heartbeat connection whose handshake ends late replaces a newer one, so its sender seems to have lost frames.
+    case lateConnectionOpens = "late-connection-opens"
 }
 
 extension PlantedBug {
@@ -148,6 +151,9 @@ extension PlantedBug {
         default: nil
         }
     }
+
+    /// The corresponding bug of the peer links, if there is one.
+    var linkBug: LinkBug? { self == .lateConnectionOpens ? .opensLateConnections : nil }
 
     /// As a bug of the brokers, when it is one.
     var brokerBug: BrokerBug? {

@@ -46,6 +46,7 @@ extension SimulatedProcess {
         // A store that has lost records has gone back, too.
         if simulation.plant == .olderCopyTrusted || simulation.plant == .lostRecordsVote { return nil }
         hearFrames(of: far.node, on: store)
+        if heartbeats.witness.isRewound(far.identity) { shard.rewound(far.identity) }
         let verdict = shard.verdict(on: far.identity, found: far.found, knowing: simulation.plan.featureLevel)
         if case .isOutrun(let known) = verdict { return .outrun(by: known) }
         guard verdict != .welcome else { return nil }
@@ -58,8 +59,8 @@ extension SimulatedProcess {
 
     /// What was heard of a node's disk up to this moment counts.
     func hearFrames(of peer: NodeID, on store: StoreID) {
-        for (incarnation, frame) in (frames[store] ?? [:]).sorted(by: { $0.key < $1.key }) {
-            shard.heard(PeerIdentity(node: peer, store: store, incarnation: incarnation), frame: frame)
+        for heard in heartbeats.witness.frames(of: store) {
+            shard.heard(PeerIdentity(node: peer, store: store, incarnation: heard.incarnation), frame: heard.frame)
         }
     }
 

@@ -42,11 +42,9 @@ final class SimulatedProcess {
     var met: [NodeID: PeerIdentity] = [:]
     /// The processes that are not listened to, by their stores.
     var refused: [StoreID: Incarnation] = [:]
-    /// What the last processes on a store said to be durable in its log.
-    var frames: [StoreID: [Incarnation: UInt64]] = [:]
     /// It is about to make room for another one, and is linked to nobody any more.
     var isEnding = false
-    var heartbeats: UInt64 = 0
+    var heartbeats = SimulatedHeartbeats()
     var publishedDigests: [NodeID: UInt64] = [:]
 
     var isFlushScheduled = false
@@ -307,33 +305,6 @@ final class SimulatedProcess {
 
     // MARK: Liveness
 
-    /// A turn of the heartbeat thread.
-    func pulse() {
-        heartbeats += 1
-        let loopAge = now < stalledUntil ? now - stalledSince : .zero
-        for peer in peers {
-            let heartbeat = Heartbeat(
-                node: node, incarnation: shard.incarnation, sequence: heartbeats, sentAt: now,
-                diskAge: writeBegan.map { now - $0 } ?? .zero, loopAge: loopAge, digest: publishedDigests[peer] ?? 0,
-                frame: log.lastFrame, wall: wall)
-            simulation.network.pulse(from: self, to: peer) { [store = shard.store] receiver in
-                guard receiver.refused[store] != heartbeat.incarnation else { return }
-                receiver.frames[store, default: [:]][heartbeat.incarnation] = heartbeat.frame
-                receiver.watch { $0.heartbeat(heartbeat, now: receiver.now, into: &$1) }
-            }
-        }
-        watch { $0.tick(now: now, into: &$1) }
-        for peer in peers {
-            guard let link = links[peer], case .suspected(.silence) = liveness.status(of: peer),
-                liveness.silence(of: peer, now: now) >= .seconds(1)
-            else { continue }
-            loop(after: .microseconds(10)) { [unowned self] in
-                simulation.network.close(link, by: link.end(of: self))
-            }
-        }
-        thread(after: LivenessConfiguration().interval) { [unowned self] in pulse() }
-    }
-
     /// Lets the detector see something and hands its verdicts to the loop.
     func watch(_ body: (inout NodeLiveness, inout [LivenessVerdict]) -> Void) {
         var verdicts: [LivenessVerdict] = []
@@ -366,19 +337,5 @@ final class SimulatedProcess {
     /// A connection of a dead process was reset by its kernel.
     func peerReset(_ peer: NodeID, _ incarnation: Incarnation) {
         watch { $0.linkReset(peer, incarnation, now: now, into: &$1) }
-    }
-
-    func receiveDigests() {
-        for peer in peers {
-            guard case .up = liveness.status(of: peer), let heartbeat = liveness.report(of: peer) else { continue }
-            if let linked = links[peer]?.other(than: self).identity, linked.incarnation == heartbeat.incarnation,
-                let frame = heartbeat.frame
-            {
-                shard.heard(linked, frame: frame)
-            }
-            let wall = simulation.plant == .ownClockCounts ? nil : heartbeat.wall
-            shard.received(wall, sequence: heartbeat.sequence, from: peer, now: now)
-            shard.received(digest: heartbeat.digest, from: peer, now: now)
-        }
     }
 }

@@ -152,7 +152,16 @@ extension Simulation {
         }
     }
 
+    /// Cuts a link for about a second, in the middle of the handshake of a heartbeat connection. The dialler gives that
+    /// connection up and opens another one, before the rest of the first handshake arrives.
+    private func interruptHandshake() {
+        let (a, b) = anyPair
+        process(a)?.dialHeartbeats(to: b)
+        cut([(a, b), (b, a)], for: some(.seconds(1), .milliseconds(1_500)))
+    }
+
     private func partition() {
+        if random.oneIn(5) { return interruptHandshake() }
         switch random.next(below: 4) {
         case 0:
             let (a, b) = anyPair
@@ -181,12 +190,12 @@ extension Simulation {
         cut(directions)
     }
 
-    private func cut(_ directions: [(NodeID, NodeID)]) {
+    private func cut(_ directions: [(NodeID, NodeID)], for duration: Interval? = nil) {
         for (from, to) in directions {
             trace.note(from, "cut", UInt64(to.rawValue), 0)
             network.cut(from, to)
         }
-        scheduler.after(some(.milliseconds(50), .seconds(6))) { [unowned self] in
+        scheduler.after(duration ?? some(.milliseconds(50), .seconds(6))) { [unowned self] in
             guard hasFaults else { return }
             for (from, to) in directions {
                 trace.note(from, "healed", UInt64(to.rawValue), 0)

@@ -70,7 +70,7 @@ final class VirtualNetwork {
 
     func isCut(_ from: NodeID, _ to: NodeID) -> Bool { cuts[place(from, to)] > 0 }
 
-    private func delay(_ from: NodeID, _ to: NodeID) -> Interval {
+    func delay(_ from: NodeID, _ to: NodeID) -> Interval {
         let plan = simulation.plan
         let base = plan.latency.nanoseconds + random.next(below: plan.jitter.nanoseconds + 1)
         return Interval(nanoseconds: base * slowness[place(from, to)])
@@ -310,13 +310,5 @@ final class VirtualNetwork {
                 setSlowness(1, NodeID(a), NodeID(b))
             }
         }
-    }
-
-    // MARK: Heartbeats
-
-    /// Heartbeats have a connection of their own; what a partition holds back is worth nothing later.
-    func pulse(from sender: SimulatedProcess, to node: NodeID, _ action: @escaping (SimulatedProcess) -> Void) {
-        guard !isCut(sender.node, node), let receiver = simulation.process(node) else { return }
-        receiver.thread(after: delay(sender.node, node)) { action(receiver) }
     }
 }

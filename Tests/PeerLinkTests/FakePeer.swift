@@ -8,14 +8,23 @@ final class FakePeer: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
 
+    /// What the test needs to continue a connection by hand.
+    struct Opening: Sendable {
+        /// The end of this side's handshake, if it was withheld.
+        var welcome = Bytes()
+    }
+
     private var handshake: PeerHandshake
     private var reader = PeerFrameReader(limit: PeerFrame.maximumPayload)
     private let kind: PeerConnectionKind
-    private let opened: EventLoopPromise<Void>
+    private let withholdsWelcome: Bool
+    private var opening = Opening()
+    private let opened: EventLoopPromise<Opening>
 
-    init(_ parameters: PeerHandshake.Parameters, opened: EventLoopPromise<Void>) {
+    init(_ parameters: PeerHandshake.Parameters, withholdsWelcome: Bool, opened: EventLoopPromise<Opening>) {
         handshake = PeerHandshake(dialling: NodeID(2), parameters)
         kind = parameters.kind
+        self.withholdsWelcome = withholdsWelcome
         self.opened = opened
     }
 
@@ -23,16 +32,24 @@ final class FakePeer: ChannelInboundHandler {
     static func connect(
         _ parameters: PeerHandshake.Parameters, port: UInt16, on loop: any EventLoop
     ) async throws -> any Channel {
-        let opened = loop.makePromise(of: Void.self)
+        try await open(parameters, port: port, on: loop).channel
+    }
+
+    /// Connects like `connect`. With `withholdsWelcome`, the handshake is done only on this side.
+    static func open(
+        _ parameters: PeerHandshake.Parameters, port: UInt16, on loop: any EventLoop, withholdsWelcome: Bool = false
+    ) async throws -> FakeConnection {
+        let opened = loop.makePromise(of: Opening.self)
         let channel = try await ClientBootstrap(group: loop)
             .channelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
-                    try channel.pipeline.syncOperations.addHandler(FakePeer(parameters, opened: opened))
+                    try channel.pipeline.syncOperations.addHandler(
+                        FakePeer(parameters, withholdsWelcome: withholdsWelcome, opened: opened))
                 }
             }
             .connect(host: "127.0.0.2", port: Int(port)).get()
-        try await opened.futureResult.get()
-        return channel
+        let opening = try await opened.futureResult.get()
+        return FakeConnection(channel: channel, identity: parameters.identity, opening: opening)
     }
 
     func channelActive(context: ChannelHandlerContext) {
@@ -47,10 +64,13 @@ final class FakePeer: ChannelInboundHandler {
             for frame in try read(Array(input.readableBytesView), step: max(input.readableBytes, 1), with: &reader) {
                 guard frame.kind != .message, frame.kind != .farewell else { continue }
                 var step = handshake.receive(frame)
-                if case .authenticated = step.outcome { step = handshake.accept(bootstrap: Bytes("fake")) }
+                if case .authenticated = step.outcome {
+                    step = handshake.accept(bootstrap: Bytes("fake"))
+                    if withholdsWelcome { swap(&opening.welcome, &step.output) }
+                }
                 context.writeAndFlush(wrapOutboundOut(ByteBuffer(bytes: step.output.toArray())), promise: nil)
                 switch step.outcome {
-                case .established: opened.succeed()
+                case .established: opened.succeed(opening)
                 case .refused(let refusal), .refusedByPeer(let refusal): opened.fail(refusal)
                 case .pending, .authenticated: break
                 }
@@ -61,4 +81,26 @@ final class FakePeer: ChannelInboundHandler {
     }
 
     func channelInactive(context: ChannelHandlerContext) { opened.fail(ChannelError.eof) }
+}
+
+/// A fake peer's connection, on which the test sends what it likes.
+struct FakeConnection {
+    let channel: any Channel
+    let identity: PeerIdentity
+    var opening: FakePeer.Opening
+
+    /// Returns the encoded heartbeat that reports `frame` as durable. The frame is also its sequence number.
+    mutating func heartbeat(frame: UInt64) -> Bytes {
+        var payload = ByteWriter()
+        Heartbeat(node: identity.node, incarnation: identity.incarnation, sequence: frame, sentAt: .zero, frame: frame)
+            .encode(into: &payload)
+        var writer = ByteWriter()
+        PeerFrame(kind: .heartbeat, payload: payload.take()).encode(into: &writer)
+        return writer.take()
+    }
+
+    /// Sends the parts with one write. Errors are ignored, because the node may have closed the connection.
+    func send(_ parts: Bytes...) async {
+        try? await channel.writeAndFlush(ByteBuffer(bytes: parts.flatMap { $0.toArray() }))
+    }
 }

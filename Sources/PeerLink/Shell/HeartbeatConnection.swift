@@ -15,6 +15,8 @@ final class HeartbeatConnection {
     let descriptor: CInt
     /// Whom we dialled; nil for an accepted connection.
     let target: NodeID?
+    /// Its number in the thread's ``ConnectionOrder``; 0 until the handshake begins.
+    var number: UInt64 = 0
     var phase: Phase
     var reader = PeerFrameReader(limit: PeerFrame.maximumUnauthenticatedPayload)
     /// When an unfinished handshake is given up; when an open connection was opened.

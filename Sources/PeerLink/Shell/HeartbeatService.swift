@@ -28,33 +28,6 @@ package struct HeartbeatSources: Sendable {
     }
 }
 
-/// The last frame that a process called durable in its node's log.
-package struct ProcessFrame: Hashable, Sendable {
-    /// Which start of the node it is.
-    package var incarnation: Incarnation
-    /// The number of the frame.
-    package var frame: UInt64
-
-    package init(incarnation: Incarnation, frame: UInt64) {
-        self.incarnation = incarnation
-        self.frame = frame
-    }
-
-    /// Processes on one store that are remembered.
-    private static let limit = 4
-
-    /// Takes note of a heartbeat among those of the last processes.
-    static func note(_ heard: ProcessFrame, among frames: inout [ProcessFrame]) {
-        if let last = frames.last, last.incarnation >= heard.incarnation {
-            guard last.incarnation == heard.incarnation else { return }
-            frames[frames.count - 1].frame = max(last.frame, heard.frame)
-            return
-        }
-        frames.append(heard)
-        if frames.count > limit { frames.removeFirst() }
-    }
-}
-
 /// The node's heartbeats and its listener, on a thread of their own: a busy event loop neither delays a heartbeat nor
 /// blinds the detector.
 ///
@@ -85,10 +58,8 @@ package final class HeartbeatService: Sendable {
         var lookups: Set<String> = []
         /// Names that stood for nothing when they were looked up last.
         var unknownNames: Set<String> = []
-        /// The highest frame heard of the last processes on each store, whatever became of them; ascending.
-        var frames: [StoreID: [ProcessFrame]] = [:]
-        /// The process on each store whose frame has fallen: its machine was put back together with its memory.
-        var rewound: [StoreID: Incarnation] = [:]
+        /// The durable frames that the peers' heartbeats have reported.
+        var witness = FrameWitness()
         /// Nodes to dial without waiting for the back-off.
         var kicked: [NodeID] = []
         var isStopping = false
@@ -264,12 +235,10 @@ package final class HeartbeatService: Sendable {
     package func lastHeartbeat(of node: NodeID) -> Heartbeat? { withShared { $0.liveness.report(of: node) } }
 
     /// What the last processes on a store said to be durable in its log, as far as they were heard; ascending.
-    package func frames(of store: StoreID) -> [ProcessFrame] { withShared { $0.frames[store] ?? [] } }
+    package func frames(of store: StoreID) -> [ProcessFrame] { withShared { $0.witness.frames(of: store) } }
 
     /// Whether a process has called less of its log durable than it had before.
-    package func isRewound(_ process: PeerIdentity) -> Bool {
-        withShared { $0.rewound[process.store] == process.incarnation }
-    }
+    package func isRewound(_ process: PeerIdentity) -> Bool { withShared { $0.witness.isRewound(process) } }
 
     /// Time since the node's last sign of life.
     package func silence(of node: NodeID) -> Interval {

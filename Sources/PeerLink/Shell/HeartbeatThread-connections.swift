@@ -84,9 +84,10 @@ extension HeartbeatThread {
         }
     }
 
-    private func parameters() -> PeerHandshake.Parameters {
-        attempts += 1
-        return configuration.parameters(.heartbeat, cluster: cluster, attempt: attempts, using: &randomness)
+    /// Numbers a connection whose handshake begins, and returns this node's side of that handshake.
+    private func beginHandshake(_ connection: HeartbeatConnection) -> PeerHandshake.Parameters {
+        connection.number = order.begin()
+        return configuration.parameters(.heartbeat, cluster: cluster, attempt: connection.number, using: &randomness)
     }
 
     // MARK: - Events
@@ -108,7 +109,7 @@ extension HeartbeatThread {
             connection.trouble = failure.description
             return lost(connection, now: now)
         }
-        var handshake = PeerHandshake(dialling: target, parameters())
+        var handshake = PeerHandshake(dialling: target, beginHandshake(connection))
         let step = handshake.start()
         connection.phase = .handshake(handshake)
         connection.since = now
@@ -135,7 +136,7 @@ extension HeartbeatThread {
             connection.phase = .closed
             handlers.dataConnection(connection.descriptor)
         case .heartbeat:
-            var handshake = PeerHandshake(accepting: parameters())
+            var handshake = PeerHandshake(accepting: beginHandshake(connection))
             _ = handshake.start()
             connection.phase = .handshake(handshake)
         case nil:
@@ -202,17 +203,8 @@ extension HeartbeatThread {
                 throw .payload(.invalid("heartbeat of another process"))
             }
             let now = MonotonicClock.now()
-            let store = peer.identity.store
             service.withShared { shared in
-                if let frame = heartbeat.frame {
-                    let heard = ProcessFrame(incarnation: heartbeat.incarnation, frame: frame)
-                    // Heartbeats come in their order: by one connection at a time, and never again by an older one.
-                    if let last = shared.frames[store]?.last, last.incarnation == heard.incarnation, frame < last.frame
-                    {
-                        shared.rewound[store] = heard.incarnation
-                    }
-                    ProcessFrame.note(heard, among: &shared.frames[store, default: []])
-                }
+                if let frame = heartbeat.frame { shared.witness.heard(frame: frame, from: peer.identity) }
                 shared.liveness.heartbeat(heartbeat, now: now, into: &shared.verdicts)
             }
         case .farewell:
@@ -289,6 +281,8 @@ extension HeartbeatThread {
         let now = MonotonicClock.now()
         let node = peer.identity.node
         guard let index = peers.firstIndex(where: { $0.node == node }) else { return connection.close() }
+        // The heartbeats behind a late handshake are older than those already heard, and would look like a rewound log.
+        if connection.target == nil && !order.open(connection.number, with: node) { return connection.close() }
         connection.phase = .open(peer)
         connection.since = now
         connection.reader.limit = PeerFrame.maximumUnauthenticatedPayload

@@ -30,7 +30,7 @@ final class HeartbeatThread {
     /// Accepted, and not yet open.
     var strangers: [HeartbeatConnection] = []
     var cluster: ClusterID?
-    var attempts: UInt64 = 0
+    var order = ConnectionOrder()
     var randomness = SystemRandomNumberGenerator()
     let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: 16 << 10, alignment: 16)
 

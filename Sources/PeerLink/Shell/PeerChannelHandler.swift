@@ -18,6 +18,8 @@ final class PeerChannelHandler: ChannelInboundHandler {
     private static let chunkWindow = 4
 
     private unowned let owner: PeerLinks
+    /// Its number in the owner's ``ConnectionOrder``.
+    let number: UInt64
     /// Whom we dialled; nil for an accepted connection.
     let target: NodeID?
     /// Numeric; nil where the system did not tell.
@@ -43,8 +45,9 @@ final class PeerChannelHandler: ChannelInboundHandler {
     private(set) var bytesSent: UInt64 = 0
     private(set) var bytesReceived: UInt64 = 0
 
-    init(owner: PeerLinks, target: NodeID?, handshake: PeerHandshake, remoteHost: String?) {
+    init(owner: PeerLinks, number: UInt64, target: NodeID?, handshake: PeerHandshake, remoteHost: String?) {
         self.owner = owner
+        self.number = number
         self.target = target
         self.remoteHost = remoteHost
         phase = .handshake(handshake)

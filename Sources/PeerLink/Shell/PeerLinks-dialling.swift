@@ -16,8 +16,7 @@ extension PeerLinks {
             peers[index].trouble = "no address is known for '\(peers[index].endpoint.address.host)'"
             return scheduleDial(index)
         }
-        let handler = PeerChannelHandler(
-            owner: self, target: node, handshake: PeerHandshake(dialling: node, parameters()), remoteHost: place.host)
+        let handler = makeHandler(target: node, remoteHost: place.host)
         peers[index].attempt = handler
         guard let target = SocketAddressBytes(resolving: place, numericOnly: true), let address = target.socketAddress
         else { return dialFailed(handler, "\(place.host) is no address") }
@@ -51,9 +50,13 @@ extension PeerLinks {
         ChannelOptions.Types.WriteBufferWaterMark(low: limits.backedUpBytes / 2, high: limits.backedUpBytes)
     }
 
-    private func parameters() -> PeerHandshake.Parameters {
-        attempts += 1
-        return configuration.parameters(.data, cluster: cluster, attempt: attempts, using: &randomness)
+    /// Creates the handler of a new connection, which was dialled to `target` or, if that is nil, accepted.
+    private func makeHandler(target: NodeID?, remoteHost: String?) -> PeerChannelHandler {
+        let number = order.begin()
+        let parameters = configuration.parameters(.data, cluster: cluster, attempt: number, using: &randomness)
+        let handshake = target.map { PeerHandshake(dialling: $0, parameters) } ?? PeerHandshake(accepting: parameters)
+        return PeerChannelHandler(
+            owner: self, number: number, target: target, handshake: handshake, remoteHost: remoteHost)
     }
 
     /// Takes over an accepted data connection.
@@ -61,9 +64,7 @@ extension PeerLinks {
         guard !isStopped, strangers.count < configuration.limits.unauthenticatedConnections else {
             return SystemSocket.close(descriptor)
         }
-        let handler = PeerChannelHandler(
-            owner: self, target: nil, handshake: PeerHandshake(accepting: parameters()),
-            remoteHost: SocketAddressBytes(connectedTo: descriptor)?.host)
+        let handler = makeHandler(target: nil, remoteHost: SocketAddressBytes(connectedTo: descriptor)?.host)
         strangers.append(handler)
         let bound = NIOLoopBound((self, handler), eventLoop: eventLoop)
         ClientBootstrap(group: eventLoop)

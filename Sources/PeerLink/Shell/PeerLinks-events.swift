@@ -59,6 +59,7 @@ extension PeerLinks {
         strangers.removeAll { $0 === handler }
         let node = peer.identity.node
         guard let index = index(of: node) else { return handler.close(.closing) }
+        if handler.target == nil && !order.open(handler.number, with: node) { return handler.close(.closing) }
         if peers[index].attempt === handler { peers[index].attempt = nil }
         if let old = peers[index].link?.peer?.identity {
             let isRestart = old.incarnation < peer.identity.incarnation

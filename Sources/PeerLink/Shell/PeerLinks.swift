@@ -64,7 +64,7 @@ package final class PeerLinks {
     /// Accepted connections that have not proved who they are.
     var strangers: [PeerChannelHandler] = []
     var randomness = SystemRandomNumberGenerator()
-    var attempts: UInt64 = 0
+    var order = ConnectionOrder()
     var isStopped = false
     private var needsFlush = false
 

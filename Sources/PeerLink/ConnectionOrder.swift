@@ -1,0 +1,39 @@
+package import Primitives
+
+/// A rule of the peer links that the simulator breaks on purpose.
+package enum LinkBug: Sendable {
+    /// A connection whose handshake ends late replaces a newer connection.
+    case opensLateConnections
+}
+
+/// Keeps a connection whose handshake ends late from replacing a newer connection of the same node.
+///
+/// A node dials again only after it has given up its previous connection, but the last bytes of that handshake can
+/// still arrive afterwards. The local node therefore numbers connections when their handshakes begin. The dialler's own
+/// count of attempts cannot serve, because it goes back when a machine is restored together with its memory.
+package struct ConnectionOrder: Sendable {
+    private var lastNumber: UInt64 = 0
+    /// The highest number that has opened for each node, even if that connection has closed since.
+    private var newest: [NodeID: UInt64] = [:]
+    /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
+    package var planted = BugSwitch<LinkBug>()
+
+    /// Creates an order in which no connection has begun.
+    package init() {}
+
+    /// Returns the number of a connection whose handshake begins now. Numbers start at 1.
+    package mutating func begin() -> UInt64 {
+        lastNumber += 1
+        return lastNumber
+    }
+
+    /// Decides whether a connection whose handshake has ended may open, replacing the node's current one.
+    ///
+    /// - Returns: false if a newer connection has opened. The caller must close this one without reading from it.
+    package mutating func open(_ number: UInt64, with node: NodeID) -> Bool {
+        assert(number >= 1 && number <= lastNumber, "the number does not come from begin()")
+        guard number > newest[node, default: 0] || planted(.opensLateConnections) else { return false }
+        newest[node] = number
+        return true
+    }
+}

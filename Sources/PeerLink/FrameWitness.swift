@@ -1,0 +1,52 @@
+package import Primitives
+
+/// The last frame of its node's log that a process reported as durable.
+package struct ProcessFrame: Hashable, Sendable {
+    /// Which start of the node it is.
+    package var incarnation: Incarnation
+    /// The number of the frame.
+    package var frame: UInt64
+
+    package init(incarnation: Incarnation, frame: UInt64) {
+        self.incarnation = incarnation
+        self.frame = frame
+    }
+}
+
+/// Remembers how far the peers' logs were durable according to their heartbeats, and detects a process that reports
+/// less than it did before. Such a process runs on a machine that was restored together with its memory.
+///
+/// The caller must pass the heartbeats of each process in the order in which they were sent. It reads from one
+/// connection per node, and lets ``ConnectionOrder`` decide which one that is.
+package struct FrameWitness: Sendable {
+    /// How many processes are remembered for each store.
+    private static let processLimit = 4
+
+    /// The highest frame of each of the last processes on a store, in ascending order of incarnation.
+    private var frames: [StoreID: [ProcessFrame]] = [:]
+    /// The last process on each store whose frame has fallen.
+    private var rewound: [StoreID: Incarnation] = [:]
+
+    /// Creates a witness that has heard nothing.
+    package init() {}
+
+    /// Records the durable frame that a heartbeat of `process` reported.
+    package mutating func heard(frame: UInt64, from process: PeerIdentity) {
+        var known = frames[process.store] ?? []
+        if let last = known.last, last.incarnation >= process.incarnation {
+            guard last.incarnation == process.incarnation else { return }
+            if frame < last.frame { rewound[process.store] = process.incarnation }
+            guard frame > last.frame else { return }
+            known.removeLast()
+        }
+        known.append(ProcessFrame(incarnation: process.incarnation, frame: frame))
+        if known.count > FrameWitness.processLimit { known.removeFirst() }
+        frames[process.store] = known
+    }
+
+    /// Returns the highest frame of each of the last processes on a store, oldest process first.
+    package func frames(of store: StoreID) -> [ProcessFrame] { frames[store] ?? [] }
+
+    /// Returns whether the process has reported a lower frame than in an earlier heartbeat.
+    package func isRewound(_ process: PeerIdentity) -> Bool { rewound[process.store] == process.incarnation }
+}

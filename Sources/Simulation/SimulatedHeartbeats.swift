@@ -1,0 +1,152 @@
+import LogStore
+import PeerLink
+import Primitives
+import Replication
+
+/// The connection on which one process sends its heartbeats to another. It delivers them in order.
+final class HeartbeatStream {
+    /// Weak, because two processes have streams to each other.
+    private(set) weak var receiver: SimulatedProcess?
+    /// Its number in the receiver's `ConnectionOrder`.
+    let number: UInt64
+    let began: Instant
+    /// When the last heartbeat that was sent arrives.
+    var lastArrival = Instant.zero
+    /// Whether the end of the handshake has been sent. It travels with the first heartbeat.
+    var hasSentWelcome = false
+    /// Whether the end of the handshake is waiting for a retransmission. Nothing overtakes it.
+    var isWaiting = false
+    /// Whether the receiver has closed the connection.
+    var isClosed = false
+
+    init(to receiver: SimulatedProcess) {
+        self.receiver = receiver
+        number = receiver.heartbeats.order.begin()
+        began = receiver.now
+    }
+}
+
+/// The state of a process's heartbeat thread, apart from its failure detector.
+struct SimulatedHeartbeats {
+    var sequence: UInt64 = 0
+    var outbound: [NodeID: HeartbeatStream] = [:]
+    var inbound: [NodeID: HeartbeatStream] = [:]
+    var order = ConnectionOrder()
+    var witness = FrameWitness()
+}
+
+// The heartbeat thread, as `HeartbeatThread` runs it in a server.
+extension SimulatedProcess {
+    private static let limits = PeerLinkLimits()
+
+    /// Sends a heartbeat to every peer, turns the failure detector, and gives up the links of silent peers.
+    func pulse() {
+        heartbeats.sequence += 1
+        let loopAge = now < stalledUntil ? now - stalledSince : .zero
+        for peer in peers {
+            guard let stream = stream(to: peer) else { continue }
+            let heartbeat = Heartbeat(
+                node: node, incarnation: shard.incarnation, sequence: heartbeats.sequence, sentAt: now,
+                diskAge: writeBegan.map { now - $0 } ?? .zero, loopAge: loopAge, digest: publishedDigests[peer] ?? 0,
+                frame: log.lastFrame, wall: wall)
+            simulation.network.send(from: node, over: stream) { [identity] receiver in
+                receiver.receive(heartbeat, from: identity, over: stream)
+            }
+        }
+        watch { $0.tick(now: now, into: &$1) }
+        for peer in peers {
+            guard let link = links[peer], case .suspected(.silence) = liveness.status(of: peer),
+                liveness.silence(of: peer, now: now) >= SimulatedProcess.limits.silentLinkTimeout
+            else { continue }
+            loop(after: .microseconds(10)) { [unowned self] in
+                simulation.network.close(link, by: link.end(of: self))
+            }
+        }
+        thread(after: LivenessConfiguration().interval) { [unowned self] in pulse() }
+    }
+
+    /// Returns the connection to a peer. It dials a new one if the peer has closed the old one, has restarted, or has
+    /// been silent for too long.
+    private func stream(to peer: NodeID) -> HeartbeatStream? {
+        let timeout = SimulatedProcess.limits.silentLinkTimeout
+        if let stream = heartbeats.outbound[peer], !stream.isClosed, stream.receiver?.isAlive ?? false,
+            now - stream.began < timeout || liveness.silence(of: peer, now: now) < timeout
+        {
+            return stream
+        }
+        dialHeartbeats(to: peer)
+        return heartbeats.outbound[peer]
+    }
+
+    /// Gives up the heartbeat connection to a peer, and begins a new one if the peer can be reached.
+    func dialHeartbeats(to peer: NodeID) {
+        let receiver = simulation.network.isCut(node, peer) ? nil : simulation.process(peer)
+        heartbeats.outbound[peer] = receiver.map { HeartbeatStream(to: $0) }
+    }
+
+    private func receive(_ heartbeat: Heartbeat, from sender: PeerIdentity, over stream: HeartbeatStream) {
+        guard !stream.isClosed, heartbeats.inbound[sender.node] === stream || open(stream, from: sender.node),
+            refused[sender.store] != sender.incarnation
+        else { return }
+        if let frame = heartbeat.frame { heartbeats.witness.heard(frame: frame, from: sender) }
+        watch { $0.heartbeat(heartbeat, now: now, into: &$1) }
+    }
+
+    /// Ends the handshake of an accepted connection, and returns whether the connection is open.
+    private func open(_ stream: HeartbeatStream, from peer: NodeID) -> Bool {
+        heartbeats.order.planted.activeBug = simulation.plant?.linkBug
+        guard heartbeats.order.open(stream.number, with: peer) else {
+            simulation.coverage.add(.lateHandshake)
+            stream.isClosed = true
+            return false
+        }
+        heartbeats.inbound.updateValue(stream, forKey: peer)?.isClosed = true
+        return true
+    }
+
+    /// Passes what the peers' last heartbeats reported on to the shard, as `ReplicationNode` does at every tick.
+    func receiveDigests() {
+        for peer in peers {
+            let linked = links[peer]?.other(than: self).identity
+            if let linked, heartbeats.witness.isRewound(linked) { shard.rewound(linked) }
+            guard case .up = liveness.status(of: peer), let heartbeat = liveness.report(of: peer) else { continue }
+            if let linked, linked.incarnation == heartbeat.incarnation, let frame = heartbeat.frame {
+                shard.heard(linked, frame: frame)
+            }
+            let wall = simulation.plant == .ownClockCounts ? nil : heartbeat.wall
+            shard.received(wall, sequence: heartbeat.sequence, from: peer, now: now)
+            shard.received(digest: heartbeat.digest, from: peer, now: now)
+        }
+    }
+}
+
+extension VirtualNetwork {
+    /// Sends a heartbeat. A partition drops it, because it would be worthless later. The first one of a connection is
+    /// the exception: it carries the end of the handshake, which TCP retransmits after the partition has healed.
+    func send(from sender: NodeID, over stream: HeartbeatStream, _ deliver: @escaping (SimulatedProcess) -> Void) {
+        guard let receiver = stream.receiver, receiver.isAlive, !stream.isWaiting else { return }
+        let isFirst = !stream.hasSentWelcome
+        stream.hasSentWelcome = true
+        guard isCut(sender, receiver.node) else {
+            stream.lastArrival = max(stream.lastArrival, receiver.now + delay(sender, receiver.node))
+            return receiver.thread(after: stream.lastArrival - receiver.now) { deliver(receiver) }
+        }
+        guard isFirst else { return }
+        stream.isWaiting = true
+        // Linux retransmits after 200 ms, and doubles the pause every time.
+        retransmit(from: sender, over: stream, after: .milliseconds(200), deliver)
+    }
+
+    private func retransmit(
+        from sender: NodeID, over stream: HeartbeatStream, after pause: Interval,
+        _ deliver: @escaping (SimulatedProcess) -> Void
+    ) {
+        guard let receiver = stream.receiver else { return }
+        receiver.thread(after: pause) { [unowned self] in
+            guard receiver.now - stream.began < PeerLinkLimits().handshakeTimeout else { return stream.isClosed = true }
+            if isCut(sender, receiver.node) { return retransmit(from: sender, over: stream, after: pause * 2, deliver) }
+            stream.isWaiting = false
+            deliver(receiver)
+        }
+    }
+}

@@ -1,0 +1,70 @@
+import NIOCore
+import NIOPosix
+import PeerLink
+import Primitives
+import Testing
+
+/// Packet loss delays the end of a handshake until its dialler has given up and opened another connection.
+@Suite(.serialized, .timeLimit(.minutes(2))) struct LateConnectionTests {
+    private func process(_ incarnation: UInt32) -> PeerIdentity {
+        PeerIdentity(node: NodeID(1), store: StoreID(high: 1, low: 1), incarnation: Incarnation(incarnation))
+    }
+
+    @Test func aConnectionOpensOnlyIfNoLaterOneOfItsNodeHas() {
+        var order = ConnectionOrder()
+        let (first, second, third, fourth) = (order.begin(), order.begin(), order.begin(), order.begin())
+        let opened = [
+            order.open(third, with: NodeID(1)), order.open(first, with: NodeID(1)),
+            order.open(second, with: NodeID(2)), order.open(fourth, with: NodeID(1)),
+        ]
+        #expect(opened == [true, false, true, true])
+    }
+
+    @Test func onlyAFallingFrameOfOneProcessCountsAsRewound() {
+        var witness = FrameWitness()
+        for (incarnation, frame) in [(1, 7), (1, 7), (1, 9), (2, 3), (1, 1)] as [(UInt32, UInt64)] {
+            witness.heard(frame: frame, from: process(incarnation))
+        }
+        #expect(!witness.isRewound(process(1)) && !witness.isRewound(process(2)))
+        witness.heard(frame: 2, from: process(2))
+        #expect(witness.isRewound(process(2)))
+        #expect(witness.frames(of: process(1).store).map(\.frame) == [9, 3])
+        for incarnation in 3...9 as ClosedRange<UInt32> { witness.heard(frame: 5, from: process(incarnation)) }
+        #expect(witness.frames(of: process(1).store).map(\.incarnation.rawValue) == [6, 7, 8, 9])
+    }
+
+    @Test func lateHeartbeatsDoNotLookLikeARewoundLog() async throws {
+        try await withGroup { group in
+            let node = try await lonely(group)
+            var parameters = try fake(incarnation: 1)
+            parameters.kind = .heartbeat
+            let process = parameters.identity
+            var late = try await FakePeer.open(parameters, port: node.port, on: group.next(), withholdsWelcome: true)
+            parameters.attempt += 1
+            var newer = try await FakePeer.open(parameters, port: node.port, on: group.next())
+            let (old, new) = (late.heartbeat(frame: 40), newer.heartbeat(frame: 50))
+            await newer.send(new)
+            while try await node.run({ $0.frames(of: process.store).last?.frame }) != 50 { await Task.yield() }
+            await late.send(late.opening.welcome, old)
+            while late.channel.isActive && newer.channel.isActive { await Task.yield() }
+            #expect(newer.channel.isActive)
+            // Stopping waits for the heartbeat thread, which has then handled everything that it had read.
+            try await node.stop()
+            #expect(try await !node.run { $0.isRewound(process) })
+        }
+    }
+
+    @Test func aLateDataConnectionDoesNotReplaceTheLink() async throws {
+        try await withGroup { group in
+            let node = try await lonely(group)
+            let late = try await FakePeer.open(
+                try fake(incarnation: 1), port: node.port, on: group.next(), withholdsWelcome: true)
+            let newer = try await FakePeer.open(try fake(incarnation: 1, attempt: 2), port: node.port, on: group.next())
+            _ = await node.recorder.wait { if case .up = $0 { true } else { false } }
+            await late.send(late.opening.welcome)
+            while late.channel.isActive && newer.channel.isActive { await Task.yield() }
+            #expect(newer.channel.isActive)
+            try await node.stop()
+        }
+    }
+}
