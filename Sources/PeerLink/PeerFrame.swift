@@ -31,6 +31,8 @@ package enum PeerFrameFailure: Error, Hashable, Sendable {
     case chunks
     /// A frame that does not belong here.
     case unexpected(PeerFrameKind)
+    /// A frame whose authentication code is missing or wrong, or whose counter does not rise.
+    case notAuthentic
     /// A payload that does not decode.
     case payload(DecodingFailure)
 }

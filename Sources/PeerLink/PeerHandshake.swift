@@ -53,12 +53,32 @@ package struct HandshakeStep: Sendable {
 ///    ── welcome ─────────────────▶   (bootstrap bytes of the caller)
 /// ```
 ///
-/// A proof covers both nonces and both identities, and the role, so that it can neither be replayed nor reflected. The
-/// dialler proves itself first: an acceptor reveals nothing that depends on the secret to a stranger. A refusal says
-/// why. What follows the handshake is protected against accidents (CRC-32C), not against an attacker on the path.
+/// A proof covers both nonces, both identities and the role, so it can be neither replayed nor reflected. The dialler
+/// proves itself first, so an acceptor reveals nothing that depends on the secret to a stranger.
+///
+/// From protocol 3 on, a proof also covers the TLS certificates of the connection, and each side signs the handshake
+/// frames that follow its proof (``FrameAuthenticator``). A heartbeat connection signs all later frames as well. The
+/// later frames of a data connection have only a checksum, and need TLS against an attacker on the path.
 package struct PeerHandshake: Sendable {
-    /// The protocol versions of this build. In 2 the first chunk of a message tells the length of all.
-    package static let protocols: ClosedRange<UInt16> = 1...2
+    /// The protocol versions of this build. In 2 the first chunk of a message tells the length of the whole. In 3
+    /// frames are signed and proofs cover the certificates. The hellos carry these ranges and the proofs cover the
+    /// hellos, so nobody on the path can force an older version.
+    package static let protocols: ClosedRange<UInt16> = 1...3
+    private static let firstSigningVersion: UInt16 = 3
+
+    /// The DER encodings of the two certificates of a TLS connection, as one side sees them.
+    package struct Certificates: Sendable {
+        /// The certificate that this side presented.
+        package var own: Bytes
+        /// The certificate that the other side presented.
+        package var peer: Bytes
+
+        /// Collects the two certificates.
+        package init(own: Bytes, peer: Bytes) {
+            self.own = own
+            self.peer = peer
+        }
+    }
 
     /// Which side of the connection speaks.
     package enum Role: Sendable { case dialler, acceptor }
@@ -117,6 +137,11 @@ package struct PeerHandshake: Sendable {
     private var ownHello = Bytes()
     private var peerHello = Bytes()
     private var peer: AuthenticatedPeer?
+    /// The certificates of a TLS connection. The caller sets them before it passes the peer's hello to `receive`.
+    package var certificates: Certificates?
+    /// Signs and verifies the frames that follow the proofs. The owner of a heartbeat connection takes it over once the
+    /// connection is established.
+    package private(set) var authenticator = FrameAuthenticator()
 
     /// The dialling side; `target` is whom it wants to reach.
     package init(dialling target: NodeID, _ parameters: Parameters) {
@@ -134,7 +159,7 @@ package struct PeerHandshake: Sendable {
 
     /// The longest payload acceptable now; to be asked after each frame.
     package var frameLimit: Int {
-        if case .welcome = state { return PeerFrame.maximumWelcomePayload }
+        if case .welcome = state { return PeerFrame.maximumWelcomePayload + FrameAuthenticator.overhead }
         return PeerFrame.maximumUnauthenticatedPayload
     }
 
@@ -148,14 +173,16 @@ package struct PeerHandshake: Sendable {
     }
 
     /// Takes a frame of the peer.
-    package mutating func receive(_ frame: PeerFrame) -> HandshakeStep {
-        if frame.isContinued { return refuse(PeerRefusal(.malformed, "a handshake frame in chunks")) }
+    package mutating func receive(_ received: PeerFrame) -> HandshakeStep {
+        if received.isContinued { return refuse(PeerRefusal(.malformed, "a handshake frame in chunks")) }
+        guard let frame = authenticator.verify(received) else {
+            return refuse(PeerRefusal(.secret, "a \(received.kind) frame is not signed with the cluster's secret"))
+        }
         if frame.kind == .refusal {
-            var reason = (try? PeerRefusal(decoding: frame.payload)) ?? PeerRefusal(.malformed, "an unreadable refusal")
-            // Whoever has not proved anything must not end this node.
-            if case .welcome = state {} else { reason = reason.ofStranger }
+            let reason = (try? PeerRefusal(decoding: frame.payload)) ?? PeerRefusal(.malformed, "an unreadable refusal")
+            let outcome = HandshakeStep.Outcome.refusedByPeer(trustsRefusal ? reason : reason.ofStranger)
             state = .done
-            return HandshakeStep(output: Bytes(), outcome: .refusedByPeer(reason))
+            return HandshakeStep(output: Bytes(), outcome: outcome)
         }
         do throws(PeerRefusal) {
             switch (state, frame.kind) {
@@ -177,7 +204,7 @@ package struct PeerHandshake: Sendable {
         precondition(bootstrap.count <= PeerFrame.maximumWelcomePayload)
         var writer = ByteWriter()
         if role == .acceptor { writeProof(into: &writer) }
-        PeerFrame(kind: .welcome, payload: bootstrap).encode(into: &writer)
+        authenticator.encode(PeerFrame(kind: .welcome, payload: bootstrap), into: &writer)
         state = .welcome(peer)
         return HandshakeStep(output: writer.take(), outcome: .pending)
     }
@@ -188,11 +215,23 @@ package struct PeerHandshake: Sendable {
         // To a peer that has proved itself the reason comes with a proof.
         if case .decision = state, role == .acceptor { writeProof(into: &writer) }
         state = .done
-        PeerFrame(kind: .refusal, payload: reason.encode()).encode(into: &writer)
+        authenticator.encode(PeerFrame(kind: .refusal, payload: reason.encode()), into: &writer)
         return HandshakeStep(output: writer.take(), outcome: .refused(reason))
     }
 
     // MARK: - Steps
+
+    /// Whether both sides speak a protocol that signs frames. False until the peer's hello has arrived.
+    private var signsFrames: Bool { (peer?.version ?? 0) >= PeerHandshake.firstSigningVersion }
+
+    /// Whether the node may act on a refusal that arrives now, which can make it stop or set its data aside.
+    ///
+    /// An older peer does not sign its refusals. They count only on a data connection, where they are as well protected
+    /// as the replication messages that would follow.
+    private var trustsRefusal: Bool {
+        guard case .welcome = state else { return false }
+        return signsFrames || parameters.kind == .data
+    }
 
     private mutating func receiveHello(_ payload: Bytes) throws(PeerRefusal) -> HandshakeStep {
         let hello: PeerHello
@@ -241,10 +280,14 @@ package struct PeerHandshake: Sendable {
 
     private mutating func receiveProof(_ payload: Bytes) throws(PeerRefusal) -> HandshakeStep {
         guard let peer else { preconditionFailure("a proof is awaited only after a hello") }
-        let statement = statement(of: role == .dialler ? .acceptor : .dialler)
-        guard parameters.secrets.contains(where: { $0.authenticates(statement, code: payload) }) else {
-            throw PeerRefusal(.secret, "\(peer.identity.node) does not share a secret with \(parameters.identity.node)")
+        let side: Role = role == .dialler ? .acceptor : .dialler
+        let statement = statement(.proof, of: side)
+        guard let secret = parameters.secrets.first(where: { $0.authenticates(statement, code: payload) }) else {
+            let proxy = signsFrames && certificates != nil ? ", or a proxy between them terminates TLS" : ""
+            throw PeerRefusal(
+                .secret, "\(peer.identity.node) does not share a secret with \(parameters.identity.node)\(proxy)")
         }
+        if signsFrames { authenticator.receivingKey = secret.derivedKey(for: self.statement(.frameKey, of: side)) }
         state = .decision(peer)
         return HandshakeStep(output: Bytes(), outcome: .authenticated(peer))
     }
@@ -260,18 +303,30 @@ package struct PeerHandshake: Sendable {
         return writer.take()
     }
 
-    private func writeProof(into writer: inout ByteWriter) {
-        let code = parameters.secrets[0].authenticationCode(of: statement(of: role))
+    /// Writes this side's proof. Every frame that it sends afterwards is signed.
+    private mutating func writeProof(into writer: inout ByteWriter) {
+        let secret = parameters.secrets[0]
+        let code = secret.authenticationCode(of: statement(.proof, of: role))
         PeerFrame(kind: .proof, payload: code).encode(into: &writer)
+        if signsFrames { authenticator.sendingKey = secret.derivedKey(for: statement(.frameKey, of: role)) }
     }
 
-    /// What the proof of `side` covers.
-    private func statement(of side: Role) -> Bytes {
-        let (dialler, acceptor) = role == .dialler ? (ownHello, peerHello) : (peerHello, ownHello)
+    /// What the secret is applied to. The labels differ because a proof is sent in the open and a key never is.
+    private enum Purpose: String {
+        case proof = "warren peer"
+        case frameKey = "warren frame key"
+    }
+
+    /// Returns the bytes from which the proof or the frame key of `side` is computed.
+    private func statement(_ purpose: Purpose, of side: Role) -> Bytes {
         var writer = ByteWriter()
-        writer.writeLengthPrefixed(side == .dialler ? "warren peer dialler" : "warren peer acceptor")
-        writer.writeLengthPrefixed(dialler)
-        writer.writeLengthPrefixed(acceptor)
+        writer.writeLengthPrefixed(purpose.rawValue + (side == .dialler ? " dialler" : " acceptor"))
+        var pairs = [(own: ownHello, peer: peerHello)]
+        if signsFrames, let certificates { pairs.append((certificates.own, certificates.peer)) }
+        for (own, peer) in pairs {
+            writer.writeLengthPrefixed(role == .dialler ? own : peer)
+            writer.writeLengthPrefixed(role == .dialler ? peer : own)
+        }
         return writer.take()
     }
 }

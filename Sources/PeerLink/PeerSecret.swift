@@ -11,6 +11,11 @@ package struct PeerSecret: Sendable {
         key = Array(text.utf8)
     }
 
+    private init(key: [UInt8]) { self.key = key }
+
+    /// Derives a key that only holders of this secret can compute. Different contexts give unrelated keys.
+    func derivedKey(for context: Bytes) -> PeerSecret { PeerSecret(key: code(of: context)) }
+
     /// HMAC-SHA256 (RFC 2104) of `message`, 32 bytes.
     func authenticationCode(of message: Bytes) -> Bytes { Bytes(code(of: message)) }
 
@@ -21,7 +26,7 @@ package struct PeerSecret: Sendable {
         return code.withUnsafeBytes { CRYPTO_memcmp($0.baseAddress, expected, PeerSecret.codeLength) } == 0
     }
 
-    private static let codeLength = 32
+    static let codeLength = 32
 
     /// Empty when libcrypto has no SHA-256, which authenticates nothing.
     private func code(of message: Bytes) -> [UInt8] {

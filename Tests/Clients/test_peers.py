@@ -2,6 +2,7 @@
 import contextlib
 import re
 import socket
+import ssl
 import subprocess
 import threading
 import time
@@ -29,7 +30,7 @@ class Wire:
             while True:
                 near, _ = self.listener.accept()
                 try:
-                    far = socket.create_connection(self.target)
+                    near, far = self.join(near, socket.create_connection(self.target))
                 except OSError:
                     near.close()
                     continue
@@ -37,6 +38,10 @@ class Wire:
                 self.recorded.append(record)
                 for source, sink, kept in ((near, far, record), (far, near, None)):
                     threading.Thread(target=self.copy, args=(source, sink, kept), daemon=True).start()
+
+    def join(self, near, far):
+        """Returns the two sockets between which bytes are copied."""
+        return near, far
 
     @staticmethod
     def copy(source, sink, record):
@@ -48,6 +53,24 @@ class Wire:
         for one in (source, sink):
             with contextlib.suppress(OSError):
                 one.shutdown(socket.SHUT_RDWR)
+
+
+class TerminatingProxy(Wire):
+    """A wire that terminates the TLS of data connections on both sides, with a certificate of its own."""
+
+    def __init__(self, target, certificate, key):
+        self.server, self.client = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        for context in (self.server, self.client):
+            context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+            context.load_cert_chain(certificate, key)
+        super().__init__(target)
+
+    def join(self, near, far):
+        preamble = near.recv(8, socket.MSG_WAITALL)
+        far.sendall(preamble)
+        if preamble != b"WARRENP\x01":
+            return near, far
+        return self.server.wrap_socket(near, server_side=True), self.client.wrap_socket(far)
 
 
 class Member:
@@ -87,9 +110,9 @@ def pair(tmp_path):
     """Starts two nodes, each with settings of its own; gives them and the wire."""
     members, wires = [], []
 
-    def start(first, second):
+    def start(first, second, wire=Wire):
         ports = free_port(), free_port()
-        wires.append(Wire(("127.0.0.2", ports[1])))
+        wires.append(wire(("127.0.0.2", ports[1])))
         own = {1: f"127.0.0.1:{ports[0]}", 2: f"127.0.0.2:{ports[1]}"}
         members.append(Member(tmp_path, 1, {**own, 2: f"127.0.0.1:{wires[0].port}"}, *first))
         members.append(Member(tmp_path, 2, own, *second))
@@ -140,10 +163,17 @@ def peer_options(authority, certificate, key):
 
 def test_nodes_speak_tls(pair, tmp_path):
     authority = Authority(tmp_path)
-    options = peer_options(authority, *authority.sign("node", "/CN=node"))
-    first, _, wire = pair(options, options)
+    first, _, wire = pair(*(peer_options(authority, *authority.sign(name, f"/CN={name}")) for name in NAMES.values()))
     publish(first, b"for nobody else")
     assert wire.recorded and not any(b"for nobody else" in record for record in wire.recorded)
+
+
+def test_a_proxy_that_terminates_tls_is_refused_with_a_reason(pair, tmp_path):
+    authority = Authority(tmp_path)
+    options = peer_options(authority, *authority.sign("node", "/CN=node"))
+    own = authority.sign("proxy", "/CN=proxy")
+    _, second, _ = pair(options, options, wire=lambda target: TerminatingProxy(target, *own))
+    second.wait_for_log("was not opened: .*a proxy between them terminates TLS")
 
 
 def test_another_authoritys_node_is_refused_with_a_reason(pair, tmp_path, tmp_path_factory):

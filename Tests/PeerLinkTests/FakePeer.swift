@@ -12,6 +12,7 @@ final class FakePeer: ChannelInboundHandler {
     struct Opening: Sendable {
         /// The end of this side's handshake, if it was withheld.
         var welcome = Bytes()
+        var authenticator = FrameAuthenticator()
     }
 
     private var handshake: PeerHandshake
@@ -70,7 +71,9 @@ final class FakePeer: ChannelInboundHandler {
                 }
                 context.writeAndFlush(wrapOutboundOut(ByteBuffer(bytes: step.output.toArray())), promise: nil)
                 switch step.outcome {
-                case .established: opened.succeed(opening)
+                case .established:
+                    opening.authenticator = handshake.authenticator
+                    opened.succeed(opening)
                 case .refused(let refusal), .refusedByPeer(let refusal): opened.fail(refusal)
                 case .pending, .authenticated: break
                 }
@@ -95,7 +98,7 @@ struct FakeConnection {
         Heartbeat(node: identity.node, incarnation: identity.incarnation, sequence: frame, sentAt: .zero, frame: frame)
             .encode(into: &payload)
         var writer = ByteWriter()
-        PeerFrame(kind: .heartbeat, payload: payload.take()).encode(into: &writer)
+        opening.authenticator.encode(PeerFrame(kind: .heartbeat, payload: payload.take()), into: &writer)
         return writer.take()
     }
 

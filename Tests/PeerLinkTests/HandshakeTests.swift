@@ -115,6 +115,7 @@ func converse(_ dialler: inout Side, _ acceptor: inout Side) throws {
             + String(repeating: "0a", count: 32) + "4864093132372e302e302e31"
         var reader = PeerFrameReader(limit: 4_096)
         var own = try parameters(1, nonce: 0xa)
+        own.protocols = 1...2
         for (frame, tail) in [(nil, ""), (5, "030000000500000000000000")] as [(UInt64?, String)] {
             own.found = frame.map { StoreMark(incarnation: Incarnation(3), frame: $0) }
             var handshake = PeerHandshake(dialling: NodeID(2), own)
@@ -243,7 +244,8 @@ func converse(_ dialler: inout Side, _ acceptor: inout Side) throws {
         #expect(dialler.refusedByPeer == PeerRefusal(.notAdmitted, "another store"))
     }
 
-    /// What the dialler hears when the acceptor refuses it once it has proved itself, and the refusal's payload.
+    /// What the dialler hears when the acceptor refuses it once it has proved itself, and the refusal's payload
+    /// without the 40 bytes of its signature.
     private func refusal(_ reason: PeerRefusal) throws -> (heard: PeerRefusal?, payload: Bytes) {
         var dialler = Side(PeerHandshake(dialling: NodeID(2), try parameters(1, nonce: 1)))
         var acceptor = PeerHandshake(accepting: try parameters(2, nonce: 2))
@@ -256,7 +258,8 @@ func converse(_ dialler: inout Side, _ acceptor: inout Side) throws {
         _ = acceptor.receive(try #require(try frames(proof).first))
         let output = acceptor.refuse(reason).output
         _ = try dialler.receive(output)
-        return (dialler.refusedByPeer, try #require(try frames(output).last).payload)
+        let payload = try #require(try frames(output).last).payload
+        return (dialler.refusedByPeer, payload[0..<payload.count - 40])
     }
 
     @Test("a refusal tells the later start that is known, behind what older versions read")

@@ -1,5 +1,6 @@
 import NIOCore
 import PeerLink
+import Primitives
 
 /// Stands for TLS: both directions are unreadable without it.
 final class Scrambler: ChannelDuplexHandler {
@@ -8,7 +9,12 @@ final class Scrambler: ChannelDuplexHandler {
     typealias OutboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
 
-    static let encryption = PeerEncryption { _ in Scrambler() }
+    static let encryption = PeerEncryption { role in
+        let (own, peer) = role == .dialler ? ("dialler", "acceptor") : ("acceptor", "dialler")
+        return PeerEncryption.Session(handler: Scrambler()) {
+            PeerHandshake.Certificates(own: Bytes(own), peer: Bytes(peer))
+        }
+    }
 
     private func scramble(_ buffer: ByteBuffer) -> ByteBuffer {
         ByteBuffer(bytes: buffer.readableBytesView.map { $0 ^ 0xa5 })

@@ -1,14 +1,21 @@
 import NIOSSL
 package import PeerLink
+import Primitives
 
 extension TLSCertificates {
-    /// TLS between the nodes: both show a certificate, and both verify the other's.
+    /// TLS between the nodes: each presents a certificate and verifies the other's.
+    ///
+    /// Any certificate of the authority is accepted. The peers' handshake proves which node presented it, because its
+    /// proofs cover both certificates.
     package var peerEncryption: PeerEncryption {
         PeerEncryption { role in
-            switch role {
-            // Any node's certificate will do: which node it is, the peers' handshake tells and proves.
-            case .dialler: try NIOSSLClientHandler(context: self.makeClientContext(), serverHostname: nil)
-            case .acceptor: NIOSSLServerHandler(context: self.context)
+            let (context, own) = try role == .dialler ? self.makeClientSide() : self.serverSide
+            let handler: NIOSSLHandler =
+                try role == .dialler
+                ? NIOSSLClientHandler(context: context, serverHostname: nil) : NIOSSLServerHandler(context: context)
+            return PeerEncryption.Session(handler: handler) {
+                guard let own, let peer = handler.peerCertificate else { throw NIOSSLError.noCertificateToValidate }
+                return PeerHandshake.Certificates(own: Bytes(try own.toDERBytes()), peer: Bytes(try peer.toDERBytes()))
             }
         }
     }

@@ -75,8 +75,14 @@ package final class TLSCertificates: Sendable {
         }
     }
 
-    /// For a connection to another node: with the node's own certificate, and to whom the authorities vouch for.
-    func makeClientContext() throws -> NIOSSLContext {
+    /// A context and the certificate that it presents. They are read together because the files can be reloaded.
+    typealias Side = (context: NIOSSLContext, certificate: NIOSSLCertificate?)
+
+    /// This node's side of a connection that it accepts.
+    var serverSide: Side { state.withLock { ($0.context, $0.contents.chain.first) } }
+
+    /// Makes this node's side of a connection to another node, whose certificate the authorities must have signed.
+    func makeClientSide() throws -> Side {
         let contents = state.withLock { $0.contents }
         var configuration = TLSConfiguration.makeClientConfiguration()
         configuration.certificateChain = contents.chain.map { .certificate($0) }
@@ -84,7 +90,7 @@ package final class TLSCertificates: Sendable {
         configuration.trustRoots = .certificates(contents.authorities)
         configuration.certificateVerification = .noHostnameVerification
         configuration.minimumTLSVersion = .tlsv12
-        return try NIOSSLContext(configuration: configuration)
+        return (try NIOSSLContext(configuration: configuration), contents.chain.first)
     }
 
     // MARK: Files

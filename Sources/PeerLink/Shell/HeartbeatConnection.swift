@@ -18,6 +18,8 @@ final class HeartbeatConnection {
     /// Its number in the thread's ``ConnectionOrder``; 0 until the handshake begins.
     var number: UInt64 = 0
     var phase: Phase
+    /// Signs and verifies the frames of an open connection.
+    var authenticator = FrameAuthenticator()
     var reader = PeerFrameReader(limit: PeerFrame.maximumUnauthenticatedPayload)
     /// When an unfinished handshake is given up; when an open connection was opened.
     var since: Instant
@@ -66,11 +68,17 @@ final class HeartbeatConnection {
         isUnanswered = !SystemSocket.isReset(failure.errno)
     }
 
+    /// Signs and sends a frame on an open connection, or drops it if the socket is full.
+    ///
+    /// - Returns: false if the connection can no longer be used.
+    func send(_ frame: PeerFrame) -> Bool {
+        var writer = ByteWriter(capacity: 128)
+        authenticator.encode(frame, into: &writer)
+        return send(writer.take(), mayDrop: true)
+    }
+
     func sayFarewell(_ farewell: PeerFarewell) {
-        guard peer != nil else { return }
-        var writer = ByteWriter()
-        PeerFrame(kind: .farewell, payload: farewell.encode()).encode(into: &writer)
-        _ = send(writer.take(), mayDrop: true)
+        if peer != nil { _ = send(PeerFrame(kind: .farewell, payload: farewell.encode())) }
     }
 
     func close() {

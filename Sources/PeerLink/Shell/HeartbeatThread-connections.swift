@@ -173,7 +173,8 @@ extension HeartbeatThread {
                     connection.phase = .handshake(handshake)
                     advance(connection, step)
                 case .open(let peer):
-                    try receive(frame, from: peer, connection)
+                    guard let verified = connection.authenticator.verify(frame) else { throw .notAuthentic }
+                    try receive(verified, from: peer, connection)
                 case .connecting, .preamble, .closed:
                     return
                 }
@@ -283,6 +284,7 @@ extension HeartbeatThread {
         guard let index = peers.firstIndex(where: { $0.node == node }) else { return connection.close() }
         // The heartbeats behind a late handshake are older than those already heard, and would look like a rewound log.
         if connection.target == nil && !order.open(connection.number, with: node) { return connection.close() }
+        if case .handshake(let handshake) = connection.phase { connection.authenticator = handshake.authenticator }
         connection.phase = .open(peer)
         connection.since = now
         connection.reader.limit = PeerFrame.maximumUnauthenticatedPayload

@@ -147,9 +147,7 @@ final class HeartbeatThread {
                 wall: service.sources.wall())
             var payload = ByteWriter(capacity: 64)
             heartbeat.encode(into: &payload)
-            var frame = ByteWriter(capacity: 96)
-            PeerFrame(kind: .heartbeat, payload: payload.take()).encode(into: &frame)
-            if !connection.send(frame.take(), mayDrop: true) { lost(connection, now: now) }
+            if !connection.send(PeerFrame(kind: .heartbeat, payload: payload.take())) { lost(connection, now: now) }
         }
     }
 

@@ -25,6 +25,8 @@ final class PeerChannelHandler: ChannelInboundHandler {
     /// Numeric; nil where the system did not tell.
     let remoteHost: String?
     let startedAt = MonotonicClock.now()
+    /// Reads the certificates of an encrypted connection. It is taken when the first frame arrives.
+    var certificates: (() throws -> PeerHandshake.Certificates)?
     private var phase: Phase
     private var reader = PeerFrameReader(limit: PeerFrame.maximumUnauthenticatedPayload)
     private var assembler: PeerMessageAssembler
@@ -256,6 +258,11 @@ final class PeerChannelHandler: ChannelInboundHandler {
             switch phase {
             case .open(let peer): try receive(frame, from: peer, delegate)
             case .handshake(var handshake):
+                do {
+                    if let read = certificates.take() { handshake.certificates = try read() }
+                } catch {
+                    return fail(.closed, text: "the certificates cannot be read: \(error)")
+                }
                 let step = handshake.receive(frame)
                 phase = .handshake(handshake)
                 advance(step)

@@ -2,12 +2,26 @@ package import NIOCore
 
 /// Puts TLS below the data connections. What it verifies comes on top of the shared secret.
 package struct PeerEncryption: Sendable {
-    /// Makes the handler for one connection, in which this node has the given role.
-    package var makeHandler: @Sendable (PeerHandshake.Role) throws -> any ChannelHandler
+    /// The encryption of one connection.
+    package struct Session {
+        /// Encrypts and decrypts.
+        package var handler: any ChannelHandler
+        /// Returns the certificates that both sides presented. It is called once decrypted bytes have arrived.
+        package var certificates: () throws -> PeerHandshake.Certificates
 
-    /// Encrypts with the handlers that `makeHandler` makes.
-    package init(makeHandler: @escaping @Sendable (PeerHandshake.Role) throws -> any ChannelHandler) {
-        self.makeHandler = makeHandler
+        /// Collects the parts.
+        package init(handler: any ChannelHandler, certificates: @escaping () throws -> PeerHandshake.Certificates) {
+            self.handler = handler
+            self.certificates = certificates
+        }
+    }
+
+    /// Makes the session for one connection, in which this node has the given role.
+    package var makeSession: @Sendable (PeerHandshake.Role) throws -> Session
+
+    /// Encrypts with the sessions that `makeSession` makes.
+    package init(makeSession: @escaping @Sendable (PeerHandshake.Role) throws -> Session) {
+        self.makeSession = makeSession
     }
 }
 
@@ -17,7 +31,10 @@ extension PeerLinks {
         let pipeline = channel.pipeline.syncOperations
         let role: PeerHandshake.Role = handler.target == nil ? .acceptor : .dialler
         if role == .dialler { try pipeline.addHandler(PreambleHandler()) }
-        if let encryption = configuration.encryption { try pipeline.addHandler(encryption.makeHandler(role)) }
+        if let session = try configuration.encryption?.makeSession(role) {
+            try pipeline.addHandler(session.handler)
+            handler.certificates = session.certificates
+        }
         try pipeline.addHandler(handler)
     }
 }

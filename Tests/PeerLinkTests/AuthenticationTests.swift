@@ -1,0 +1,140 @@
+import NIOCore
+import NIOPosix
+import PeerLink
+import Primitives
+import Testing
+
+/// Nothing that follows the proofs is believed unless it was made with the secret.
+@Suite(.serialized, .timeLimit(.minutes(2))) struct AuthenticationTests {
+    private typealias Pair = (dialler: Side, acceptor: Side)
+
+    /// Creates the two sides of a connection. The acceptor speaks protocols up to `newest`.
+    private func sides(
+        _ kind: PeerConnectionKind = .heartbeat, newest: UInt16 = 3, nonce: UInt8 = 0xb
+    ) throws -> Pair {
+        var accepting = try parameters(2, nonce: nonce, kind: kind)
+        accepting.protocols = 1...newest
+        return (
+            Side(PeerHandshake(dialling: NodeID(2), try parameters(1, nonce: 0xa, kind: kind))),
+            Side(PeerHandshake(accepting: accepting))
+        )
+    }
+
+    private func established(_ pair: Pair) throws -> Pair {
+        var (dialler, acceptor) = pair
+        try converse(&dialler, &acceptor)
+        return (dialler, acceptor)
+    }
+
+    private func frames(_ bytes: Bytes) throws -> [PeerFrame] {
+        var reader = PeerFrameReader(limit: PeerFrame.maximumPayload)
+        return try read(bytes.toArray(), step: bytes.count, with: &reader)
+    }
+
+    private func sign(_ text: String, with authenticator: inout FrameAuthenticator) throws -> PeerFrame {
+        var writer = ByteWriter()
+        authenticator.encode(PeerFrame(kind: .heartbeat, payload: Bytes(text)), into: &writer)
+        return try #require(try frames(writer.take()).first)
+    }
+
+    /// Returns what both sides make of an unsigned refusal that arrives in place of the welcome.
+    private func hear(unsigned payload: [UInt8], _ pair: Pair) throws -> [PeerRefusal?] {
+        var (dialler, acceptor) = pair
+        _ = acceptor.start()
+        let proof = try dialler.receive(try acceptor.receive(dialler.start()))
+        var writer = ByteWriter()
+        try #require(try frames(try acceptor.receive(proof)).first).encode(into: &writer)
+        _ = try dialler.receive(writer.take())
+        PeerFrame(kind: .refusal, payload: Bytes(payload)).encode(into: &writer)
+        let refusal = writer.take()
+        _ = try dialler.receive(refusal)
+        _ = try acceptor.receive(refusal)
+        return [dialler.refusedByPeer, acceptor.refusedByPeer]
+    }
+
+    @Test(arguments: [PeerRefusalCode.notAdmitted, .retired, .wentBack, .older, .stale])
+    func anUnsignedRefusalIsNotActedOn(code: PeerRefusalCode) throws {
+        // The code, an empty text and a later incarnation; then the same with a counter and a wrong signature.
+        let plain = [code.rawValue, 0, 9, 0, 0, 0]
+        for payload in [plain, plain + [UInt8](repeating: 1, count: 40)] {
+            #expect(try hear(unsigned: payload, try sides(.heartbeat)) == [nil, nil])
+            #expect(try hear(unsigned: payload, try sides(.data)) == [nil, nil])
+        }
+        let harmless = PeerRefusal(code == .stale ? .stale : .malformed, "")
+        #expect(try hear(unsigned: plain, try sides(.heartbeat, newest: 2)) == [harmless, harmless])
+        // This is how a node of the previous release tells an upgraded one to go.
+        let whole = PeerRefusal(code, "", known: Incarnation(9))
+        #expect(try hear(unsigned: plain, try sides(.data, newest: 2)) == [whole, whole])
+    }
+
+    @Test func aSignedFrameCountsOnceAndOnlyWhereItWasSent() throws {
+        let (dialler, acceptor) = try established(try sides())
+        var (sender, receiver) = (dialler.handshake.authenticator, acceptor.handshake.authenticator)
+        var elsewhere = try established(try sides(nonce: 0xc)).acceptor.handshake.authenticator
+        let (dropped, frame) = (try sign("dropped", with: &sender), try sign("beat", with: &sender))
+        var changed = [
+            PeerFrame(kind: .farewell, payload: frame.payload),
+            PeerFrame(kind: .heartbeat, isContinued: true, payload: frame.payload),
+        ]
+        for index in 0..<frame.payload.count {
+            var bytes = frame.payload.toArray()
+            bytes[index] ^= 1
+            changed.append(PeerFrame(kind: .heartbeat, payload: Bytes(bytes)))
+            changed.append(PeerFrame(kind: .heartbeat, payload: frame.payload[0..<index]))
+        }
+        let accepted = changed.compactMap { receiver.verify($0) }
+        #expect(accepted.isEmpty)
+        let results = [
+            sender.verify(frame), elsewhere.verify(frame), receiver.verify(frame), receiver.verify(frame),
+            receiver.verify(dropped),
+        ]
+        #expect(results.map { $0?.payload } == [nil, nil, Bytes("beat"), nil, nil])
+    }
+
+    @Test func theProofCoversBothCertificates() throws {
+        func opens(diallerSees: String, acceptorSees: String, newest: UInt16 = 3) throws -> Bool {
+            var pair = try sides(.data, newest: newest)
+            pair.dialler.handshake.certificates = .init(own: Bytes("one"), peer: Bytes(diallerSees))
+            pair.acceptor.handshake.certificates = .init(own: Bytes("two"), peer: Bytes(acceptorSees))
+            pair = try established(pair)
+            return pair.dialler.established != nil || pair.acceptor.established != nil
+        }
+        #expect(try opens(diallerSees: "two", acceptorSees: "one"))
+        #expect(try !opens(diallerSees: "proxy", acceptorSees: "one"))
+        #expect(try !opens(diallerSees: "two", acceptorSees: "proxy"))
+        #expect(try opens(diallerSees: "proxy", acceptorSees: "proxy", newest: 2))
+    }
+
+    @Test func protocolTwoKeepsItsBytes() throws {
+        var (dialling, accepting) = (try parameters(1, nonce: 0xa), try parameters(2, nonce: 0xb))
+        (dialling.protocols, accepting.protocols) = (1...2, 1...2)
+        var dialler = Side(PeerHandshake(dialling: NodeID(2), dialling), bootstrap: "x")
+        dialler.handshake.certificates = .init(own: Bytes("one"), peer: Bytes("two"))
+        dialler = try established((dialler, Side(PeerHandshake(accepting: accepting)))).dialler
+        let sent = try frames(Bytes(dialler.sent.flatMap { $0.toArray() })).map { digits($0.payload) }
+        #expect(Array(sent.dropFirst()) == ["498a6de40f51451b11cf852486bdce5249993a83de144a8e3b27fb4d03aeb511", "78"])
+        var authenticator = dialler.handshake.authenticator
+        let heartbeat = try sign("beat", with: &authenticator)
+        #expect(heartbeat.payload == Bytes("beat"))
+    }
+
+    @Test(arguments: [2, 3] as [UInt16])
+    func anUnsignedHeartbeatCountsOnlyFromAnOlderPeer(newest: UInt16) async throws {
+        try await withGroup { group in
+            let node = try await lonely(group)
+            var parameters = try fake(incarnation: 1)
+            (parameters.kind, parameters.protocols) = (.heartbeat, 1...newest)
+            let store = parameters.identity.store
+            var connection = try await FakePeer.open(parameters, port: node.port, on: group.next())
+            let genuine = connection.heartbeat(frame: 5)
+            connection.opening.authenticator = FrameAuthenticator()
+            let unsigned = connection.heartbeat(frame: 99)
+            await connection.send(genuine, unsigned)
+            while connection.channel.isActive, try await node.run({ $0.frames(of: store).last?.frame }) != 99 {
+                await Task.yield()
+            }
+            #expect(try await node.run { $0.frames(of: store).last?.frame } == (newest == 2 ? 99 : 5))
+            try await node.stop()
+        }
+    }
+}
