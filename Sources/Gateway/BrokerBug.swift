@@ -12,4 +12,6 @@ package enum BrokerBug: Sendable {
     case deletesUnsealed
     /// A metadata change is acknowledged before the other nodes have applied it.
     case answersAlone
+    /// A node reports that it has applied a metadata change before its other event loops have.
+    case reportsForMainLoop
 }

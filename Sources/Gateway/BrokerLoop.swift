@@ -102,7 +102,7 @@ package final class BrokerLoop {
         case .nodeDown(let node), .linkReset(let node): linkReset(node)
         case .linkDrained: linkDrained()
         case .logSpaceChanged(let space): observe(logSpace: space)
-        case .topologyStepped, .topologyExpired, .metadataAnswer: break
+        case .topologyStepped, .topologyExpired, .metadataAnswer, .metadataInquiry: break
         }
     }
 

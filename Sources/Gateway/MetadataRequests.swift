@@ -19,7 +19,7 @@ package final class MetadataRequests {
 
     /// - Parameter node: must outlive this.
     package init(
-        _ shard: Shard, node: any BrokerNode, whenAllKnow: @escaping (@escaping () -> Void) -> Void = { $0() }
+        _ shard: Shard, node: any BrokerNode, whenAllKnow: @escaping (@escaping () -> Void) -> Void
     ) {
         self.shard = shard
         self.node = node
@@ -56,8 +56,18 @@ package final class MetadataRequests {
         case .topologyApplied(let applied): answer(applied)
         case .topologyExpired(let counter): completions.removeValue(forKey: counter)?(.failure(.unavailable))
         case .metadataAnswer(let question, let isSo): questions.removeValue(forKey: question)?(isSo)
+        case .metadataInquiry(let inquiry): answer(inquiry)
         default: break
         }
+    }
+
+    /// Tells another node that this one has applied a change, once that is true of all event loops.
+    private func answer(_ inquiry: MetadataInquiry) {
+        let report = { [shard, unowned node] in
+            shard.answer(inquiry)
+            node.setNeedsFlush()
+        }
+        if planted(.reportsForMainLoop) { report() } else { whenAllKnow(report) }
     }
 
     private func answer(_ applied: [TopologyApplied]) {

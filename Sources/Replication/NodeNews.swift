@@ -18,6 +18,8 @@ package enum NodeNews: Sendable {
     case topologyExpired(UInt64)
     /// What `Shard.confirmMetadata` or `Shard.awaitFollowers` asked is so, or was not known in time.
     case metadataAnswer(question: UInt64, isSo: Bool)
+    /// Another node waits to be told, by `Shard.answer`, that all event loops have applied the topology so far.
+    case metadataInquiry(MetadataInquiry)
     /// From the broker of an event loop, here or on another node.
     case gatewayMessage(Bytes, from: NodeID, loop: UInt16)
     /// A queue led here has dead letters that nobody takes.
@@ -41,6 +43,7 @@ extension ShardOutput {
         if !topologyApplied.isEmpty { take(.topologyApplied(topologyApplied)) }
         for counter in topologyExpired { take(.topologyExpired(counter)) }
         for (question, isSo) in metadataAnswers { take(.metadataAnswer(question: question, isSo: isSo)) }
+        for inquiry in metadataInquiries { take(.metadataInquiry(inquiry)) }
         for (group, node, loop, message) in leaderMessages {
             take(.leaderMessage(message, group: group, from: node, loop: loop))
         }

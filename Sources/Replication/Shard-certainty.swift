@@ -11,12 +11,19 @@ struct MetadataQuestion {
     var deadline: Instant
 }
 
+/// Another node's request to be told when this node has applied the metadata up to an index.
+package struct MetadataInquiry: Sendable {
+    let asker: NodeID
+    let question: UInt64
+    let index: LogIndex
+}
+
 /// What is asked about the copies of the metadata, here and by others.
 struct MetadataQuestions {
     /// This node's own, by number.
     var open: [UInt64: MetadataQuestion] = [:]
-    /// Who wants to hear that this node has applied the metadata up to an index.
-    var owed: [(asker: NodeID, question: UInt64, index: LogIndex)] = []
+    /// Inquiries for an index that this node has not applied yet.
+    var owed: [MetadataInquiry] = []
     /// When lost questions are asked again, and old ones given up.
     var nextLook = Instant.distantFuture
     /// The metadata's leader did not answer the last question in time.
@@ -104,11 +111,18 @@ extension Shard {
         let (number, index) = try Shard.decodeMetadataQuestion(content)
         guard let replica = replicas[.topology] else { return }
         if index > .zero {
-            metadata.questions.owed.append((asker, number, index))
-            payMetadataDebts()
+            metadata.questions.owed.append(MetadataInquiry(asker: asker, question: number, index: index))
+            releaseInquiries()
         } else if replica.isLeader {
             ask(replica, for: .metadata(asker, question: number))
         }
+    }
+
+    /// Answers an inquiry from `ShardOutput.metadataInquiries`. The owner calls this once every event loop has applied
+    /// the topology steps that came with the inquiry or before it, because each loop routes by its own copy.
+    package func answer(_ inquiry: MetadataInquiry) {
+        assert(inquiry.index <= topologyApplied, "an inquiry was answered before its index was applied")
+        send(.metadataAnswer, inquiry.question, inquiry.index, to: inquiry.asker)
     }
 
     /// The leader is confirmed, and has applied what there was when it was asked.
@@ -139,17 +153,16 @@ extension Shard {
 
     /// Something of the metadata was applied here.
     func metadataAdvanced() {
-        if !metadata.questions.owed.isEmpty { payMetadataDebts() }
+        if !metadata.questions.owed.isEmpty { releaseInquiries() }
         guard !metadata.questions.open.isEmpty else { return }
         for number in metadata.questions.open.keys.sorted() { settle(number) }
     }
 
-    private func payMetadataDebts() {
-        metadata.questions.owed.removeAll { asker, number, index in
-            guard index <= topologyApplied else { return false }
-            send(.metadataAnswer, number, index, to: asker)
-            return true
-        }
+    /// Hands the inquiries whose index has been applied to the owner.
+    private func releaseInquiries() {
+        let applied = topologyApplied
+        output.metadataInquiries += metadata.questions.owed.filter { $0.index <= applied }
+        metadata.questions.owed.removeAll { $0.index <= applied }
     }
 
     private func settle(_ number: UInt64) {

@@ -33,6 +33,8 @@ package struct ShardOutput: Sendable {
     package var topologyExpired: [UInt64] = []
     /// What `Shard.confirmMetadata` and `Shard.awaitFollowers` asked: whether it is so, or was not known in time.
     package var metadataAnswers: [(question: UInt64, isSo: Bool)] = []
+    /// Inquiries of other nodes for metadata that have been applied here; each is answered by `Shard.answer`.
+    package var metadataInquiries: [MetadataInquiry] = []
     /// Messages of other nodes' brokers for an event loop of this one.
     package var gatewayMessages: [(from: NodeID, to: UInt16, payload: Bytes)] = []
     /// Queues led here whose dead letters nobody takes.
@@ -56,7 +58,7 @@ package struct ShardOutput: Sendable {
         records.isEmpty && payloads.isEmpty && leaderMessages.isEmpty && leaderChanges.isEmpty
             && topologyApplied.isEmpty && topologyExpired.isEmpty && gatewayMessages.isEmpty && reads.isEmpty
             && images.isEmpty && snapshotWork.isEmpty && releases.isEmpty && events.isEmpty
-            && deadLettersWaiting.isEmpty && metadataAnswers.isEmpty
+            && deadLettersWaiting.isEmpty && metadataAnswers.isEmpty && metadataInquiries.isEmpty
     }
 }
 

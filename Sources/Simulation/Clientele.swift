@@ -63,14 +63,16 @@ final class Clientele {
 
     /// A new channel on one of two connections; nil before the node serves clients.
     func openChannel() -> SimulatedChannel? {
-        guard process.isAnnounced, process.shard.topology.user("guest") != nil else { return nil }
+        guard process.isAnnounced, process.broker.oldestTopology.user("guest") != nil else { return nil }
         for connection in connections where !connection.isOpen && connection.isUnused { connection.leave() }
         connections.removeAll { !$0.isOpen && $0.isUnused }
         if let open = connections.last, open.isOpen, connections.count > 1 || random.oneIn(2) {
             return (connections.first { $0.isOpen && random.oneIn(2) } ?? open).openChannel()
         }
         let delay = Interval.microseconds(random.oneIn(4) ? random.next(below: 100_000) : 10)
-        let connection = SimulatedConnection(process, delay: delay)
+        let loops = process.broker.loops
+        let loop = loops[Int(random.next(below: UInt64(loops.count)))]
+        let connection = SimulatedConnection(process, on: loop, delay: delay)
         connections.append(connection)
         return connection.openChannel()
     }
@@ -91,7 +93,7 @@ final class Clientele {
 
     private var queues: [QueueRecord] {
         // Of some queues others take care, as long as anything happens there.
-        process.shard.topology.queues(vhost: "/").filter {
+        process.broker.oldestTopology.queues(vhost: "/").filter {
             $0.name != Clientele.passing
                 && !LeasedQueues.contains($0)
                 && (simulation.isDraining || !FreshQueues.contains($0) && $0.name != PolicyRounds.queue)
@@ -123,7 +125,7 @@ final class Clientele {
 
     /// Has somebody move what is in a queue.
     private func move(_ queue: QueueRecord) {
-        guard !movers.contains(where: \.isOpen), let target = process.shard.topology.queue("q1", vhost: "/"),
+        guard !movers.contains(where: \.isOpen), let target = process.broker.oldestTopology.queue("q1", vhost: "/"),
             let channel = openChannel()
         else { return }
         movers.append(QueueMover(self, channel, from: queue, to: target))
@@ -201,7 +203,7 @@ final class Clientele {
     }
 
     /// As far as this node knows: one that is not heard may send messages by the bindings that it knows of.
-    var isPairBound: Bool { process.shard.topology.bindings(source: Clientele.pair, vhost: "/").count == 2 }
+    var isPairBound: Bool { process.broker.oldestTopology.bindings(source: Clientele.pair, vhost: "/").count == 2 }
 
     private func bindPair(_ steward: SimulatedChannel) {
         let name = Clientele.pair

@@ -50,6 +50,7 @@ package enum CoveragePoint: String, CaseIterable, Sendable {
     case majorityLoss = "majorities of disks lost"
     case awaitedSurvivors = "waits for the survivors of a majority"
     case freshPublish = "publishes to queues that were just declared elsewhere"
+    case publishAfterAnswer = "publishes right after a binding was made or removed"
     case replacedQueue = "queues deleted and declared again"
     case conditionalDeletion = "queues deleted for being empty"
     case endedLease = "queues that went by themselves"

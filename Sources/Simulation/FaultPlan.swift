@@ -231,7 +231,7 @@ struct FaultPlan {
         if plant == nil { leasedQueues = freshQueues }
         switch plant {
         case .leaseNotSealed: leasedQueues = .milliseconds(20)
-        case .oldMetadataTrusted, .deletionNotSealed: freshQueues = .milliseconds(50)
+        case .oldMetadataTrusted, .deletionNotSealed, .answeredForMainLoop: freshQueues = .milliseconds(50)
         case .answeredByOne: (policies, latency) = (.milliseconds(5), .milliseconds(3))
         case .lateConnectionOpens: (partition, damage) = (.seconds(2), nil)
         case .blindTransfer: transfer = transfer ?? .milliseconds(300)

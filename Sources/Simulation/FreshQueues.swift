@@ -7,7 +7,7 @@ import Topology
 /// Queues that are declared and bound through one node, published to through any other at once, and deleted, some of
 /// them only if they are empty.
 final class FreshQueues {
-    private static let prefix = "fresh-"
+    static let prefix = "fresh-"
     private static let limit = 4
 
     private unowned let simulation: Simulation

@@ -38,6 +38,7 @@ extension PlantedBug {
         case .leaseNotSealed: "queues in use stay"
         case .answeredByOne: "policies"
         case .historiesMerged: "histories never merge"
+        case .answeredForMainLoop: "answers hold"
         case .lateConnectionOpens: "older copies"
         }
     }

@@ -111,6 +111,8 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case historiesMerged = "histories-merged"
     /// A heartbeat connection whose handshake ends late replaces a newer one, so its sender seems to have lost frames.
     case lateConnectionOpens = "late-connection-opens"
+    /// A metadata change is answered when the other nodes' main loops have applied it, before their other loops have.
+    case answeredForMainLoop = "answered-for-main-loop"
 }
 
 extension PlantedBug {
@@ -164,6 +166,7 @@ extension PlantedBug {
         case .buriedEarly: .buriesEarly
         case .deletionNotSealed: .deletesUnsealed
         case .answeredByOne: .answersAlone
+        case .answeredForMainLoop: .reportsForMainLoop
         default: nil
         }
     }

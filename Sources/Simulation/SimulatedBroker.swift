@@ -6,42 +6,63 @@ import QuorumQueue
 import Replication
 import Topology
 
-/// A process's front door: production's broker, joined to the shard as `NodeBroker` and `ReplicationNode` do it.
+/// The production brokers of a process's event loops, joined to the shard as `NodeBroker` and `ReplicationNode` do it.
 final class SimulatedBroker {
     unowned let process: SimulatedProcess
-    private(set) var loop: BrokerLoop!
+    private var brokers: BrokerLoops!
     private var requests: MetadataRequests!
+    /// The broker of the main loop.
+    var loop: BrokerLoop { brokers.main }
+    /// The brokers of all loops that have started, the main one first.
+    var loops: [BrokerLoop] { brokers.accessors.compactMap { $0() } }
 
     init(_ process: SimulatedProcess, seed: UInt64) {
         self.process = process
+        var random = SeededRandom(seed: seed)
+        let plan = LoopPlan(process.simulation.options)
+        // Now and then a node restarts with fewer loops.
+        let count = random.oneIn(4) ? 1 + random.next(below: plan.mostLoops) : plan.mostLoops
+        let executors: [any LoopExecutor] = (0..<count).map { _ in
+            SimulatedLoop(process, plan: plan, seed: random.next())
+        }
         var configuration = BrokerConfiguration()
         configuration.backlogLimit = 2_048
-        loop = BrokerLoop(
-            node: self, configuration: configuration,
-            logger: Logger(label: "broker", factory: { _ in SwiftLogNoOpLogHandler() }), seed: seed, now: process.now)
+        configuration.eventLoops = executors.count
+        brokers = BrokerLoops(
+            node: self, configuration: configuration, main: executors[0], others: Array(executors.dropFirst()),
+            logger: Logger(label: "broker", factory: { _ in SwiftLogNoOpLogHandler() }), seed: random.next(),
+            now: process.now)
         loop.planted.activeBug = process.simulation.plant?.brokerBug
-        requests = MetadataRequests(process.shard, node: self)
+        requests = MetadataRequests(process.shard, node: self) { [unowned self] in brokers.whenAllKnow($0) }
         requests.planted = loop.planted
     }
 
-    /// The process is over: the broker lets go of everything, so that nothing of it is left in memory.
+    /// The copy of the topology on the loop that is furthest behind. Clients may rely on what it contains.
+    var oldestTopology: Topology { loops.map(\.node.topology).min { $0.lastApplied < $1.lastApplied } ?? topology }
+
+    /// Makes the brokers release their queues when the process ends, so that no reference cycle is left in memory.
     func crash() {
-        for queue in topology.queues {
-            loop.take(.leaderMessage(.groupGone, group: queue.group, from: nodeID, loop: nil))
+        for loop in loops {
+            for queue in loop.node.topology.queues {
+                loop.take(.leaderMessage(.groupGone, group: queue.group, from: nodeID, loop: nil))
+            }
         }
     }
 
-    /// Everything that the broker gathered leaves.
+    /// Sends everything that the brokers have gathered.
     func flush() {
-        loop.flush()
+        brokers.flush()
         requests.flush()
     }
+
+    /// Tells the other loops what the tick has brought.
+    func flushed() { brokers.flushed() }
 
     func take(_ news: NodeNews) {
         if case .leaderMessage(let message, let group, let node, _) = news {
             process.simulation.trace.tell("\(process.node) heard of \(group) from \(node): \(message)")
         }
-        loop.take(news)
+        brokers.take(news)
         requests.take(news)
     }
 }
@@ -68,7 +89,11 @@ extension SimulatedBroker: BrokerNode {
     func confirmMetadata(_ completion: @escaping (Bool) -> Void) { requests.confirm(completion) }
 
     func sendToGateway(_ gateway: GatewayID, _ payload: Bytes) {
-        process.shard.sendToGateway(gateway, payload)
+        if gateway.node == nodeID {
+            brokers.take(.gatewayMessage(payload, from: nodeID, loop: gateway.shard))
+        } else {
+            process.shard.sendToGateway(gateway, payload)
+        }
         process.setNeedsFlush()
     }
 

@@ -27,6 +27,8 @@ final class SimulatedChannel {
         self.number = number
     }
 
+    /// The process that the channel is connected to.
+    var process: SimulatedProcess { connection.process }
     /// Everything that was asked is answered.
     var isSettled: Bool { questions.isEmpty }
     /// The first thing that was asked and is not answered.

@@ -23,13 +23,13 @@ final class SimulatedConnection: ConnectionTransport {
     private static let window = 1 << 10
     private static let channelLimit: UInt16 = 1_000
 
-    /// A connection to the virtual host `/`, of the user that every new cluster has.
-    init(_ process: SimulatedProcess, delay: Interval) {
+    /// Connects to the virtual host `/` on one of the process's loops, as the user that every new cluster has.
+    init(_ process: SimulatedProcess, on loop: BrokerLoop, delay: Interval) {
         self.process = process
         self.delay = delay
         let endpoints = ConnectionEndpoints(
             peerHost: "127.0.0.1", peerPort: 40_000, host: "127.0.0.1", port: 5_672, isLoopback: true)
-        connection = process.broker.loop.accept(ClientConnection.self, transport: self, endpoints: endpoints)
+        connection = loop.accept(ClientConnection.self, transport: self, endpoints: endpoints)
         let capabilities: FieldTable = ["consumer_cancel_notify": .bool(true)]
         outgoing.write(ProtocolHeader.octets)
         send(

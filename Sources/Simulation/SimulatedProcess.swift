@@ -214,6 +214,7 @@ final class SimulatedProcess {
             perform(output)
             if !needsFlush { break }
         }
+        broker.flushed()
         isFlushing = false
         for peer in peers { publishedDigests[peer] = shard.ledDigest(for: peer) }
         if needsFlush || shard.hasPostponedWork { setNeedsFlush() }

@@ -259,7 +259,9 @@ final class VirtualNetwork {
 
     /// When something was wrong between two nodes at last, by pair.
     private func disturbed(_ a: NodeID, _ b: NodeID) {
-        disturbances[pair(a, b)] = max(simulation.now, links[pair(a, b)]?.lastArrival.max() ?? .zero)
+        let heartbeat = simulation.process(a)?.heartbeats.outbound[b]?.lastArrival ?? .zero
+        let message = links[pair(a, b)]?.lastArrival.max() ?? .zero
+        disturbances[pair(a, b)] = max(disturbances[pair(a, b)], simulation.now, heartbeat, message)
     }
 
     /// Whether two nodes have been connected since `start`, and nothing was wrong between them.

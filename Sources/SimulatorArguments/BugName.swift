@@ -15,7 +15,7 @@ package struct BugName: ExpressibleByArgument, Sendable {
         "snapshot-forgets-deliveries", "request-repeated", "dismissed-copy-counts", "older-copy-trusted",
         "incarnation-reused", "away-disk-retired", "survivors-not-heard", "own-clock-counts", "old-metadata-trusted",
         "refusal-forgotten", "settled-before-stored", "buried-early", "deletion-not-sealed", "lease-not-sealed",
-        "answered-by-one", "histories-merged", "late-connection-opens",
+        "answered-by-one", "histories-merged", "late-connection-opens", "answered-for-main-loop",
     ]
 
     package static var defaultCompletionKind: CompletionKind { .list(allValueStrings) }

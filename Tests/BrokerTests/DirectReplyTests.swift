@@ -71,6 +71,14 @@ import Testing
         }
     }
 
+    /// The requester's node has restarted with fewer event loops.
+    @Test(arguments: [1, 2]) func anAddressOnAMissingLoopIsNotFound(node: UInt16) {
+        let client = TestClient.open(FakeCluster(nodes: 2, loops: 2), node: 1, loop: 1)
+        let address = ReplyAddress(node: NodeID(node), channel: 5 << 48 | 1).name(secret: "secret")
+        client.send(.queueDeclare(QueueDeclare(queue: address, passive: true)))
+        #expect(client.hear() == ["channel.close 404 NOT_FOUND - no queue '\(address)' in vhost '/'"])
+    }
+
     @Test func refusesWhatRabbitMQRefuses() {
         let cluster = FakeCluster()
         func refusal(_ act: (TestClient) -> Void) -> String? {

@@ -146,6 +146,10 @@ import Topology
         #expect(!isAnswered)
         cluster.run()
         #expect(isAnswered)
+        // Nothing would cause another flush now, so an answer must not wait for one.
+        isAnswered = false
+        cluster[1].brokers.whenAllKnow { isAnswered = true }
+        #expect(isAnswered)
     }
 }
 

@@ -353,7 +353,8 @@ final class FakeNode: BrokerNode {
     func start(_ configuration: BrokerConfiguration, loops: Int) {
         clientLoops = (1..<loops).map { _ in EmbeddedEventLoop() }
         brokers = BrokerLoops(
-            node: self, configuration: configuration, main: eventLoop, others: clientLoops,
+            node: self, configuration: configuration, main: EventLoopExecutor(eventLoop),
+            others: clientLoops.map { EventLoopExecutor($0) },
             logger: Logger(label: "test", factory: { _ in SwiftLogNoOpLogHandler() }), seed: UInt64(nodeID.rawValue),
             now: cluster.now)
     }
@@ -381,7 +382,7 @@ final class FakeNode: BrokerNode {
     /// The broker of an event loop, by its number.
     func broker(on loop: Int) -> BrokerLoop {
         runLoops()
-        return brokers.places[loop].broker()!
+        return brokers.accessors[loop]()!
     }
 
     func commandRoom(to node: NodeID) -> Int? {

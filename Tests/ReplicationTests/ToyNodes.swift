@@ -315,6 +315,7 @@ final class ToyNodes {
         for (group, leader, _, message) in output.leaderMessages { onLeaderMessage(message, group, leader) }
         for (question, answer) in output.images { images[question] = answer }
         for (question, isSo) in output.metadataAnswers { metadataAnswers[question] = isSo }
+        for inquiry in output.metadataInquiries { shard.answer(inquiry) }
         for work in output.snapshotWork { shard.snapshotWorked(work.id, work.run(), now: now) }
         answer(shard)
     }

@@ -72,7 +72,7 @@ extension NodeBroker {
         _ door: Kind.Type, _ address: ListenAddress, of asked: ListenAddress, _ certificates: TLSCertificates?
     ) -> EventLoopFuture<Void> {
         guard let brokers else { return replication.eventLoop.makeSucceededVoidFuture() }
-        let places = brokers.places.map { place in
+        let places = self.places.map { place in
             (place: place, outgoing: NIOLoopBoundBox.makeBoxSendingValue(WriteBuffer(), eventLoop: place.eventLoop))
         }
         let dealer = ConnectionDealer(loops)
@@ -107,7 +107,7 @@ extension NodeBroker {
     package func lookIntoLoops<Value: Sendable>(
         _ look: @escaping @Sendable (BrokerLoop) -> Value
     ) -> EventLoopFuture<[Value]> {
-        let looks = (brokers?.places ?? []).map { place in place.eventLoop.submit { place.broker().map { look($0) } } }
+        let looks = places.map { place in place.eventLoop.submit { place.broker().map { look($0) } } }
         return EventLoopFuture.whenAllSucceed(looks, on: replication.eventLoop).map { $0.compactMap { $0 } }
     }
 

@@ -19,6 +19,8 @@ package final class NodeBroker {
     package var loop: BrokerLoop? { brokers?.main }
     private(set) var brokers: BrokerLoops?
     let loops: any EventLoopGroup
+    /// All event loops with their brokers, the main one first.
+    private(set) var places: [LoopPlace] = []
     /// The node is out of service: see `drain`.
     package internal(set) var isDrained = false
     /// Whether clients can be served: the metadata is bootstrapped and this node is part of it.
@@ -69,9 +71,12 @@ package final class NodeBroker {
         let main = replication.eventLoop
         var configuration = configuration
         configuration.eventVirtualHost = defaults.vhost
-        brokers = BrokerLoops(
-            node: self, configuration: configuration, main: main,
-            others: loops.makeIterator().filter { $0 !== main }, logger: logger, now: .now)
+        let others = loops.makeIterator().filter { $0 !== main }
+        let brokers = BrokerLoops(
+            node: self, configuration: configuration, main: EventLoopExecutor(main),
+            others: others.map { EventLoopExecutor($0) }, logger: logger, seed: .random(in: .min ... .max), now: .now)
+        self.brokers = brokers
+        places = zip([main] + others, brokers.accessors).map { LoopPlace(eventLoop: $0, broker: $1) }
     }
 
     private func noteReadiness() {

@@ -1,5 +1,4 @@
 import Logging
-import NIOCore
 import Primitives
 import QueueClient
 import QuorumQueue
@@ -11,7 +10,7 @@ import Topology
 final class LoopLink {
     private unowned let node: any BrokerNode
     /// Empty until the client loop has put itself together.
-    private let client: NIOLoopBoundBox<ClientLoop?>
+    private let client: LoopConfined<ClientLoop?>
     private var isStopped = false
     /// To leave with the end of the tick.
     private var news: [LoopNews] = []
@@ -28,29 +27,26 @@ final class LoopLink {
     /// - Parameters:
     ///   - node: what the client loop is to reach.
     ///   - shard: the client loop's number within the node, from 1.
-    ///   - eventLoop: the client loop's.
+    ///   - executor: the client loop's.
     init(
         node: any BrokerNode, shard: UInt16, configuration: BrokerConfiguration, connectionCount: ConnectionCount,
-        eventLoop: any EventLoop, mainLoop: any EventLoop, logger: Logger, now: Instant
+        executor: any LoopExecutor, mainLoop: any LoopExecutor, logger: Logger, now: Instant
     ) {
         self.node = node
-        client = .makeEmptyBox(eventLoop: eventLoop)
+        client = LoopConfined(nil, to: executor)
         let gateway = GatewayID(node: node.nodeID, shard: shard)
         let incarnation = node.incarnation
         let topology = node.topology
-        let main = NIOLoopBound(self, eventLoop: mainLoop)
-        eventLoop.execute { [client] in
+        let main = LoopConfined<([LoopRequest]) -> Void>({ [weak self] in self?.take($0) }, to: mainLoop)
+        executor.execute { [client] in
             client.value = ClientLoop(
                 gateway: gateway, incarnation: incarnation, topology: topology, configuration: configuration,
-                connectionCount: connectionCount, eventLoop: eventLoop, main: main, mainLoop: mainLoop,
-                logger: logger, now: now)
+                connectionCount: connectionCount, executor: executor, main: main, logger: logger, now: now)
         }
     }
 
-    /// Where the client loop's broker is.
-    var place: LoopPlace {
-        LoopPlace(eventLoop: client.eventLoop) { [client] in client.value?.broker }
-    }
+    /// Returns the client loop's broker, and must be called on that loop.
+    var accessor: @Sendable () -> BrokerLoop? { { [client] in client.value?.broker } }
 
     // MARK: Telling
 
@@ -71,17 +67,17 @@ final class LoopLink {
         guard !isStopped else { return }
         let isDue = !news.isEmpty || taken.contains { $0.value >= ClientLoop.window / 2 }
         guard isDue else { return }
-        for (node, bytes) in taken where bytes > 0 { news.append(.taken(bytes, for: node)) }
+        for (node, bytes) in taken.sorted(by: { $0.key < $1.key }) { news.append(.taken(bytes, for: node)) }
         taken.removeAll(keepingCapacity: true)
         let batch = news
         news = []
-        client.eventLoop.execute { [client] in client.value?.take(batch) }
+        client.execute { $0?.take(batch) }
     }
 
     /// The node stops: nothing more is done for the client loop, and no more time passes there.
     func stop() {
         isStopped = true
-        client.eventLoop.execute { [client] in client.value?.stop() }
+        client.execute { $0?.stop() }
     }
 
     // MARK: Doing what is wanted

@@ -1,5 +1,4 @@
 import Logging
-import NIOCore
 import Primitives
 import QueueClient
 import QuorumQueue
@@ -21,9 +20,8 @@ final class ClientLoop {
     private(set) var members: [NodeID]
     /// Nil only while the loop is being put together.
     private(set) var broker: BrokerLoop?
-    private let eventLoop: any EventLoop
-    private let main: NIOLoopBound<LoopLink>
-    private let mainLoop: any EventLoop
+    private let executor: any LoopExecutor
+    private let main: LoopConfined<([LoopRequest]) -> Void>
 
     /// To leave with the end of the tick.
     private var requests: [LoopRequest] = []
@@ -43,21 +41,21 @@ final class ClientLoop {
     /// - Parameters:
     ///   - gateway: this loop.
     ///   - topology: the present state; the main loop tells all that follows.
+    ///   - main: takes this loop's requests on the main loop.
     init(
         gateway: GatewayID, incarnation: Incarnation, topology: Topology, configuration: BrokerConfiguration,
-        connectionCount: ConnectionCount, eventLoop: any EventLoop, main: NIOLoopBound<LoopLink>,
-        mainLoop: any EventLoop, logger: Logger, now: Instant
+        connectionCount: ConnectionCount, executor: any LoopExecutor, main: LoopConfined<([LoopRequest]) -> Void>,
+        logger: Logger, now: Instant
     ) {
         nodeID = gateway.node
         self.incarnation = incarnation
         self.topology = topology
         members = topology.nodes.map(\.id)
-        self.eventLoop = eventLoop
+        self.executor = executor
         self.main = main
-        self.mainLoop = mainLoop
         broker = BrokerLoop(
             node: self, configuration: configuration, logger: logger, shard: gateway.shard,
-            connectionCount: connectionCount, seed: .random(in: .min ... .max), now: now)
+            connectionCount: connectionCount, seed: executor.newSeed(), now: now)
     }
 
     /// The end of a tick: what was gathered leaves.
@@ -70,7 +68,7 @@ final class ClientLoop {
         let batch = requests
         requests = []
         if isStopped { return }
-        mainLoop.execute { [main] in main.value.take(batch) }
+        main.execute { take in take(batch) }
     }
 
     private func ask(_ request: LoopRequest) {
@@ -180,12 +178,11 @@ extension ClientLoop: BrokerNode {
     func setNeedsFlush() {
         guard !isFlushScheduled else { return }
         isFlushScheduled = true
-        let bound = NIOLoopBound(self, eventLoop: eventLoop)
-        eventLoop.execute { bound.value.flush() }
+        LoopConfined(self, to: executor).execute { $0.flush() }
     }
 
-    var instant: Instant { .now }
-    var wallTime: WallTime { .now }
-    func newSecret() -> String { Secret.new() }
-    func schedule(after delay: Interval, _ action: @escaping () -> Void) { eventLoop.schedule(after: delay, action) }
+    var instant: Instant { executor.instant }
+    var wallTime: WallTime { executor.wallTime }
+    func newSecret() -> String { executor.newSecret() }
+    func schedule(after delay: Interval, _ action: @escaping () -> Void) { executor.schedule(after: delay, action) }
 }

@@ -1,5 +1,4 @@
 package import Logging
-package import NIOCore
 package import Primitives
 import QueueClient
 package import Replication
@@ -9,7 +8,7 @@ package import Replication
 package final class BrokerLoops {
     /// The broker of the main loop, which has the node's replicas besides.
     package let main: BrokerLoop
-    private let mainLoop: any EventLoop
+    private let mainLoop: any LoopExecutor
     /// To the other loops; that with the number N stands at N - 1.
     let links: [LoopLink]
     let connectionCount = ConnectionCount()
@@ -29,8 +28,8 @@ package final class BrokerLoops {
     ///   - main: the loop that all calls are made on.
     ///   - others: the node's other event loops.
     package init(
-        node: any BrokerNode, configuration: BrokerConfiguration, main: any EventLoop, others: [any EventLoop],
-        logger: Logger, seed: UInt64 = .random(in: .min ... .max), now: Instant
+        node: any BrokerNode, configuration: BrokerConfiguration, main: any LoopExecutor, others: [any LoopExecutor],
+        logger: Logger, seed: UInt64, now: Instant
     ) {
         mainLoop = main
         self.main = BrokerLoop(
@@ -39,14 +38,16 @@ package final class BrokerLoops {
         links = others.enumerated().map { [connectionCount] index, other in
             LoopLink(
                 node: node, shard: UInt16(index + 1), configuration: configuration, connectionCount: connectionCount,
-                eventLoop: other, mainLoop: main, logger: logger, now: now)
+                executor: other, mainLoop: main, logger: logger, now: now)
         }
     }
 
-    /// All event loops with their brokers, the main one first.
-    package var places: [LoopPlace] {
-        let bound = NIOLoopBound(main, eventLoop: mainLoop)
-        return [LoopPlace(eventLoop: mainLoop) { bound.value }] + links.map(\.place)
+    /// One accessor for the broker of each event loop, the main loop first. Each must be called on its own loop, and
+    /// returns nil only while that loop is being put together.
+    package var accessors: [@Sendable () -> BrokerLoop?] {
+        let confined = LoopConfined(main, to: mainLoop)
+        let first: @Sendable () -> BrokerLoop? = { confined.value }
+        return [first] + links.map(\.accessor)
     }
 
     private func tell(_ news: LoopNews) {
@@ -61,7 +62,7 @@ package final class BrokerLoops {
 
     /// Everything that the brokers gathered leaves.
     package func flush() {
-        while let first = answers.first, links.allSatisfy({ $0.followed >= first.after }) {
+        while let first = answers.first, haveAllFollowed(first.after) {
             answers.popFirst()
             first.answer()
         }
@@ -86,8 +87,12 @@ package final class BrokerLoops {
     /// Tells the loops that it is for.
     package func take(_ news: NodeNews) {
         switch news {
-        case .leaderMessage(_, _, _, let loop?), .gatewayMessage(_, _, let loop):
+        case .leaderMessage(_, _, _, let loop?):
             if loop == 0 { main.take(news) } else { link(to: loop)?.tell(.node(news)) }
+        case .gatewayMessage(_, _, let loop):
+            // A reply address can name a loop that this node had before a restart. The main loop answers for it that
+            // there is no such channel.
+            if let link = link(to: loop) { link.tell(.node(news)) } else { main.take(news) }
         case .tick, .leaderChanged, .leaderMessage, .nodeUp, .nodeDown, .linkReset:
             main.take(news)
             tell(.node(news))
@@ -96,21 +101,18 @@ package final class BrokerLoops {
             toldSteps += 1
             tell(.topology(steps, members: main.node.members))
         // The others have copies of the topology and windows of their own.
-        case .topologyApplied, .topologyExpired, .metadataAnswer, .deadLettersWait, .linkDrained, .logSpaceChanged:
+        case .topologyApplied, .topologyExpired, .metadataAnswer, .metadataInquiry, .deadLettersWait, .linkDrained,
+            .logSpaceChanged:
             main.take(news)
         }
     }
 
-    /// Answers whoever asked for a change of the topology once all loops know it: a client that hears of a new queue
-    /// may publish to it at once by another connection.
+    /// Calls `answer` once every loop has applied the topology that the main loop has now. A client that is told of a
+    /// change may rely on it at once through another connection, on any loop.
     package func whenAllKnow(_ answer: @escaping () -> Void) {
-        if links.isEmpty { answer() } else { answers.append((toldSteps, answer)) }
+        // An answer waits only if a loop has yet to report, because that report is what causes the next flush.
+        if answers.isEmpty && haveAllFollowed(toldSteps) { answer() } else { answers.append((toldSteps, answer)) }
     }
-}
 
-/// One of a node's event loops.
-package struct LoopPlace: Sendable {
-    package let eventLoop: any EventLoop
-    /// The broker there; to be called there. Nil only while the node is being put together.
-    package let broker: @Sendable () -> BrokerLoop?
+    private func haveAllFollowed(_ steps: UInt64) -> Bool { links.allSatisfy { $0.followed >= steps } }
 }

@@ -1,0 +1,30 @@
+package import NIOCore
+package import Primitives
+import Replication
+
+/// Runs a broker on one of NIO's event loops, with the system's clocks and entropy.
+package struct EventLoopExecutor: LoopExecutor {
+    private let eventLoop: any EventLoop
+
+    /// Wraps an event loop.
+    package init(_ eventLoop: any EventLoop) { self.eventLoop = eventLoop }
+
+    package var isCurrent: Bool { eventLoop.inEventLoop }
+    package func execute(_ task: @escaping @Sendable () -> Void) { eventLoop.execute(task) }
+
+    package func schedule(after delay: Interval, _ action: @escaping () -> Void) {
+        eventLoop.schedule(after: delay, action)
+    }
+
+    package var instant: Instant { .now }
+    package var wallTime: WallTime { .now }
+    package func newSecret() -> String { Secret.new() }
+    package func newSeed() -> UInt64 { .random(in: .min ... .max) }
+}
+
+/// One of a node's event loops, with its broker.
+struct LoopPlace: Sendable {
+    let eventLoop: any EventLoop
+    /// Returns the broker, and must be called on its loop. It is nil only while the node is being put together.
+    let broker: @Sendable () -> BrokerLoop?
+}

@@ -1,0 +1,115 @@
+import AMQP
+import Primitives
+import QuorumQueue
+import Topology
+
+/// Checks that what happens after an answer obeys it, on every node and event loop.
+///
+/// Each round binds two queues with a new routing key, and unbinds them again. As soon as the second queue's binding or
+/// unbinding is answered, a message is published through some node. It has to reach that queue exactly if the queue is
+/// bound. The first queue keeps the route from being empty, which would make the broker confirm its metadata first.
+final class BindingRounds {
+    private static let first = FreshQueues.prefix + "first"
+    private static let second = FreshQueues.prefix + "second"
+    private static let exchange = "amq.direct"
+    /// After this time a node answers a change without waiting for the others.
+    private static let answerTimeout = Interval.seconds(1)
+    /// After this time a round that has lost its channel or its node is abandoned.
+    private static let roundTimeout = Interval.seconds(5)
+
+    private unowned let simulation: Simulation
+    private var round = 0
+    private var nextRound = Instant.zero
+
+    init(_ simulation: Simulation) { self.simulation = simulation }
+
+    /// Begins a round through some node, unless one is under way.
+    func turn() {
+        guard simulation.now >= nextRound, simulation.isUndisturbed,
+            let process = simulation.process(simulation.anyNode)
+        else { return }
+        process.loop(after: .zero) { [self] in
+            guard let channel = process.clients.openChannel() else { return }
+            round += 1
+            nextRound = simulation.now + BindingRounds.roundTimeout
+            run(key: "round-\(round)", on: channel)
+        }
+    }
+
+    private func run(key: String, on channel: SimulatedChannel) {
+        let (first, second, exchange) = (BindingRounds.first, BindingRounds.second, BindingRounds.exchange)
+        for name in [first, second] where simulation.checker.topology.queue(name, vhost: "/") == nil {
+            channel.ask(.queueDeclare(QueueDeclare(queue: name, durable: true))) { _ in }
+        }
+        channel.ask(.queueBind(QueueBind(queue: first, exchange: exchange, routingKey: key))) { [self] _ in
+            setBinding(true, key: key, on: channel) { [self] in
+                setBinding(false, key: key, on: channel) { [self] in
+                    channel.ask(.queueUnbind(QueueUnbind(queue: first, exchange: exchange, routingKey: key))) { _ in }
+                    channel.close { [self] in nextRound = .zero }
+                }
+            }
+        }
+    }
+
+    /// Binds or unbinds the second queue, and checks the effect before it calls `next`.
+    private func setBinding(_ isBound: Bool, key: String, on channel: SimulatedChannel, next: @escaping () -> Void) {
+        let (queue, exchange) = (BindingRounds.second, BindingRounds.exchange)
+        let method: Method =
+            isBound
+            ? .queueBind(QueueBind(queue: queue, exchange: exchange, routingKey: key))
+            : .queueUnbind(QueueUnbind(queue: queue, exchange: exchange, routingKey: key))
+        let asked = simulation.now
+        channel.ask(method) { [self] _ in
+            guard holdsEverywhere(asked: asked), let process = simulation.process(simulation.anyNode) else {
+                return next()
+            }
+            process.loop(after: .zero) { [self] in
+                publish(key: key, through: process, expecting: isBound) {
+                    if channel.isOpen { channel.process.loop(after: .zero, next) }
+                }
+            }
+        }
+    }
+
+    /// Whether an answer that comes now is promised to hold on all nodes. It is not if a node was unreachable or late.
+    private func holdsEverywhere(asked: Instant) -> Bool {
+        simulation.now - asked < BindingRounds.answerTimeout && simulation.isUndisturbed
+            && simulation.nodes.allSatisfy { a in
+                simulation.nodes.allSatisfy { b in a >= b || simulation.network.isCalm(a, b, since: asked) }
+            }
+    }
+
+    private func publish(
+        key: String, through process: SimulatedProcess, expecting isBound: Bool, next: @escaping () -> Void
+    ) {
+        let checker = simulation.checker!
+        guard let first = checker.topology.queue(BindingRounds.first, vhost: "/")?.group,
+            let second = checker.topology.queue(BindingRounds.second, vhost: "/")?.group,
+            let channel = process.clients.openChannel()
+        else { return next() }
+        let stamp = checker.newMessage(checker.newPublisher(of: first), MessageWishes(), andTo: [second])
+        var window = PublishWindow()
+        window.add(stamp.message)
+        channel.onNews = { [self, unowned channel] heard in
+            guard let answer = window.answer(heard.method) else { return }
+            if answer.isStored { check(stamp, in: second, expecting: isBound, through: channel.process.node) }
+            channel.isAwaitingConfirms = false
+            channel.close {}
+            next()
+        }
+        channel.ask(.confirmSelect(ConfirmSelect())) { _ in }
+        channel.isAwaitingConfirms = true
+        stamp.body(count: MessageStamp.size).withUnsafeBytes {
+            channel.publish(BasicPublish(exchange: BindingRounds.exchange, routingKey: key), BasicProperties(), $0)
+        }
+    }
+
+    /// Compares a confirmed message with the committed log of the second queue, where it has the next number.
+    private func check(_ stamp: MessageStamp, in queue: GroupID, expecting isBound: Bool, through node: NodeID) {
+        simulation.coverage.add(.publishAfterAnswer)
+        let isStored = simulation.checker.models[queue]?.fates[stamp.message + 1] != nil
+        guard isStored != isBound else { return }
+        let event = isBound ? "missed \(queue) after bind-ok" : "reached \(queue) after unbind-ok"
+        simulation.fail("answers hold", "message \(stamp.message), published through \(node), \(event)")
+    }
+}
