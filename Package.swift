@@ -155,7 +155,7 @@ let package = Package(
             dependencies: [
                 "AMQP", "AMQPServer", "Gateway", "LogStore", "PeerLink", "Primitives", "QueueClient", "QuorumQueue",
                 "Replication", "Topology", nioEmbedded, logging,
-            ], path: "Tests/CostDriver", exclude: ["baseline"], swiftSettings: settings),
+            ], path: "Tests/CostDriver", exclude: ["baseline", "growth.sh"], swiftSettings: settings),
 
         // It sees what another package would.
         .executableTarget(

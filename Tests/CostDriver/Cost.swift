@@ -26,11 +26,15 @@ import Topology
 
     static func main() {
         let arguments = CommandLine.arguments
-        guard arguments.count == 4, let count = Int(arguments[2]) else {
-            print("usage: cost SCENARIO MESSAGES DIRECTORY")
-            exit(2)
-        }
         do {
+            if arguments.count > 1, let mode = GrowthMode(rawValue: arguments[1]) {
+                return try mode.run(Array(arguments.dropFirst(2)))
+            }
+            guard arguments.count == 4, let count = Int(arguments[2]) else {
+                print("usage: cost SCENARIO MESSAGES DIRECTORY")
+                print("       cost growth-rows | growth-count DIRECTORY ROW... | growth-time DIRECTORY ROW...")
+                exit(2)
+            }
             if let core = PureCore(rawValue: arguments[1]) {
                 try core.run(count)
             } else if let scenario = scenarios[arguments[1]] {

@@ -57,15 +57,8 @@ class CostClient: ConnectionTransport {
     // MARK: Hearing
 
     func write(_ bytes: UnsafeRawBufferPointer) {
-        var offset = bytes.starts(with: ProtocolHeader.octets) ? bytes.count : 0
-        while offset + 8 <= bytes.count {
-            let size = Int(bytes.loadUnaligned(fromByteOffset: offset + 3, as: UInt32.self).bigEndian)
-            guard offset + 8 + size <= bytes.count else { break }
-            // Contents only matter by the method before them.
-            if bytes[offset] == 1 { heard(UnsafeRawBufferPointer(rebasing: bytes[offset + 7..<offset + 7 + size])) }
-            offset += 8 + size
-        }
-        if offset != bytes.count { trouble = "the broker wrote half a frame" }
+        guard !bytes.starts(with: ProtocolHeader.octets) else { return }
+        if !bytes.forEachMethod(heard) { trouble = "the broker wrote half a frame" }
     }
 
     private func heard(_ payload: UnsafeRawBufferPointer) {

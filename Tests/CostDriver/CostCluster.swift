@@ -1,3 +1,4 @@
+import Gateway
 import NIOCore
 import NIOEmbedded
 import Primitives
@@ -10,22 +11,30 @@ struct CostFailure: Error, CustomStringConvertible {
     init(_ description: String) { self.description = description }
 }
 
-/// Three nodes in one thread, in a time of their own: the same input makes the same steps in every run.
+/// Nodes in one thread, on a virtual clock: the same input leads to the same steps in every run.
 final class CostCluster {
     private(set) var now = Instant(nanoseconds: 1_000_000_000_000)
     var wall: WallTime { WallTime(milliseconds: 1_700_000_000_000 + now.nanoseconds / 1_000_000) }
     private var nodes: [CostNode] = []
     private var lastTick = Instant.zero
+    /// Measures the turns, if that is wanted.
+    let meter: TurnMeter?
 
     /// The time that a turn of all nodes takes.
-    private static let turn = Interval.microseconds(200)
-    private static let tick = Interval.milliseconds(20)
+    static let turn = Interval.microseconds(200)
+    static let tick = Interval.milliseconds(20)
     /// Whatever is waited for comes within so many turns.
     private static let patience = 100_000
 
-    init(directory: String) throws {
-        let ids = (1...3).map { NodeID($0) }
-        for id in ids { nodes.append(try CostNode(id, of: ids, directory: directory, cluster: self)) }
+    init(
+        directory: String, size: UInt16 = 3, configuration: BrokerConfiguration = BrokerConfiguration(),
+        meter: TurnMeter? = nil
+    ) throws {
+        self.meter = meter
+        let ids = (1...size).map { NodeID($0) }
+        for id in ids {
+            nodes.append(try CostNode(id, of: ids, directory: directory, configuration: configuration, cluster: self))
+        }
         let members = nodes.map { GroupDescriptor.Member(node: $0.nodeID, store: $0.shard.store) }
         for node in nodes { node.begin(with: members) }
         try run("the nodes to be ready") { nodes.allSatisfy(\.isReady) }
@@ -37,17 +46,28 @@ final class CostCluster {
     func run(_ what: String, until isMet: () throws -> Bool) throws {
         for _ in 0..<CostCluster.patience {
             if try isMet() { return }
-            now = now + CostCluster.turn
-            if now - lastTick >= CostCluster.tick {
-                lastTick = now
-                for node in nodes { node.tick() }
-            }
-            for node in nodes {
-                node.eventLoop.advanceTime(by: .nanoseconds(Int64(CostCluster.turn.nanoseconds)))
-                try node.turn()
-            }
+            try step(after: CostCluster.turn)
         }
         throw CostFailure("waited in vain for \(what)")
+    }
+
+    /// Advances the clock, and gives each node one turn.
+    func step(after time: Interval) throws {
+        now = now + time
+        if now - lastTick >= CostCluster.tick {
+            lastTick = now
+            for node in nodes { node.tick() }
+        }
+        for node in nodes {
+            node.eventLoop.advanceTime(by: .nanoseconds(Int64(time.nanoseconds)))
+            try node.turn()
+        }
+    }
+
+    /// Runs work that a server does on another thread than its event loop.
+    func offLoop<Result>(_ body: () throws -> Result) rethrows -> Result {
+        guard let meter else { return try body() }
+        return try meter.offLoop(body)
     }
 
     /// Who leads a queue, or the first or second node after the leader.

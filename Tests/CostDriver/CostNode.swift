@@ -25,6 +25,9 @@ final class CostNode {
     private var inbox: [(from: NodeID, bytes: Bytes)] = []
     private var links: [NodeID: Link] = [:]
     private var completions: [UInt64: (Result<TopologyOutcome, ProposeFailure>) -> Void] = [:]
+    /// Timers that were set in a measured turn. They start only after it, so that work which the broker spreads over
+    /// several turns is not measured as one.
+    private var newTimers: [(delay: Interval, action: () -> Void)] = []
     private var needsFlush = false
     private var isAnnouncing = false
     /// The node is part of the cluster.
@@ -36,7 +39,9 @@ final class CostNode {
         var outgoing = ByteWriter()
     }
 
-    init(_ id: NodeID, of nodes: [NodeID], directory: String, cluster: CostCluster) throws {
+    init(_ id: NodeID, of nodes: [NodeID], directory: String, configuration: BrokerConfiguration, cluster: CostCluster)
+        throws
+    {
         self.cluster = cluster
         let disk = try FileDisk(path: "\(directory)/node\(id.rawValue)")
         var random = SeededRandom(seed: UInt64(id.rawValue))
@@ -47,7 +52,7 @@ final class CostNode {
             node: id, peers: nodes.filter { $0 != id }, recovered: recovered, configuration: ShardConfiguration(),
             seed: random.next(), now: cluster.now)
         broker = BrokerLoop(
-            node: self, configuration: BrokerConfiguration(),
+            node: self, configuration: configuration,
             logger: Logger(label: "cost", factory: { _ in SwiftLogNoOpLogHandler() }), seed: random.next(),
             now: cluster.now)
     }
@@ -71,12 +76,16 @@ final class CostNode {
     /// Something came by another way; the next turn looks at it.
     func wake() { needsFlush = true }
 
+    /// Whether a turn would have nothing to do.
+    var isIdle: Bool { !needsFlush && inbox.isEmpty && durable.isEmpty && reads.isEmpty && work.isEmpty }
+
     /// Takes what has come and does all that follows from it.
     func turn() throws {
-        guard needsFlush || !inbox.isEmpty || !durable.isEmpty || !reads.isEmpty || !work.isEmpty else { return }
+        defer { for (delay, action) in newTimers.take() { eventLoop.schedule(after: delay, action) } }
+        guard !isIdle else { return }
         try receive()
         for request in reads.take() { try complete(request) }
-        for work in work.take() { shard.snapshotWorked(work.id, work.run(), now: cluster.now) }
+        for work in work.take() { shard.snapshotWorked(work.id, cluster.offLoop { work.run() }, now: cluster.now) }
         if !durable.isEmpty { shard.logCompleted(durable.take(), now: cluster.now) }
         for _ in 0..<4 {
             needsFlush = false
@@ -88,7 +97,7 @@ final class CostNode {
             guard let bytes = links[peer]?.outgoing.take(), !bytes.isEmpty else { continue }
             cluster[peer].deliver(bytes, from: nodeID)
         }
-        try writeLog()
+        try cluster.offLoop { try writeLog() }
         if shard.hasPostponedWork { needsFlush = true }
     }
 
@@ -115,7 +124,7 @@ final class CostNode {
     }
 
     private func perform(_ output: ShardOutput) throws {
-        if !output.records.isEmpty { log.stage(output.records, ticket: output.ticket) }
+        if !output.records.isEmpty { cluster.offLoop { log.stage(output.records, ticket: output.ticket) } }
         if !output.releases.isEmpty { log.release(output.releases) }
         for (peer, payload) in output.payloads {
             guard let link = links[peer] else { continue }
@@ -149,7 +158,7 @@ final class CostNode {
 
     private func complete(_ request: ReadRequest) throws {
         var entries: [Entry] = []
-        for result in reader.read(request.locations) { entries.append(try result.get()) }
+        for result in cluster.offLoop({ reader.read(request.locations) }) { entries.append(try result.get()) }
         shard.readCompleted(request.id, .success(entries), now: cluster.now)
     }
 
@@ -205,9 +214,13 @@ extension CostNode: BrokerNode {
 
     func isUp(_ node: NodeID) -> Bool { shard.isUp(node) }
     func setNeedsFlush() { needsFlush = true }
-    var instant: Instant { cluster.now }
+    /// The clock runs during a measured turn, so that the broker can limit the length of its turns.
+    var instant: Instant { cluster.now + (cluster.meter?.elapsed ?? .zero) }
     var wallTime: WallTime { cluster.wall }
-    func schedule(after delay: Interval, _ action: @escaping () -> Void) { eventLoop.schedule(after: delay, action) }
+
+    func schedule(after delay: Interval, _ action: @escaping () -> Void) {
+        if cluster.meter == nil { eventLoop.schedule(after: delay, action) } else { newTimers.append((delay, action)) }
+    }
 }
 
 extension Array {

@@ -1,0 +1,17 @@
+// The least parsing that lets a client follow what the broker wrote, so that clients add little to a measurement.
+extension UnsafeRawBufferPointer {
+    /// Calls `body` with the payload of each method frame. Returns whether the bytes end with a whole frame.
+    func forEachMethod(_ body: (UnsafeRawBufferPointer) -> Void) -> Bool {
+        var offset = 0
+        while offset + 8 <= count {
+            let size = Int(loadUnaligned(fromByteOffset: offset + 3, as: UInt32.self).bigEndian)
+            guard offset + 8 + size <= count else { break }
+            if self[offset] == 1 { body(UnsafeRawBufferPointer(rebasing: self[offset + 7..<offset + 7 + size])) }
+            offset += 8 + size
+        }
+        return offset == count
+    }
+
+    /// Whether this payload of a method frame is a `basic.deliver`.
+    var isDelivery: Bool { loadUnaligned(as: UInt32.self).bigEndian == 60 << 16 | 60 }
+}
