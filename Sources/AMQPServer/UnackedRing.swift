@@ -4,7 +4,8 @@ import Primitives
 ///
 /// A tag names a delivery source (a slot of the channel's table) and the number that its queue gave the delivery. Tags
 /// are consecutive, so a tag is an index; acknowledged ones stay as gaps until everything before them is acknowledged
-/// too.
+/// too. When most of the ring is gaps, the remaining deliveries move to a list that is searched by tag. Memory is
+/// therefore proportional to the deliveries that the client has not acknowledged, however old they are.
 package struct UnackedRing: Sendable {
     private struct Item: Sendable {
         /// A slot, or one of the values below.
@@ -24,8 +25,20 @@ package struct UnackedRing: Sendable {
     /// Stands for the source of a delivery that was given up: its tag can be acknowledged, and nothing comes of it.
     package static let expired: UInt32 = (UInt32.max >> 1) - 1
 
+    /// The ring is not compacted below this length.
+    private static let leastCompaction = 1_024
+
+    /// The deliveries from the tag `base` on.
     private var items = Ring<Item>()
     private var base: UInt64 = 1
+    /// Deliveries that were moved out of `items`, by ascending tag. All tags are below `base`.
+    private var older = Ring<(tag: UInt64, item: Item)>()
+    /// The length of `items` at which its gaps are counted next.
+    private var nextCompaction = UnackedRing.leastCompaction
+    /// The tags that the open transaction has taken.
+    private var heldTags: [UInt64] = []
+    /// Every tag up to this one is taken, so that a multiple acknowledgement need not look at them again.
+    private var takenThrough: UInt64 = 0
     /// Outstanding deliveries.
     package private(set) var count = 0
 
@@ -34,6 +47,9 @@ package struct UnackedRing: Sendable {
     /// Tag of the next delivery.
     package var next: UInt64 { base + UInt64(items.count) }
 
+    /// How many items take up memory, gaps included.
+    package var storedCount: Int { items.count + older.count }
+
     /// Uses up a tag for a delivery that needs no acknowledgement.
     package mutating func skip() -> UInt64 {
         let tag = next
@@ -41,6 +57,7 @@ package struct UnackedRing: Sendable {
             base += 1
         } else {
             items.append(Item(source: UnackedRing.gap, time: 0, number: 0))
+            if items.count >= nextCompaction { compact() }
         }
         return tag
     }
@@ -50,6 +67,7 @@ package struct UnackedRing: Sendable {
         let tag = next
         items.append(Item(source: source, time: time, number: number))
         count += 1
+        if items.count >= nextCompaction { compact() }
         return tag
     }
 
@@ -61,15 +79,11 @@ package struct UnackedRing: Sendable {
         tag: UInt64, multiple: Bool, isHeld: Bool = false,
         _ emit: (_ source: UInt32, _ numbers: ClosedRange<UInt64>) -> Void
     ) -> Bool {
-        if multiple && tag == 0 {
-            guard !items.isEmpty else { return true }
-            takeRun(0..<items.count, isHeld, emit)
-            return true
-        }
-        guard tag >= base && tag < next else { return false }
-        let index = Int(tag - base)
-        guard !items[index].isTaken else { return false }
-        takeRun((multiple ? 0 : index)..<index + 1, isHeld, emit)
+        let isAll = multiple && tag == 0
+        guard isAll || isOutstanding(tag) else { return false }
+        let end = isAll ? next : tag + 1
+        takeRuns(from: multiple ? takenThrough + 1 : tag, before: end, isHeld, emit)
+        if multiple { takenThrough = end - 1 }
         return true
     }
 
@@ -80,15 +94,18 @@ package struct UnackedRing: Sendable {
 
     /// Makes everything that was taken with `isHeld` outstanding again.
     package mutating func giveHeldBack() {
-        for index in 0..<items.count where items[index].isTaken && items[index].source != UnackedRing.gap {
-            items[index].source &= ~UnackedRing.held
-            if items[index].source != UnackedRing.expired { count += 1 }
+        for tag in heldTags {
+            self[held: tag] &= ~UnackedRing.held
+            if self[held: tag] != UnackedRing.expired { count += 1 }
+            takenThrough = min(takenThrough, tag - 1)
         }
+        heldTags = []
     }
 
     /// What was taken with `isHeld` does not come back.
     package mutating func dropHeld() {
-        for index in 0..<items.count where items[index].isTaken { items[index].source = UnackedRing.gap }
+        for tag in heldTags { self[held: tag] = UnackedRing.gap }
+        heldTags.removeAll(keepingCapacity: heldTags.capacity <= UnackedRing.leastCompaction)
         dropGaps()
     }
 
@@ -100,47 +117,131 @@ package struct UnackedRing: Sendable {
         now: UInt32, least: UInt32, _ isOverdue: (_ source: UInt32, _ age: UInt32) -> Bool,
         _ emit: (_ source: UInt32, _ number: UInt64) -> Void
     ) {
-        for index in 0..<items.count {
-            let item = items[index]
+        for place in 0..<storedCount {
+            let index = place - older.count
+            let item = index < 0 ? older[place].item : items[index]
             // Gaps have no time.
             if item.isTaken || item.source == UnackedRing.expired { continue }
             let age = now &- item.time
             guard age >= least else { return }
             guard isOverdue(item.source, age) else { continue }
-            items[index].source = UnackedRing.expired
+            if index < 0 {
+                older[place].item.source = UnackedRing.expired
+            } else {
+                items[index].source = UnackedRing.expired
+            }
             count -= 1
             emit(item.source, item.number)
         }
     }
+}
 
-    private mutating func takeRun(
-        _ range: Range<Int>, _ isHeld: Bool, _ emit: (_ source: UInt32, _ numbers: ClosedRange<UInt64>) -> Void
-    ) {
+extension UnackedRing {
+    /// Collects consecutive numbers of one source.
+    private struct OpenRun {
         var source = UnackedRing.gap
         var first: UInt64 = 0
         var last: UInt64 = 0
-        for index in range {
-            let item = items[index]
-            guard !item.isTaken else { continue }
-            items[index].source = isHeld ? item.source | UnackedRing.held : UnackedRing.gap
-            if item.source != UnackedRing.expired { count -= 1 }
-            if item.source == source && item.number == last + 1 {
-                last = item.number
-            } else {
-                if source != UnackedRing.gap { emit(source, first...last) }
-                source = item.source
-                first = item.number
-                last = item.number
+
+        @inline(__always)
+        mutating func add(_ item: Item, _ emit: (UInt32, ClosedRange<UInt64>) -> Void) {
+            if item.source != source || item.number != last + 1 {
+                finish(emit)
+                (source, first) = (item.source, item.number)
+            }
+            last = item.number
+        }
+
+        @inline(__always)
+        func finish(_ emit: (UInt32, ClosedRange<UInt64>) -> Void) {
+            if source != UnackedRing.gap { emit(source, first...last) }
+        }
+    }
+
+    @inline(__always)
+    private func isOutstanding(_ tag: UInt64) -> Bool {
+        if tag >= base { return tag < next && !items[Int(tag - base)].isTaken }
+        let place = olderPlace(of: tag)
+        return place < older.count && older[place].tag == tag && !older[place].item.isTaken
+    }
+
+    /// The place of the first item in `older` whose tag is not below `tag`.
+    private func olderPlace(of tag: UInt64) -> Int {
+        var low = 0
+        var high = older.count
+        while low < high {
+            let middle = (low + high) / 2
+            if older[middle].tag < tag { low = middle + 1 } else { high = middle }
+        }
+        return low
+    }
+
+    /// The source field of a tag in `heldTags`.
+    private subscript(held tag: UInt64) -> UInt32 {
+        get { tag >= base ? items[Int(tag - base)].source : older[olderPlace(of: tag)].item.source }
+        set {
+            guard tag < base else { return items[Int(tag - base)].source = newValue }
+            let place = olderPlace(of: tag)
+            precondition(older[place].tag == tag, "a held delivery is never dropped")
+            older[place].item.source = newValue
+        }
+    }
+
+    private mutating func takeRuns(
+        from first: UInt64, before end: UInt64, _ isHeld: Bool, _ emit: (UInt32, ClosedRange<UInt64>) -> Void
+    ) {
+        var run = OpenRun()
+        if first < base && !older.isEmpty {
+            for place in olderPlace(of: first)..<olderPlace(of: end) where !older[place].item.isTaken {
+                let (tag, item) = older[place]
+                let source = noteTaken(item, tag: tag, isHeld)
+                older[place].item.source = source
+                run.add(item, emit)
             }
         }
-        if source != UnackedRing.gap { emit(source, first...last) }
+        for index in Int(max(first, base) - base)..<Int(max(end, base) - base) {
+            let item = items[index]
+            guard !item.isTaken else { continue }
+            let source = noteTaken(item, tag: base &+ UInt64(truncatingIfNeeded: index), isHeld)
+            items[index].source = source
+            run.add(item, emit)
+        }
+        run.finish(emit)
         dropGaps()
     }
 
+    /// Counts an item as taken, and returns the new value of its source field.
+    @inline(__always)
+    private mutating func noteTaken(_ item: Item, tag: UInt64, _ isHeld: Bool) -> UInt32 {
+        if item.source != UnackedRing.expired { count -= 1 }
+        guard isHeld else { return UnackedRing.gap }
+        heldTags.append(tag)
+        return item.source | UnackedRing.held
+    }
+
     private mutating func dropGaps() {
+        while older.first?.item.source == UnackedRing.gap { older.popFirst() }
         while let item = items.first, item.source == UnackedRing.gap {
             items.popFirst()
             base += 1
         }
+    }
+
+    /// Empties `items` into `older` if most of them are gaps. The next check comes after at least as many deliveries
+    /// as are stored, so the cost per delivery is constant.
+    @inline(never)
+    private mutating func compact() {
+        let gaps = (0..<items.count).count { items[$0].source == UnackedRing.gap }
+        if 2 * gaps > items.count {
+            var kept = Ring<(tag: UInt64, item: Item)>()
+            for place in 0..<older.count where older[place].item.source != UnackedRing.gap { kept.append(older[place]) }
+            for index in 0..<items.count where items[index].source != UnackedRing.gap {
+                kept.append((base + UInt64(index), items[index]))
+            }
+            older = kept
+            base = next
+            items.removeAll()
+        }
+        nextCompaction = max(UnackedRing.leastCompaction, 2 * storedCount)
     }
 }
