@@ -101,7 +101,7 @@ extension QueueMachine {
 
     private func encodeReady(into writer: inout ByteWriter) {
         var index: UInt64 = 0
-        writer.writeVarint(UInt64(ready.returned.runCount))
+        writer.writeVarint(UInt64(ready.returned.countRuns()))
         ready.returned.forEach { $0.encode(behind: &index, into: &writer) }
         var levels: UInt64 = 0
         ready.forEachLevel { _, _ in levels += 1 }
@@ -166,7 +166,7 @@ extension QueueMachine {
     /// Costs time in proportion to sessions and consumers.
     public var approximateSnapshotSize: Int {
         var size = 48 + nodes.count * 6 + gateways.count * 11 + publishers.records.count * 16
-        size += (ready.returned.runCount + delayed.runCount + deadLetters.runCount) * 9
+        size += (ready.returned.storedRunCount + delayed.runCount + deadLetters.runCount) * 9
         ready.forEachLevel { size += 3 + $1.storedRunCount * 6 + $1.states.runCount * 6 }
         for session in sessions {
             size += 18 + session.outcomes.count * 4

@@ -121,8 +121,10 @@ struct ReadySet: Sendable {
 
     /// Puts back the returned messages of a snapshot, in order.
     mutating func restore(returned runs: [MessageRun]) {
-        for run in runs { note(run.state, Int(run.count)) }
-        returned.restore(runs)
+        for run in runs {
+            note(run.state, Int(run.count))
+            returned.insert(run)
+        }
     }
 
     /// Puts back a priority's messages of a snapshot, behind those of higher ones.

@@ -1,0 +1,112 @@
+/// A B+ tree of message runs in delivery order. A run is inserted anywhere in logarithmic time, and removed only from
+/// the front.
+///
+/// Every node is stored in reverse, with the front of the queue last, so that removing it moves nothing.
+struct RunTree: Sendable {
+    /// In a leaf, the runs. In an inner node, `runs[i]` is the first run that `children[i]` had when it was split off;
+    /// the last child, which holds the front, needs no such bound.
+    private var runs: [MessageRun] = []
+    /// Empty in a leaf. No child is empty.
+    private var children: [RunTree] = []
+
+    /// A node is split when it has more runs than this.
+    private static let nodeLimit = 64
+
+    init() {}
+
+    private init(runs: [MessageRun], children: [RunTree] = []) {
+        self.runs = runs
+        self.children = children
+    }
+
+    private var isEmpty: Bool { runs.isEmpty && children.isEmpty }
+
+    /// The run that is delivered first.
+    var first: MessageRun? { children.isEmpty ? runs.last : children[children.count - 1].first }
+
+    /// Inserts a run that overlaps no other, and joins it with adjacent runs in the same leaf.
+    /// - Returns: by how much the number of stored runs changed.
+    mutating func insert(_ run: MessageRun) -> Int {
+        let change = insertBelow(run)
+        if runs.count > RunTree.nodeLimit {
+            let (bound, later) = split()
+            self = RunTree(runs: [bound], children: [later, self])
+        }
+        return change
+    }
+
+    private mutating func insertBelow(_ run: MessageRun) -> Int {
+        var low = 0
+        var high = runs.count
+        while low < high {
+            let middle = (low + high) / 2
+            if run.precedes(runs[middle]) { low = middle + 1 } else { high = middle }
+        }
+        guard !children.isEmpty else { return insertInLeaf(run, at: low) }
+        let change = children[low].insertBelow(run)
+        if children[low].runs.count > RunTree.nodeLimit {
+            let (bound, later) = children[low].split()
+            runs.insert(bound, at: low)
+            children.insert(later, at: low)
+        }
+        return change
+    }
+
+    /// `runs[place]` may end where `run` begins, and `runs[place - 1]` may begin where it ends.
+    private mutating func insertInLeaf(_ run: MessageRun, at place: Int) -> Int {
+        if place < runs.count && runs[place].isContinued(by: run) {
+            runs[place].count += run.count
+            guard place > 0 && runs[place].isContinued(by: runs[place - 1]) else { return 0 }
+            runs[place].count += runs[place - 1].count
+            runs.remove(at: place - 1)
+            return -1
+        }
+        if place > 0 && run.isContinued(by: runs[place - 1]) {
+            runs[place - 1].first = run.first
+            runs[place - 1].count += run.count
+            return 0
+        }
+        runs.insert(run, at: place)
+        return 1
+    }
+
+    /// Moves the half that is delivered later into a new node, and returns that node with its lower bound.
+    private mutating func split() -> (bound: MessageRun, later: RunTree) {
+        let half = runs.count / 2
+        let bound = runs[half - 1]
+        let later =
+            children.isEmpty
+            ? RunTree(runs: Array(runs[..<half]))
+            : RunTree(runs: Array(runs[..<(half - 1)]), children: Array(children[..<half]))
+        runs = Array(runs[half...])
+        if !children.isEmpty { children = Array(children[half...]) }
+        return (bound, later)
+    }
+
+    /// Removes the run that is delivered first.
+    mutating func popFirst() -> MessageRun? {
+        let run = popFirstBelow()
+        while children.count == 1 { self = children[0] }
+        return run
+    }
+
+    private mutating func popFirstBelow() -> MessageRun? {
+        guard !children.isEmpty else { return runs.popLast() }
+        let front = children.count - 1
+        let run = children[front].popFirstBelow()
+        if children[front].isEmpty {
+            children.removeLast()
+            _ = runs.popLast()
+        }
+        return run
+    }
+
+    /// Visits the runs in delivery order.
+    func forEach(_ visit: (MessageRun) -> Void) {
+        if children.isEmpty {
+            for run in runs.reversed() { visit(run) }
+        } else {
+            for child in children.reversed() { child.forEach(visit) }
+        }
+    }
+}
