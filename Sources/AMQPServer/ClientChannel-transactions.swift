@@ -11,10 +11,12 @@ final class Transaction {
     fileprivate var commit: UInt64?
     /// A queue refused a message of that commit.
     fileprivate var isPartial = false
+    /// The sessions at which that commit settles deliveries, each once.
+    fileprivate var settling: [QueueSession] = []
 }
 
 /// The `tx` class. Publishes are routed at once and, like acknowledgements, take effect with the commit, which is
-/// answered when all queues have stored their messages.
+/// answered when all queues have stored both.
 extension ClientChannel {
     func txSelect() throws(AMQPError) {
         guard publisher.mode != .confirming else {
@@ -43,6 +45,8 @@ extension ClientChannel {
         let transaction = try openTransaction(TxCommit.id)
         let token = begin(TxCommit.id)
         let sessions = transaction.settlements.compactMap { source(at: $0.run.slot)?.session }
+        var seen: Set<ObjectIdentifier> = []
+        transaction.settling = sessions.filter { seen.insert(ObjectIdentifier($0)).inserted }
         publisher.commit(settlements: sessions) { [self] in
             settle(transaction)
         } done: { [self] in
@@ -58,21 +62,30 @@ extension ClientChannel {
         transaction.settlements.removeAll()
     }
 
-    /// Answers the commit under way once all queues have answered.
+    /// Goes on with the commit under way once all queues have answered its publishes: its settlements are sent, and
+    /// the client gets the answer when they are stored too.
     func continueCommit(_ transaction: Transaction) {
         guard let token = transaction.commit else { return }
         publisher.takeConfirms { if !$0.isAck { transaction.isPartial = true } }
         guard publisher.unconfirmed == 0 else { return }
-        let isPartial = transaction.isPartial
+        let (isPartial, sessions) = (transaction.isPartial, transaction.settling)
         transaction.commit = nil
         transaction.isPartial = false
-        // What is not settled goes back to its queues with the channel.
-        if !isPartial { settle(transaction) }
-        finish(token) { () throws(AMQPError) in
-            guard !isPartial else {
+        transaction.settling = []
+        guard !isPartial else {
+            // The unsettled deliveries go back to their queues when the channel closes.
+            return finish(token) { () throws(AMQPError) in
                 throw AMQPError(.preconditionFailed, "partial tx completion", method: TxCommit.id)
             }
-            self.send(.txCommitOk(TxCommitOk()))
         }
+        settle(transaction)
+        // One more than the sessions, so that the answer also comes when there are none.
+        var awaited = sessions.count + 1
+        let stored = { [self] in
+            awaited -= 1
+            if awaited == 0 { finish(token) { () throws(AMQPError) in self.send(.txCommitOk(TxCommitOk())) } }
+        }
+        for session in sessions { session.whenCommitted(stored) }
+        stored()
     }
 }

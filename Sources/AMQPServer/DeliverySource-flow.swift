@@ -3,35 +3,58 @@ import Primitives
 import QuorumQueue
 import Topology
 
-// A client that does not read. What is written to its socket stays in this node's memory: from a limit on the rest
-// waits in its queue, and goes to others who can take it.
+// Output for a client that does not read stays in this node's memory. Once the connection is backed up, the queue's
+// leader is asked to pause the consumer's deliveries, and its prefetch is lowered so that new messages go to others.
+//
+// While the cluster has nodes that cannot pause, the deliveries that still arrive are given back instead.
 extension DeliverySource {
-    /// How much the queue sends.
+    /// How many messages the queue assigns to the consumer.
     enum Flow {
-        /// As much as the prefetch says.
+        /// As many as the prefetch allows.
         case full
-        /// The queue was asked to send one message at a time, and has not heard so: what still comes goes back.
+        /// The queue was asked for one message at a time and has not answered yet. What still arrives is given back.
         case narrowing
         /// One message at a time.
         case narrow
     }
 
-    /// Whether a delivery has to wait in its queue, and was given back.
+    /// Pauses the deliveries of a consumer whose connection is backed up.
+    func pause() {
+        guard !isPaused, flow == .full, state == .active, outstandingLimit != 1, let session, session.canPause else {
+            return
+        }
+        isPaused = true
+        session.setPaused(consumer, true)
+        channel.connection.narrowed.append(self)
+        // A queue with a length limit would drop or refuse the messages that it can no longer assign.
+        guard queueArguments.map({ !DeliverySource.isLimited($0) }) ?? false else { return }
+        flow = .narrow
+        session.setPrefetch(consumer, window) {}
+    }
+
+    /// Gives a delivery back if the connection is backed up and the cluster cannot pause deliveries.
+    /// - Returns: whether it did.
     func isTooMuch(_ number: UInt64) -> Bool {
-        if flow == .full && channel.connection.isBackedUp && outstandingLimit != 1 && mayGiveBack { narrow() }
+        if flow == .full && session?.canPause == false && outstandingLimit != 1 && mayGiveBack { narrow() }
         guard flow == .narrowing else { return false }
         giveBack(number...number, .unused)
         return true
     }
 
-    /// Whether what comes back finds its place again: a queue that is over its length would drop it, one that delays
-    /// what is returned would change the order.
+    private var queueArguments: TopologyArguments? {
+        channel.topology.queue(queue, vhost: channel.vhost).map { channel.topology.effectiveArguments(of: $0) }
+    }
+
+    private static func isLimited(_ arguments: TopologyArguments) -> Bool {
+        arguments["max-length"] != nil || arguments["max-length-bytes"] != nil
+    }
+
+    /// Whether a returned message gets its old place. A queue that is over its length would drop it, and one that
+    /// delays returned messages would change their order.
     private var mayGiveBack: Bool {
-        guard let record = channel.topology.queue(queue, vhost: channel.vhost) else { return false }
-        let arguments = channel.topology.effectiveArguments(of: record)
-        let isLimited = arguments["max-length"] != nil || arguments["max-length-bytes"] != nil
+        guard let arguments = queueArguments else { return false }
         let delays = arguments["delayed-retry-type"]
-        return !isLimited && delays != .string("all") && delays != .string("returned")
+        return !DeliverySource.isLimited(arguments) && delays != .string("all") && delays != .string("returned")
     }
 
     private func narrow() {
@@ -42,9 +65,13 @@ extension DeliverySource {
         }
     }
 
-    /// The client reads again.
+    /// Restores the full flow, because the client reads again.
     func widen() {
-        guard flow == .narrow, state == .active else { return }
+        guard state == .active else { return }
+        precondition(isPaused || flow == .narrow, "only a consumer that was held back waits for its connection")
+        if isPaused { session?.setPaused(consumer, false) }
+        isPaused = false
+        guard flow == .narrow else { return }
         flow = .full
         session?.setPrefetch(consumer, window) {}
     }

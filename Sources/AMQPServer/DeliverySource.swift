@@ -43,6 +43,8 @@ final class DeliverySource: QueueConsumer {
     var consumer: UInt32 = 0
     var state: State
     var flow = Flow.full
+    /// Whether the queue's leader was asked to hold its deliveries back.
+    var isPaused = false
     /// What the client cannot read.
     var left = LeftDeliveries()
     /// Messages that the queue may send before it hears of them; 0 leaves it to the queue.
@@ -97,6 +99,7 @@ final class DeliverySource: QueueConsumer {
                 start = end
             }
         }
+        if channel.connection.isBackedUp { pause() }
     }
 
     private func deliver(number: UInt64, _ history: MessageHistory, _ message: UnsafeRawBufferPointer) {

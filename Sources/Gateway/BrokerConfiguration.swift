@@ -51,6 +51,8 @@ package struct BrokerConfiguration: Sendable {
     package var outputHighWater = 1 << 20
     /// Bytes written to a socket that did not keep up, from which on deliveries to it wait in their queues.
     package var backlogLimit = 16 << 20
+    /// The most dead letters that one queue has under way.
+    package var deadLetterWindow: UInt32 = 512
     /// Deliveries to a consumer without acknowledgements that are not yet written to its socket.
     package var autoAckWindow: UInt32 = 2_000
     /// Connections accepted at most, on all event loops of the node.

@@ -10,24 +10,29 @@ import Topology
 /// each when all queues that it was routed to have it. So none is lost; after a failover some may come twice. What only
 /// some of its queues took is published to the others again.
 final class DeadLetterPublisher {
-    /// A dead letter under way. Its number alone does not name it: a session that takes the place of a lost one begins
-    /// again at 1.
-    private struct Letter {
-        var group: GroupID
-        var session: SessionID
-        var number: UInt64
-    }
-
-    /// Letters that found no taker are tried again after this.
+    /// Letters that found no taker are looked at this often.
     private static let retry = Interval.seconds(1)
+    /// So many letters are routed before the event loop gets a break of `routingBreak`.
+    private static let routingTurn = 1_024
+    private static let routingBreak = Interval.milliseconds(1)
+    /// The bytes of letters from all queues at which every source that holds some is paused.
+    private static let byteLimit = 32 << 20
     /// Circles, and letters that cannot be read, are told of at most so often.
     private static let circleInterval = Interval.seconds(10)
     /// A queue that calls this long after its last letter has given the consumer up.
     private static let patience = Interval.milliseconds(500)
 
-    private unowned let broker: BrokerLoop
+    unowned let broker: BrokerLoop
+    let targets = PublishTargets()
     private var sources: [GroupID: DeadLetterSource] = [:]
-    private let targets = PublishTargets()
+    private var outboxes: [GroupID: DeadLetterOutbox] = [:]
+    /// The size of the letters of all sources.
+    private var bytes = 0
+    /// The sources with letters to route, in turn.
+    private var busy = Ring<DeadLetterSource>()
+    /// Letters that may be routed before the next break; 0 during a break.
+    private var allowance = DeadLetterPublisher.routingTurn
+    private var isRouting = false
     private var lastRetry = Instant.zero
     private var nextCircle = Instant.zero
     private var nextUnreadable = Instant.zero
@@ -44,40 +49,70 @@ final class DeadLetterPublisher {
         let handle = broker.handle(for: group)
         let source = handle.open { DeadLetterSource(handle: handle, session: $0, now: broker.now) }
         let options = ConsumerOptions(
-            prefetch: DeadLetterSource.prefetch.lowerBound, tag: "dead letters", takesDeadLetters: true)
+            prefetch: DeadLetterSource.leastPrefetch, tag: "dead letters", takesDeadLetters: true)
         handle.client.attach(source.session, consumer: DeadLetterSource.consumer, options: options)
         sources[group] = source
     }
 
     /// A queue's letters have come.
     func take(_ bodies: MessageBodies, from first: UInt64, _ history: MessageHistory, of source: DeadLetterSource) {
-        let group = source.handle.group
+        guard isCurrent(source) else { return }
         source.lastUse = broker.now
         source.adaptPrefetch(to: bodies.map(\.count).max() ?? 0)
-        var number = first
-        for body in bodies where sources[group] === source {
-            source.letters[number] = UnsettledLetter(message: body, history: history)
-            let letter = Letter(group: group, session: source.session, number: number)
-            publish(letter, of: source)
+        for (offset, body) in bodies.enumerated() { source.add(body, number: first + UInt64(offset), history) }
+        bytes += bodies.bytes.count
+        regulate(source)
+        enlist(source)
+    }
+
+    private func isCurrent(_ source: DeadLetterSource) -> Bool { sources[source.handle.group] === source }
+
+    private func regulate(_ source: DeadLetterSource) {
+        source.regulate(isNodeFull: bytes >= DeadLetterPublisher.byteLimit)
+    }
+
+    // MARK: Routing
+
+    /// Routes the letters that a source has lined up, now or after a break.
+    private func enlist(_ source: DeadLetterSource) {
+        guard !source.isListed, !source.unrouted.isEmpty || !source.sure.isEmpty else { return }
+        source.isListed = true
+        busy.append(source)
+        routeSome()
+    }
+
+    private func routeSome() {
+        guard !isRouting, allowance > 0 else { return }
+        isRouting = true
+        while allowance > 0, let source = busy.first {
+            let isSure = !source.sure.isEmpty
+            guard let number = isSure ? source.sure.popFirst() : source.unrouted.popFirst() else {
+                source.isListed = false
+                busy.popFirst()
+                continue
+            }
+            allowance -= 1
+            let letter = DeadLetterID(source: source, number: number)
+            publish(letter, isSure: isSure)
             answered(letter)
-            number += 1
+        }
+        isRouting = false
+        guard allowance == 0 else { return }
+        if let source = busy.popFirst() { busy.append(source) }
+        broker.node.schedule(after: DeadLetterPublisher.routingBreak) { [weak self] in
+            self?.allowance = DeadLetterPublisher.routingTurn
+            self?.routeSome()
         }
     }
-
-    private func source(_ id: SessionID, at group: GroupID) -> DeadLetterSource? {
-        guard let source = sources[group], source.session == id else { return nil }
-        return source
-    }
-
-    // MARK: Letters
 
     /// Publishes a letter to those of its queues that do not have it.
     ///
     /// - Parameter isSure: the metadata here are as new as the letter.
-    private func publish(_ id: Letter, of source: DeadLetterSource, isSure: Bool = false) {
-        guard let known = source.letters[id.number], let reason = known.history.death else { return }
+    private func publish(_ id: DeadLetterID, isSure: Bool) {
+        let source = id.source
+        guard let known = id.unsettled, let reason = known.history.death else { return }
         // The metadata may be behind the queue.
-        guard let record = broker.node.topology.queue(group: id.group) else { return noteIncomplete(id) }
+        guard let record = broker.node.topology.queue(group: source.handle.group) else { return noteIncomplete(id) }
         let arguments = broker.node.topology.effectiveArguments(of: record)
         // Letters that are not to be published any more stay where they are.
         guard case .string(let exchange)? = arguments["dead-letter-exchange"] else { return end(source) }
@@ -121,24 +156,30 @@ final class DeadLetterPublisher {
                 note(.deadLettered, of: trace, at: record)
                 if way.queues.isEmpty { note(.unrouted, of: trace, at: record) }
             }
-            if !way.histories.isEmpty { source.letters[id.number]?.memory = LetterMemory(head, in: way.histories) }
+            source.letters[id.number]?.routed = RoutedLetter(
+                head: head.withUnsafeBytes { Bytes(copying: $0) }, addressEnd: head.addressEnd,
+                bodyLength: envelope.body.count, priority: letter.properties.priority, histories: way.histories)
             for queue in way.queues where !known.takers.contains(queue) {
-                let taken = { [self] (isStored: Bool) in isStored ? answered(id, by: queue) : notTaken(id) }
-                let isAwaited = !broker.planted(.buriesEarly)
-                let isSent = targets.target(queue, broker).publish(
-                    head, envelope.body, priority: letter.properties.priority, trace: trace, isAwaited ? taken : nil)
-                if !isSent {
-                    noteIncomplete(id)
-                } else if isAwaited {
-                    source.letters[id.number]?.open += 1
+                if broker.planted(.buriesEarly) {
+                    targets.target(queue, broker).publish(head, envelope.body)
+                    continue
                 }
+                source.letters[id.number]?.open += 1
+                outbox(for: queue).add(id, trace: trace)
             }
         }
     }
 
+    private func outbox(for queue: GroupID) -> DeadLetterOutbox {
+        if let known = outboxes[queue] { return known }
+        let outbox = DeadLetterOutbox(queue, publisher: self)
+        outboxes[queue] = outbox
+        return outbox
+    }
+
     /// There may be a way that this node has not heard of yet.
-    private func publishWhenSure(_ letter: Letter) {
-        guard let source = source(letter.session, at: letter.group) else { return }
+    private func publishWhenSure(_ letter: DeadLetterID) {
+        let source = letter.source
         source.letters[letter.number]?.open += 1
         source.unsure.append(letter.number)
         if source.unsure.count == 1 { makeSure(of: source) }
@@ -146,17 +187,19 @@ final class DeadLetterPublisher {
 
     /// One question at a time, for the letters that came before it: the answers to several may overtake each other.
     private func makeSure(of source: DeadLetterSource) {
-        let (group, session, asked) = (source.handle.group, source.session, source.unsure)
-        broker.confirmMetadata { [self] isCurrent in
-            guard let source = self.source(session, at: group) else { return }
-            if !isCurrent { source.isWayUnknown = true }
-            for number in asked where sources[group] === source {
-                let letter = Letter(group: group, session: session, number: number)
-                if isCurrent { publish(letter, of: source, isSure: true) } else { noteIncomplete(letter) }
-                answered(letter)
+        let asked = source.unsure
+        broker.confirmMetadata { [self] isKnown in
+            guard isCurrent(source) else { return }
+            for number in asked {
+                if isKnown {
+                    source.sure.append(number)
+                } else {
+                    routeAgain(DeadLetterID(source: source, number: number))
+                }
             }
             source.unsure.removeFirst(asked.count)
             if !source.unsure.isEmpty { makeSure(of: source) }
+            enlist(source)
         }
     }
 
@@ -191,7 +234,7 @@ final class DeadLetterPublisher {
     }
 
     /// A newer release may have stored it, and its nodes can read it.
-    private func keepUnreadable(_ letter: Letter, in queue: QueueRecord) {
+    private func keepUnreadable(_ letter: DeadLetterID, in queue: QueueRecord) {
         noteIncomplete(letter)
         guard broker.now >= nextUnreadable else { return }
         nextUnreadable = broker.now + DeadLetterPublisher.circleInterval
@@ -214,70 +257,83 @@ final class DeadLetterPublisher {
                 trace: trace, at: broker.node.instant, step: step, vhost: queue.vhost, queue: queue.name))
     }
 
-    /// One queue has the letter, or its routing is over: with the last answer it is settled, or tried again.
-    private func answered(_ letter: Letter, by queue: GroupID? = nil) {
-        guard let source = source(letter.session, at: letter.group), var known = source.letters[letter.number] else {
-            return
-        }
+    // MARK: Answers
+
+    /// One queue has the letter, or its routing is over. With the last answer it is settled or put aside.
+    func answered(_ letter: DeadLetterID, by queue: GroupID? = nil) {
+        let source = letter.source
+        guard var known = letter.unsettled else { return }
+        precondition(known.open > 0, "a letter gets one answer from each of its queues")
         known.open -= 1
         if let queue { known.takers.append(queue) }
         source.letters[letter.number] = known
         guard known.open == 0 else { return }
-        guard !known.isIncomplete else {
-            if known.takers.isEmpty {
-                source.keep(letter.number, topology: broker.node.topology.generation)
-            } else {
-                source.unfinished.append(letter.number)
-            }
-            return
+        if let generation = known.incompleteIn {
+            return source.keep(letter.number, hasTakers: !known.takers.isEmpty, topology: generation)
         }
         if !known.takers.isEmpty {
             broker.statistics.endedTraffic.buried += 1
         } else if !known.hasCircled {
             broker.statistics.endedTraffic.dropped += 1
         }
-        known.memory?.store(known.message, broker.notices)
+        known.routed?.storeInHistories(known.message, broker.notices)
         source.settled(letter.number)
+        bytes -= known.message.count
+        regulate(source)
         source.handle.client.settle(
             source.session, consumer: DeadLetterSource.consumer, letter.number...letter.number)
         source.handle.markDirty()
     }
 
-    /// A queue that a letter was published to does not have it.
-    private func notTaken(_ letter: Letter) {
+    /// A queue cannot take the letter unless the topology changes.
+    func notTaken(_ letter: DeadLetterID) {
         noteIncomplete(letter)
         answered(letter)
     }
 
-    private func noteIncomplete(_ letter: Letter) {
-        source(letter.session, at: letter.group)?.letters[letter.number]?.isIncomplete = true
+    /// The letter's route is out of date or unknown. It is routed again within a second.
+    func routeAgain(_ letter: DeadLetterID) {
+        letter.source.letters[letter.number]?.incompleteIn = 0
+        answered(letter)
+    }
+
+    private func noteIncomplete(_ letter: DeadLetterID) {
+        let generation = letter.unsettled?.incompleteIn ?? broker.node.topology.generation
+        letter.source.letters[letter.number]?.incompleteIn = generation
     }
 
     // MARK: Time
 
-    /// Tries again what not all queues took, and ends what is not used. The letters stay here meanwhile: given back to
-    /// their queue, they would come again behind later ones that are on their way.
+    /// Offers letters to full queues, tries again those that may have a new route, and ends what is not used. The
+    /// letters stay here meanwhile, because if they were given back they would come again behind later ones.
     func tick(now: Instant) {
-        guard now - lastRetry >= DeadLetterPublisher.retry, !sources.isEmpty || !targets.isEmpty else { return }
-        lastRetry = now
-        for source in sources.values.sorted(by: { $0.handle.group < $1.handle.group }) {
-            let group = source.handle.group
-            for number in source.takeRetries() where sources[group] === source {
-                source.letters[number]?.open = 1
-                source.letters[number]?.isIncomplete = false
-                let letter = Letter(group: group, session: source.session, number: number)
-                publish(letter, of: source)
-                answered(letter)
-            }
-            let isIdle = source.letters.isEmpty && now - source.lastUse >= PublishTargets.idleLimit
-            if isIdle { end(source) }
+        guard !sources.isEmpty || !outboxes.isEmpty || !targets.isEmpty else { return }
+        let ordered = outboxes.sorted { $0.key < $1.key }.map(\.value)
+        if now - lastRetry >= DeadLetterPublisher.retry {
+            lastRetry = now
+            for outbox in ordered { outbox.recallIfOutdated() }
+            outboxes = outboxes.filter { !$0.value.isIdle(now) }
+            retry(now: now)
+            targets.endIdle(now: now)
         }
-        targets.endIdle(now: now)
+        for outbox in ordered { outbox.send() }
+    }
+
+    private func retry(now: Instant) {
+        for source in sources.values.sorted(by: { $0.handle.group < $1.handle.group }) where isCurrent(source) {
+            regulate(source)
+            source.retry(topology: broker.node.topology.generation)
+            enlist(source)
+            if source.letters.isEmpty && now - source.lastUse >= PublishTargets.idleLimit { end(source) }
+        }
     }
 
     /// Takes no more letters of the queue; those that are not settled stay there.
     func end(_ source: DeadLetterSource) {
-        if sources[source.handle.group] === source { sources[source.handle.group] = nil }
+        if isCurrent(source) { sources[source.handle.group] = nil }
+        bytes -= source.bytes
+        precondition(bytes >= 0 && (bytes == 0 || !sources.isEmpty), "the bytes are those of the sources")
+        source.removeAll()
         source.handle.close(source.session)
     }
 }

@@ -42,6 +42,9 @@ struct Attachment: Sendable {
     var isPostponed = false
     /// How many deliveries of a session stand in `waiting`. Looked up only, never iterated.
     var waitingSessions: [UInt64: Int] = [:]
+    /// The consumers that the gateway has paused, each with the deliveries that were held back, in order. These are
+    /// older than the consumer's deliveries in `waiting`, and do not delay the progress of their session.
+    var paused: [ConsumerID: [Delivery]] = [:]
 
     init(_ request: ResumeRequest) {
         id = request.gateway
@@ -71,6 +74,28 @@ struct Attachment: Sendable {
         waiting.removeAll()
         isPostponed = false
         waitingSessions = [:]
+        paused = [:]
+    }
+
+    /// Pauses a consumer, continues it, or forgets it.
+    mutating func apply(_ change: FlowChange) {
+        let consumer = ConsumerID(session: sessionID(change.session), number: change.consumer)
+        switch change.state {
+        case .paused:
+            if paused[consumer] == nil { paused[consumer] = [] }
+        case .flowing:
+            guard let held = paused.removeValue(forKey: consumer), !held.isEmpty else { return }
+            for delivery in held.reversed() { waiting.prepend(delivery) }
+            waitingSessions[change.session, default: 0] += held.count
+        case .ended: paused[consumer] = nil
+        }
+    }
+
+    /// Holds a delivery back if its consumer is paused.
+    /// - Returns: whether it did.
+    @inline(__always)
+    mutating func holdIfPaused(_ delivery: Delivery) -> Bool {
+        !paused.isEmpty && paused[delivery.consumer]?.append(delivery) != nil
     }
 
     /// Answers the resume from the machine's state: per session what is applied, the outcomes that the gateway may not

@@ -6,6 +6,7 @@ extension ClientMessage {
         case commands = 1
         case resume = 2
         case status = 3
+        case flow = 4
     }
 
     /// Writes a tag (u8), the gateway (u16 node, u16 shard) and the message's fields: counters as varints, byte strings
@@ -30,6 +31,9 @@ extension ClientMessage {
         case .status(_, let requestID):
             begin(.status, into: &writer)
             writer.writeVarint(requestID)
+        case .flow(let message):
+            begin(.flow, into: &writer)
+            message.encode(into: &writer)
         }
     }
 
@@ -58,6 +62,8 @@ extension ClientMessage {
                 message = .resume(try ResumeRequest(gateway, decoding: &reader))
             case .status:
                 message = .status(gateway: gateway, requestID: try reader.readVarint())
+            case .flow:
+                message = .flow(try FlowMessage(gateway, decoding: &reader))
             }
             guard reader.isAtEnd else { throw .invalid("client message length") }
             return message

@@ -10,6 +10,8 @@ public enum ClientMessage: Sendable {
     case resume(ResumeRequest)
     /// Asks for the queue's counts; needs no attachment.
     case status(gateway: GatewayID, requestID: UInt64)
+    /// Pauses or continues deliveries. It is sent only when all nodes know the feature `pausedDeliveries`.
+    case flow(FlowMessage)
 
     /// Whom the answer goes to. The receiver of a link checks that the node is the link's.
     public var gateway: GatewayID {
@@ -17,6 +19,7 @@ public enum ClientMessage: Sendable {
         case .commands(let message): message.gateway
         case .resume(let request): request.gateway
         case .status(let gateway, _): gateway
+        case .flow(let message): message.gateway
         }
     }
 }
@@ -27,7 +30,7 @@ public struct CommandMessage: Sendable {
     public var gateway: GatewayID
     /// The epoch of the resume that attached the gateway; a leader drops commands of any other.
     public var epoch: UInt64
-    /// Counts the command messages of the epoch from 1; a hole means a loss, and the gateway has to resume.
+    /// Counts the command and flow messages of the epoch from 1; after a hole the gateway has to resume.
     public var number: UInt64
     /// The name of the batch, the same each time it is sent, ascending in the order in which batches were made. A
     /// leader that took a batch into its log in this term ignores it when it comes again. 0: always taken.

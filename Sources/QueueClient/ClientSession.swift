@@ -54,12 +54,16 @@ struct ClientSession: Sendable {
         consumers.insert(consumer, at: place)
     }
 
-    /// Forgets consumers whose detach was answered: all their deliveries came before the answer.
-    mutating func forgetDetached() {
-        guard hasDetaching else { return }
+    /// Removes and returns the consumers whose detach was answered. No delivery to them follows the answer.
+    mutating func takeDetached() -> [ClientConsumer] {
         let answered = answered
-        consumers.removeAll { $0.detachSequence != 0 && $0.detachSequence <= answered }
+        func isDetached(_ consumer: ClientConsumer) -> Bool {
+            consumer.detachSequence != 0 && consumer.detachSequence <= answered
+        }
+        let detached = consumers.filter(isDetached)
+        consumers.removeAll(where: isDetached)
         hasDetaching = consumers.contains { $0.detachSequence != 0 }
+        return detached
     }
 
     var resumed: ResumedSession {
@@ -80,6 +84,10 @@ struct ClientConsumer: Sendable {
     var received: UInt64 = 0
     /// Most unsettled messages; 0 leaves it to the queue.
     var prefetch: UInt32 = 0
+    /// Whether the leader is to hold its deliveries back.
+    var isPaused = false
+    /// Whether it was ever paused, so that the leader may hold deliveries that were never sent.
+    var wasPaused = false
 
     /// So many settled messages cannot wait: the consumer would run out of others.
     var settlementShare: UInt64 { UInt64(prefetch == 0 ? 1_024 : prefetch) / 16 }

@@ -88,8 +88,11 @@ extension Attachment {
         from source: inout some MessageBodySource, _ room: inout ByteRoom, into out: inout [(GatewayID, LeaderMessage)]
     ) {
         while !room.isFull, let next = waiting.first {
-            let bodies = source.bodies(of: next)
-            guard bodies != nil || source.isGone(next) else { return }
+            var bodies: MessageBodies?
+            if !holdIfPaused(next) {
+                bodies = source.bodies(of: next)
+                guard bodies != nil || source.isGone(next) else { return }
+            }
             waiting.popFirst()
             let session = next.consumer.session.number
             let left = (waitingSessions[session] ?? 1) - 1
@@ -103,6 +106,7 @@ extension Attachment {
         into out: inout [(GatewayID, LeaderMessage)]
     ) {
         for delivery in deliveries {
+            if waiting.isEmpty && holdIfPaused(delivery) { continue }
             if waiting.isEmpty, !isBackedUp, !room.isFull, let bodies = source.bodies(of: delivery) {
                 deliver(delivery, bodies, &room, into: &out)
             } else {

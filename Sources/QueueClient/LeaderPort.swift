@@ -54,6 +54,9 @@ public struct LeaderPort: Sendable {
         switch message {
         case .commands(let commands):
             return take(commands, into: &out)
+        case .flow(let flow):
+            guard let place = admit(flow.gateway, epoch: flow.epoch, number: flow.number, into: &out) else { break }
+            for change in flow.changes { gateways[place].apply(change) }
         case .resume(let request):
             attach(request)
             if isCaughtUp { answerResumes(term, machine) }
@@ -71,6 +74,7 @@ public struct LeaderPort: Sendable {
         switch message {
         case .commands(let commands): epoch = commands.epoch
         case .resume(let request): epoch = request.epoch
+        case .flow(let flow): epoch = flow.epoch
         case .status: epoch = 0
         }
         out.append((message.gateway, .notLeader(epoch: epoch, term: term, hint: hint)))
@@ -142,26 +146,37 @@ extension LeaderPort {
         return place
     }
 
+    /// Checks that a message is the next of its gateway's stream, and counts it.
+    /// - Returns: the gateway's place; nil when the message is to be ignored.
+    @inline(__always)
+    private mutating func admit(
+        _ gateway: GatewayID, epoch: UInt64, number: UInt64, into out: inout [(GatewayID, LeaderMessage)]
+    ) -> Int? {
+        let place = place(of: gateway)
+        guard place < gateways.count, gateways[place].id == gateway else {
+            out.append((gateway, .resumeNeeded(epoch: epoch)))
+            return nil
+        }
+        // The gateway has already given up an older epoch, and needs no answer.
+        guard epoch >= gateways[place].epoch else { return nil }
+        guard gateways[place].phase != .gone, epoch == gateways[place].epoch, number <= gateways[place].expectedNumber
+        else {
+            // An earlier message was lost, so nothing is accepted until the gateway resumes.
+            gateways[place].leave()
+            out.append((gateway, .resumeNeeded(epoch: epoch)))
+            return nil
+        }
+        guard number == gateways[place].expectedNumber else { return nil }
+        gateways[place].expectedNumber += 1
+        return place
+    }
+
     private mutating func take(
         _ commands: CommandMessage, into out: inout [(GatewayID, LeaderMessage)]
     ) -> Action {
-        let place = place(of: commands.gateway)
-        guard place < gateways.count, gateways[place].id == commands.gateway else {
-            out.append((commands.gateway, .resumeNeeded(epoch: commands.epoch)))
+        guard let place = admit(commands.gateway, epoch: commands.epoch, number: commands.number, into: &out) else {
             return .none
         }
-        // The gateway has given an older epoch up; it is not to be told about it.
-        guard commands.epoch >= gateways[place].epoch else { return .none }
-        guard gateways[place].phase != .gone, commands.epoch == gateways[place].epoch,
-            commands.number <= gateways[place].expectedNumber
-        else {
-            // A message before it was lost. Until the gateway resumes, nothing of it is taken.
-            gateways[place].leave()
-            out.append((commands.gateway, .resumeNeeded(epoch: commands.epoch)))
-            return .none
-        }
-        guard commands.number == gateways[place].expectedNumber else { return .none }
-        gateways[place].expectedNumber += 1
         if commands.batchID == 0 { return .propose(commands.batch) }
         guard commands.batchID > gateways[place].acceptedThrough else { return .none }
         gateways[place].acceptedThrough = commands.batchID

@@ -266,7 +266,10 @@ extension QueueClient {
         let batch = encoder.take()
         retainedCommands += batch.commandCount
         retainedBytes += batch.byteCount
-        retained.append(RetainedBatch(id: nextBatchID, batch: batch, spans: encodingSpans))
+        let start = retained.isEmpty ? 0 : retained[retained.count - 1].commands.upperBound
+        retained.append(
+            RetainedBatch(
+                id: nextBatchID, batch: batch, commands: start..<start + batch.commandCount, spans: encodingSpans))
         nextBatchID += 1
         encodingSpans.removeAll(keepingCapacity: true)
         encodingSession = 0

@@ -20,7 +20,7 @@ public enum Deferral: Int, CaseIterable, Sendable {
 extension QueueClient {
     /// Why a patient `flush` sends nothing although there is something; nil when nothing may wait.
     public var deferral: Deferral? {
-        guard phase == .attached, !areSettlementsDue, statuses.isEmpty, nextToSend == nextBatchID, repairs.isEmpty
+        guard phase == .attached, !areSettlementsDue, statuses.isEmpty, nextToSend == nextBatchID, notices.isEmpty
         else { return nil }
         if encoder.isEmpty { return settlingSessions.isEmpty ? nil : .settlements }
         let isFew = encodedPublishes < QueueClient.enoughPublishes && encodedPublishes == encoder.commandCount

@@ -22,6 +22,14 @@ extension QueueClient {
         settleNow(place)
     }
 
+    /// Turns the session's pending settlements into commands.
+    /// - Returns: the sequence number of its last command; nil when every command is answered or the session is gone.
+    public mutating func lastUnanswered(_ session: SessionID) -> UInt64? {
+        guard let place = open(session) else { return nil }
+        settleNow(place)
+        return sessions[place].unanswered > 0 ? sessions[place].lastSequence : nil
+    }
+
     /// More than the header of any command of a group takes, in bytes.
     private static var headerAllowance: Int { 64 }
 }

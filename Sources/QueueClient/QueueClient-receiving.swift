@@ -89,7 +89,7 @@ extension QueueClient {
         var encoder = CommandEncoder()
         encoder.session(id(sessions[place].number), firstSequence: 1, lowWater: sessions[place].answered)
         encoder.open()
-        repairs.append(encoder.take())
+        notices.repairs.append(encoder.take())
     }
 
     /// The machine has a session that nobody here remembers: it is closed, as if by itself.
@@ -100,7 +100,7 @@ extension QueueClient {
         var encoder = CommandEncoder()
         encoder.session(id(session.number), firstSequence: applied + 1, lowWater: applied)
         encoder.close()
-        repairs.append(encoder.take())
+        notices.repairs.append(encoder.take())
     }
 
     private mutating func vanish() {
@@ -113,7 +113,7 @@ extension QueueClient {
         encodedPublishes = 0
         deferredPublishes = 0
         settlingSessions.removeAll()
-        repairs.removeAll()
+        notices = EpochNotices()
         statuses.removeAll()
         retainedCommands = 0
         retainedBytes = 0
@@ -150,7 +150,7 @@ extension QueueClient {
             sessions[place].consumers[slot].attachSequence <= sessions[place].knownApplied,
             sessions[place].consumers[slot].detachSequence == 0
         else { return }
-        sessions[place].consumers.remove(at: slot)
+        endFlow(of: sessions[place].consumers.remove(at: slot), in: number)
         guard !sessions[place].isClosing else { return }
         events.append(.consumerGone(id(number), consumer: consumer))
     }
@@ -160,7 +160,9 @@ extension QueueClient {
         else { return }
         sessions[place].answered = through
         sessions[place].knownApplied = max(sessions[place].knownApplied, through)
-        sessions[place].forgetDetached()
+        if sessions[place].hasDetaching {
+            for consumer in sessions[place].takeDetached() { returnUnsent(of: consumer, in: number) }
+        }
         events.append(.applied(id(number), through: through))
         if sessions[place].isClosing && through >= sessions[place].closeSequence { remove(place) }
     }
@@ -190,7 +192,7 @@ extension QueueClient {
     private mutating func remove(_ place: Int) {
         let number = sessions[place].number
         if !sessions[place].settling.isEmpty { settlingSessions.removeAll { $0 == number } }
-        sessions.remove(at: place)
+        for consumer in sessions.remove(at: place).consumers { endFlow(of: consumer, in: number) }
     }
 
     private mutating func deliver(

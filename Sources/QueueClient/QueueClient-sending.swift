@@ -62,12 +62,17 @@ extension QueueClient {
         case .detached:
             guard hasReasonToResume else { return }
             resume(leader, into: &out)
+            sendFlows(to: leader, into: &out)
             send(to: leader, room: min(room, QueueClient.eagerLimit), into: &out)
         case .resuming:
+            sendFlows(to: leader, into: &out)
             send(to: leader, room: min(room, QueueClient.eagerLimit - eagerBytes), into: &out)
         case .attached:
-            for batch in repairs { send(batch, id: 0, to: leader, into: &out) }
-            repairs.removeAll()
+            if !notices.isEmpty {
+                sendFlows(to: leader, into: &out)
+                for batch in notices.repairs { send(batch, id: 0, to: leader, into: &out) }
+                notices.repairs.removeAll()
+            }
             send(to: leader, room: room, into: &out)
         }
     }
@@ -120,7 +125,7 @@ extension QueueClient {
     mutating func startOver() {
         phase = .detached
         epoch += 1
-        repairs.removeAll()
+        notices = EpochNotices()
     }
 
     private mutating func resume(_ leader: NodeID, into out: inout [(NodeID, ClientMessage)]) {
@@ -133,6 +138,7 @@ extension QueueClient {
         let request = ResumeRequest(
             gateway: gateway, incarnation: incarnation, epoch: epoch, sessions: sessions.map(\.resumed))
         out.append((leader, .resume(request)))
+        repeatPauses()
     }
 
     /// Sends batches in order until they have taken `room` bytes.
@@ -140,8 +146,12 @@ extension QueueClient {
         var room = room
         sendRetained(to: leader, room: &room, into: &out)
         guard room > 0, nextToSend == nextBatchID, hasPending else { return }
-        let pending = settlingSessions
+        // The list is emptied first, so that `settleNow` need not search it for each session.
+        var pending: [UInt64] = []
+        swap(&pending, &settlingSessions)
         for number in pending { if let place = find(number) { settleNow(place) } }
+        pending.removeAll(keepingCapacity: true)
+        swap(&pending, &settlingSessions)
         seal()
         sendRetained(to: leader, room: &room, into: &out)
     }
@@ -150,15 +160,31 @@ extension QueueClient {
         to leader: NodeID, room: inout Int, into out: inout [(NodeID, ClientMessage)]
     ) {
         while room > 0, let first = retained.first, nextToSend < nextBatchID {
-            if holdsLargeBatch { break }
+            if holdsLargeBatch || isWindowFull { break }
             let next = retained[Int(nextToSend - first.id)]
             nextToSend += 1
             if next.id <= acceptedThrough || next.spans.allSatisfy({ isKnownApplied($0) }) { continue }
+            precondition(next.spans.allSatisfy { isWithinWindow($0) }, "the queue may forget an unanswered outcome")
             room -= next.batch.byteCount
             if phase == .resuming { eagerBytes += next.batch.byteCount }
             send(next.batch, id: next.id, to: leader, into: &out)
         }
         release()
+    }
+
+    /// Whether the next batch has to wait for answers to earlier ones. There must be a next batch.
+    var isWindowFull: Bool {
+        guard retainedCommands > QueueClient.sendWindow, let first = retained.first, nextToSend > first.id else {
+            return false
+        }
+        let end = retained[Int(nextToSend - first.id)].commands.upperBound
+        return end - first.commands.lowerBound > QueueClient.sendWindow
+    }
+
+    /// Whether the span's session has no more than a window of unanswered commands up to the span's end.
+    private func isWithinWindow(_ span: BatchSpan) -> Bool {
+        guard let place = place(of: span.session) else { return true }
+        return span.lastSequence <= sessions[place].answered + UInt64(QueueClient.sendWindow)
     }
 
     /// Whether a large batch comes next before the resume was answered: the leader may have it in its log already.

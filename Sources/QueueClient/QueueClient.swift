@@ -10,6 +10,10 @@ public import QuorumQueue
 public struct QueueClient: ~Copyable, Sendable {
     /// Unanswered commands at which the client is blocked.
     public static let commandLimit = 16_384
+    /// The most commands that are sent and unanswered. A queue records a limited number of outcomes per session, and
+    /// a refusal that it has forgotten would look like a success after a resume. `commandLimit` is not enough for
+    /// that, because a transaction or one `basic.nack` can pass it by any amount.
+    static let sendWindow = QueueSettings().outcomeLimit / 2
     /// Bytes of unanswered commands, headers and bodies, at which the client is blocked.
     public static let byteLimit = 8 << 20
     /// Bytes sent behind a resume before it is answered: what lets a failover save a round trip, and what it may send
@@ -78,8 +82,8 @@ public struct QueueClient: ~Copyable, Sendable {
     var eagerBytes = 0
     /// The leader's word on batches that it has in its log.
     var acceptedThrough: UInt64 = 0
-    /// Batches made up for the leader's sake only, not kept: reopened and forgotten sessions.
-    var repairs: [CommandBatch] = []
+    /// What is still to be sent in this epoch besides the retained batches.
+    var notices = EpochNotices()
 
     var statuses: [PendingStatus] = []
     /// Whom to ask again when a leader disowned us and named no other.
@@ -176,10 +180,13 @@ extension QueueClient {
         switch phase {
         case .detached: return hasReasonToResume
         case .resuming:
-            return eagerBytes < QueueClient.eagerLimit && !holdsLargeBatch && (hasPending || nextToSend < nextBatchID)
-        case .attached: return hasPending || nextToSend < nextBatchID || !repairs.isEmpty
+            return !notices.flows.isEmpty || eagerBytes < QueueClient.eagerLimit && !holdsLargeBatch && hasSendable
+        case .attached: return hasSendable || !notices.isEmpty
         }
     }
+
+    /// Whether there are unsent commands that the send window admits.
+    private var hasSendable: Bool { nextToSend < nextBatchID ? !isWindowFull : hasPending }
 
     /// Whether there is anything that a leader has to know of the client.
     var hasReasonToResume: Bool { !sessions.isEmpty || !retained.isEmpty || !encoder.isEmpty }

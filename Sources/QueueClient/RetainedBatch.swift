@@ -6,6 +6,8 @@ struct RetainedBatch: Sendable {
     /// Ascends without holes within a queue client's life.
     let id: UInt64
     var batch: CommandBatch
+    /// Where its commands lie in a running count of commands, which is consecutive among the retained batches.
+    let commands: Range<Int>
     /// The sessions with commands in the batch, and the last command of each stretch.
     let spans: [BatchSpan]
     /// Spans before this one are answered.

@@ -74,7 +74,7 @@ public struct CommandReader {
 
     private mutating func readEnqueue() throws(DecodingFailure) -> EnqueueRun {
         let flags = try reader.read(UInt8.self)
-        guard flags < 64 else { throw .invalid("enqueue flags") }
+        guard flags < 128 else { throw .invalid("enqueue flags") }
         let count = Int(try reader.read(UInt16.self))
         guard (1...EntryHeader.commandLimit).contains(count) else { throw .invalid("enqueue count") }
         let length = Int(try reader.read(UInt32.self))
@@ -88,6 +88,7 @@ public struct CommandReader {
             wishes.publishingID = PublishingID(publisher: try reader.read(), number: try reader.readVarint())
         }
         if flags & 32 != 0 { wishes.isKept = true }
+        if flags & 64 != 0 { wishes.isDeadLetter = true }
         let offset = reader.offset
         try reader.skip(count * 4)
         return EnqueueRun(count: count, length: length, wishes: wishes, checksumsOffset: offset)

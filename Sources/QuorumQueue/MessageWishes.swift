@@ -20,20 +20,28 @@ public struct MessageWishes: Hashable, Sendable {
     public var expiration: UInt64?
     /// Milliseconds until it can be delivered.
     public var delay: UInt64?
-    /// Bytes at the beginning of the body that do not count towards a limit of bytes; below 2³¹.
+    /// Bytes at the beginning of the body that do not count towards a limit of bytes; below 2³⁰.
     @inlinable public var headLength: UInt32 {
-        get { headAndKept & ~MessageWishes.kept }
-        set { headAndKept = headAndKept & MessageWishes.kept | newValue & ~MessageWishes.kept }
+        get { headAndMarks & ~MessageWishes.marks }
+        set { headAndMarks = headAndMarks & MessageWishes.marks | newValue & ~MessageWishes.marks }
     }
     /// The sender keeps the message if the queue is full: it becomes no dead letter of that queue. All nodes have to
     /// know version 4 of the machine.
     @inlinable public var isKept: Bool {
-        get { headAndKept & MessageWishes.kept != 0 }
-        set { headAndKept = newValue ? headAndKept | MessageWishes.kept : headAndKept & ~MessageWishes.kept }
+        get { headAndMarks & MessageWishes.kept != 0 }
+        set { headAndMarks = newValue ? headAndMarks | MessageWishes.kept : headAndMarks & ~MessageWishes.kept }
     }
-    /// Both in one, as wishes are compared for each message.
-    @usableFromInline var headAndKept: UInt32
-    @usableFromInline static let kept: UInt32 = 1 << 31
+    /// The message is a dead letter of some queue, so only ready messages count against the limits of this one. All
+    /// nodes have to know version 5 of the machine.
+    @inlinable public var isDeadLetter: Bool {
+        get { headAndMarks & MessageWishes.dead != 0 }
+        set { headAndMarks = newValue ? headAndMarks | MessageWishes.dead : headAndMarks & ~MessageWishes.dead }
+    }
+    /// The head's length and both flags share one word, because wishes are compared for each message.
+    @usableFromInline var headAndMarks: UInt32
+    @inlinable static var kept: UInt32 { 1 << 31 }
+    @inlinable static var dead: UInt32 { 1 << 30 }
+    @inlinable static var marks: UInt32 { kept | dead }
     /// A message that the queue had before is confirmed and dropped.
     public var publishingID: PublishingID?
 
@@ -45,13 +53,19 @@ public struct MessageWishes: Hashable, Sendable {
         self.priority = priority
         self.expiration = expiration
         self.delay = delay
-        headAndKept = headLength & ~MessageWishes.kept | (isKept ? MessageWishes.kept : 0)
+        headAndMarks = headLength & ~MessageWishes.marks | (isKept ? MessageWishes.kept : 0)
         self.publishingID = publishingID
     }
 
     /// As they stand in a command header.
     var flags: UInt8 {
-        (priority == nil ? 0 : 1) | (expiration == nil ? 0 : 2) | (delay == nil ? 0 : 4) | (headLength == 0 ? 0 : 8)
-            | (publishingID == nil ? 0 : 16) | (isKept ? 32 : 0)
+        var flags: UInt8 = priority == nil ? 0 : 1
+        if expiration != nil { flags |= 2 }
+        if delay != nil { flags |= 4 }
+        if headLength != 0 { flags |= 8 }
+        if publishingID != nil { flags |= 16 }
+        if isKept { flags |= 32 }
+        if isDeadLetter { flags |= 64 }
+        return flags
     }
 }

@@ -46,11 +46,11 @@ extension QueueMachine {
         }
         var rest = MessageRun(first: first, count: UInt16(count), state: state)
         while rest.count > 0 {
-            var fitting = room(for: state)
+            var fitting = room(for: state, isDeadLetter: wishes.isDeadLetter)
             if fitting == 0 {
                 // A message that a consumer can take at once needs none.
                 serve(into: &effects)
-                fitting = room(for: state)
+                fitting = room(for: state, isDeadLetter: wishes.isDeadLetter)
                 guard fitting > 0 else {
                     rest.state.priority = priority
                     refuse(rest, wishes, at: place, through: last, into: &effects)
@@ -68,10 +68,13 @@ extension QueueMachine {
         time.milliseconds + min(milliseconds, QueueRules.longestTime)
     }
 
-    /// Messages that find room in a queue that refuses what it has no room for. Dead letters take some until they are
-    /// elsewhere; those that nobody will ever publish take none.
-    private func room(for state: MessageState) -> Int {
-        let areLeaving = rules.hasDeadLetterExchange || version < 3
+    /// How many such messages fit into a queue that refuses what it has no room for.
+    ///
+    /// The queue's own dead letters take room until they are stored elsewhere, unless nobody will ever publish them.
+    /// They take none from an incoming dead letter: two queues that dead-letter to each other would otherwise each wait
+    /// for the other for ever.
+    private func room(for state: MessageState, isDeadLetter: Bool) -> Int {
+        let areLeaving = (rules.hasDeadLetterExchange || version < 3) && !(isDeadLetter && version >= 5)
         let (letters, letterBytes) = areLeaving ? (deadLetters.count, deadLetters.bytes) : (0, 0)
         var room = Int.max
         if let limit = rules.maxLength { room = max(0, Int(clamping: limit) - ready.count - letters) }

@@ -3,7 +3,7 @@ public import Primitives
 extension QueueMachine {
     /// The versions of the behaviour that this code has. A queue's goes up with an entry that its leader proposes once
     /// the cluster's feature level says that every node knows the version.
-    public static let versions: ClosedRange<UInt32> = 1...4
+    public static let versions: ClosedRange<UInt32> = 1...5
 
     /// A digest of the whole state, the same on every replica that applied the same entries, whether from the log or
     /// on top of a snapshot; costs time in proportion to the snapshot.

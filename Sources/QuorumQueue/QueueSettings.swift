@@ -8,8 +8,8 @@ public struct QueueSettings: Hashable, Sendable {
     public var consumerLimit: Int
     /// Most unsettled messages of a consumer that names no number itself.
     public var defaultPrefetch: UInt32
-    /// Most recorded outcomes of a session; beyond it the oldest is forgotten. A gateway keeps far fewer commands
-    /// unanswered.
+    /// Most recorded outcomes of a session; beyond it the oldest eighth is forgotten. A gateway sends at most half as
+    /// many commands before they are answered.
     public var outcomeLimit: Int
 
     /// Settings; one that is left out has its default.

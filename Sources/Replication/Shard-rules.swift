@@ -13,7 +13,8 @@ extension Shard {
     /// Has the machine behave as the newest version that all nodes know.
     func upgrade(_ replica: Replica) {
         guard topology.isEnabled(.queueRules2), let machine = replica.queue?.machine else { return }
-        let newest: UInt32 = topology.isEnabled(.queueRules4) ? 4 : topology.isEnabled(.queueRules3) ? 3 : 2
+        var newest: UInt32 = topology.isEnabled(.queueRules4) ? 4 : topology.isEnabled(.queueRules3) ? 3 : 2
+        if topology.isEnabled(.queueRules5) { newest = 5 }
         guard max(machine.version, replica.leadership?.proposedVersion ?? 0) < newest else { return }
         replica.leadership?.proposedVersion = newest
         proposeOwn(replica) { $0.upgrade(to: newest) }

@@ -429,7 +429,7 @@ final class Checker {
         let group = entry.group
         var model =
             models.removeValue(forKey: group)
-            ?? QueueModel(group, takesLetters: topology.queue(group: group)?.name == QueueHabits.letters)
+            ?? QueueModel(group, takesLetters: QueueHabits.takesLetters(topology.queue(group: group)?.name))
         let takesLetters = model.takesLetters
         if takesLetters { letterGroups.insert(group) }
         model.apply(entry) { message($0, in: group, takesLetters: takesLetters) }

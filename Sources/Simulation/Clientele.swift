@@ -97,6 +97,7 @@ final class Clientele {
             $0.name != Clientele.passing
                 && !LeasedQueues.contains($0)
                 && (simulation.isDraining || !FreshQueues.contains($0) && $0.name != PolicyRounds.queue)
+                && (simulation.isDraining || !RetryCycle.contains($0.name))
         }
     }
 

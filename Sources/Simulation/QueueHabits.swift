@@ -14,6 +14,11 @@ struct QueueHabits {
     /// The exchange and the queue that dead letters go to.
     static let letters = "letters"
 
+    /// Whether dead letters are published to the queue of that name.
+    static func takesLetters(_ queue: String?) -> Bool {
+        queue.map { $0 == letters || RetryCycle.contains($0) } ?? false
+    }
+
     private init(arguments: FieldTable) { self.arguments = arguments }
 
     init(_ random: inout SeededRandom) {

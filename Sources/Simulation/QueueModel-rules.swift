@@ -146,6 +146,15 @@ extension QueueModel {
         }
     }
 
+    /// From version 5 on, a queue's own dead letters are no reason to refuse an incoming one.
+    mutating func checkRefusal(ofLetter stamp: MessageStamp) {
+        guard version >= 5, rules.maxLengthBytes == nil, let limit = rules.maxLength else { return }
+        let alive = live.values.count { $0.death == nil }
+        if alive < limit {
+            fail("length limits", "dead letter \(stamp.message) was refused beside \(alive) messages, may be \(limit)")
+        }
+    }
+
     // MARK: Deliveries
 
     /// - Parameter isLast: with the last of the entry, when everything else in it was done.

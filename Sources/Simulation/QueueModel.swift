@@ -304,6 +304,7 @@ struct QueueModel {
             if rules.overflow == .dropHead || rules.maxLength == nil && rules.maxLengthBytes == nil {
                 fail("length limits", "message \(stamp.message) was refused by a queue that takes all")
             }
+            if wishes.isDeadLetter { checkRefusal(ofLetter: stamp) }
             guard rules.overflow == .rejectPublishDeadLetter && rules.hasDeadLetterExchange else {
                 fates[stamp.message] = .some(.refused)
                 return

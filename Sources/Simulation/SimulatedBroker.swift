@@ -27,6 +27,7 @@ final class SimulatedBroker {
         }
         var configuration = BrokerConfiguration()
         configuration.backlogLimit = 2_048
+        if process.simulation.retryCycle != nil { configuration.deadLetterWindow = RetryCycle.deadLetterWindow }
         configuration.eventLoops = executors.count
         brokers = BrokerLoops(
             node: self, configuration: configuration, main: executors[0], others: Array(executors.dropFirst()),

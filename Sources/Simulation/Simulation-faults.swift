@@ -51,6 +51,7 @@ extension Simulation {
         chain(plan.freshQueues.map { $0 * 2 }) { [bindings = BindingRounds(self)] in bindings.turn() }
         chain(plan.leasedQueues) { [unowned self] in leasedQueues.turn() }
         chain(plan.policies) { [unowned self] in policies.turn() }
+        chain(retryCycle) { [unowned self] in RetryCycle.turn(self) }
         chain(plan.stop) { [unowned self] in
             if let process = process(anyNode) { stop(process, patience: 15) }
         }

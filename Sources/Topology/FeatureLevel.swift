@@ -66,6 +66,10 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
     case partialPartitions = "partial_partition_handling"
     /// Nodes record and compare the starts of all data directories, so that two histories are never merged.
     case storeHistories = "data_directory_histories"
+    /// Queues follow the fifth version of their rules.
+    case queueRules5 = "queue_rules_5"
+    /// A gateway can ask a queue's leader to pause the deliveries to a consumer.
+    case pausedDeliveries = "paused_deliveries"
 
     /// From which level on it is there.
     package var level: FeatureLevel {
@@ -79,7 +83,7 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
         case .localRandomExchanges, .recentHistoryExchanges: FeatureLevel(known: 8)
         case .queueTypes: FeatureLevel(known: 9)
         case .conditionalChanges, .queueRules4: FeatureLevel(known: 10)
-        case .partialPartitions, .storeHistories: FeatureLevel(known: 11)
+        case .partialPartitions, .storeHistories, .queueRules5, .pausedDeliveries: FeatureLevel(known: 11)
         }
     }
 
@@ -102,6 +106,8 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
         case .storeHistories: "Nodes that went on with a restored data directory never merge with its former peers"
         case .queueTypes: "New queues follow the rules of their type, classic or quorum"
         case .queueRules4: "Dead letters leave before their queue does, and what a full queue buries goes there once"
+        case .queueRules5: "Full queues that dead-letter to each other do not block each other"
+        case .pausedDeliveries: "Messages for a client that does not read stay with their queue's leader"
         case .conditionalChanges: "Changes to the same thing through several nodes at once add up"
         }
     }

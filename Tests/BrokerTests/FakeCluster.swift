@@ -25,6 +25,10 @@ final class FakeCluster {
         var unheard: Set<NodeID> = []
         /// Bodies are to be read from a disk that does not answer.
         var isCold = false
+        /// Bytes of bodies after which the leader gives its gateways a turn.
+        var byteLimit = Int.max
+        /// Bytes of bodies that the leader has sent to gateways.
+        var sentBytes = 0
     }
 
     private(set) var nodes: [FakeNode] = []
@@ -229,6 +233,14 @@ final class FakeCluster {
         append(.commands, encoder.take(), group, queue)
     }
 
+    /// Moves a queue to the newest version of its machine, as its leader does.
+    func upgrade(_ name: String) {
+        guard let group = group(name), let queue = queues[group] else { return }
+        var encoder = CommandEncoder()
+        encoder.upgrade(to: QueueMachine.versions.upperBound)
+        append(.commands, encoder.take(), group, queue)
+    }
+
     /// A queue gives up what the clients of a node had there.
     func expire(_ node: NodeID, at name: String) {
         guard let group = group(name), let queue = queues[group] else { return }
@@ -269,7 +281,10 @@ final class FakeCluster {
         queue.port.ownCommands(machine: queue.machine, into: &encoder)
         if !encoder.isEmpty { append(.commands, encoder.take(), group, queue) }
         var source = Bodies(log: queue.log, isCold: queue.isCold)
-        queue.port.flush(from: &source, isBackedUp: { _ in false }, into: &out)
+        queue.port.flush(from: &source, isBackedUp: { _ in false }, byteLimit: queue.byteLimit, into: &out)
+        for case (_, .events(let stretch)) in out {
+            for case .deliver(_, _, _, _, let bodies) in stretch.events { queue.sentBytes += bodies.bytes.count }
+        }
         if queue.losesAnswers { return !inbox.isEmpty }
         for (gateway, message) in out {
             self[Int(gateway.node.rawValue)].brokers.take(

@@ -5,7 +5,7 @@ import Primitives
 import QuorumQueue
 import Testing
 
-/// Clients that do not read what their consumers are sent.
+/// Clients that do not read, in a cluster whose feature level does not allow pausing deliveries yet.
 @Suite struct SlowClientTests {
     private func publish(_ count: Int, _ cluster: FakeCluster) {
         let client = TestClient.open(cluster)

@@ -1,7 +1,9 @@
 import AMQP
 import Gateway
 import Primitives
+import QueueClient
 import QuorumQueue
+import Replication
 import Testing
 
 @Suite struct TransactionTests {
@@ -78,6 +80,39 @@ import Testing
         #expect(client.hear().contains("tx.commit-ok"))
         let sizes = cluster.queue("q")?.log.map(\.bodies.count) ?? []
         #expect(sizes.contains { (900_000..<1_000_000).contains($0) })
+    }
+
+    @Test(arguments: [false, true]) func aCommitWaitsUntilItsAcknowledgementsAreStored(publishes: Bool) throws {
+        let cluster = FakeCluster()
+        let client = start(cluster)
+        TestClient.open(cluster).publish("order", key: "q")
+        client.send(.basicGet(BasicGet(queue: "q")))
+        #expect(client.hear() == ["get-ok 1 of 0 [order]"])
+        let group = try #require(cluster.group("q"))
+        cluster.depose(group)
+        if publishes { client.publish("order", key: "r") }
+        client.send(.basicAck(BasicAck(deliveryTag: 1)))
+        client.send(.txCommit(TxCommit()))
+        #expect(client.hear() == [])
+        cluster.elect(NodeID(1), group)
+        #expect(client.hear() == ["tx.commit-ok"])
+        #expect(cluster.queue("q")?.machine.messagesUnacknowledged == 0)
+    }
+
+    @Test func aCommitDoesNotWaitForAQueueThatIsDeleted() throws {
+        let cluster = FakeCluster()
+        let client = start(cluster)
+        let other = TestClient.open(cluster)
+        other.publish("order", key: "q")
+        client.send(.basicGet(BasicGet(queue: "q")))
+        _ = client.hear()
+        try #require(cluster.queue("q")).losesAnswers = true
+        client.send(.basicAck(BasicAck(deliveryTag: 1)))
+        client.send(.txCommit(TxCommit()))
+        #expect(client.hear() == [])
+        let group = try #require(cluster.group("q"))
+        cluster[1].broker.take(.leaderMessage(.groupGone, group: group, from: NodeID(1), loop: nil))
+        #expect(client.hear() == ["tx.commit-ok"])
     }
 
     @Test func modesDoNotMix() {

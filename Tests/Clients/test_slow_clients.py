@@ -10,11 +10,11 @@ BODY = bytes(1 << 20)
 def test_what_a_client_does_not_read_waits_in_its_queue(connect, name, auto_ack):
     channel = confirming(connect(1))
     channel.queue_declare(name, durable=True)
-    for number in range(MESSAGES):
-        channel.basic_publish("", name, b"%02d" % number + BODY, PERSISTENT)
     got = []
     slow = connect(2).channel()
     slow.basic_consume(name, lambda *delivery: got.append(delivery[3][:2]), auto_ack=auto_ack)
+    for number in range(MESSAGES):
+        channel.basic_publish("", name, b"%02d" % number + BODY, PERSISTENT)
     # Its node has some for it, and the sockets.
     wait_for(lambda: count(channel, name) >= MESSAGES // 3, "what was not read")
     wait_for(lambda: slow.connection.process_data_events(0.05) or len(got) == MESSAGES, "all messages")

@@ -155,6 +155,10 @@ enum PeerSeeds {
                 ResumeRequest(
                     gateway: MachineSeeds.gateway, incarnation: Incarnation(1), epoch: 2, sessions: [session])),
             .status(gateway: MachineSeeds.gateway, requestID: 7),
+            .flow(
+                FlowMessage(
+                    gateway: MachineSeeds.gateway, epoch: 2, number: 1,
+                    changes: [FlowChange(session: 3, consumer: 1, .paused)])),
         ]
     }
 

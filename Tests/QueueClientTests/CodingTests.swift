@@ -40,6 +40,10 @@ private let clientMessages: [ClientMessage] = [
                     ]),
             ])),
     .status(gateway: gateway, requestID: 77),
+    .flow(
+        FlowMessage(
+            gateway: gateway, epoch: 1 << 40, number: 4,
+            changes: [FlowChange(session: 300, consumer: 7, .paused), FlowChange(session: 1, consumer: 1, .ended)])),
 ]
 
 private let leaderMessages: [LeaderMessage] = [

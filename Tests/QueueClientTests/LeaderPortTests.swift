@@ -284,6 +284,29 @@ extension CommandEncoder {
         #expect(host.flush() == ["#4 s5 c1 1: 2, s5 c1 2: 3, s5 c1 3: 4"])
     }
 
+    @Test func aPausedConsumerDelaysNeitherItsSessionNorOtherConsumers() {
+        func flow(_ number: UInt64, _ state: FlowChange.State) -> ClientMessage {
+            let change = FlowChange(session: 5, consumer: 1, state)
+            return .flow(FlowMessage(gateway: gateway, epoch: 1, number: number, changes: [change]))
+        }
+        let host = leading()
+        _ = host.receive(commands(1, 2, batch: 2, at: 2) { $0.attach(consumer: 1, options: ConsumerOptions()) })
+        _ = host.receive(commands(1, 3, batch: 3, at: 3) { $0.attach(consumer: 2, options: ConsumerOptions()) })
+        _ = host.flush()
+        _ = host.receive(flow(4, .paused))
+        _ = host.receive(commands(1, 5, batch: 4, at: 4) { for body in ["a", "b"] { $0.enqueue(body) } })
+        #expect(host.flush() == ["#3 s5 c2 1: b, s5 applied 5"])
+        #expect(!host.port.needsFlush)
+        // What was held back goes before what has only waited for the link.
+        host.isBackedUp = true
+        _ = host.receive(commands(1, 6, batch: 5, at: 6) { for body in ["c", "d"] { $0.enqueue(body) } })
+        #expect(host.flush() == [])
+        host.isBackedUp = false
+        _ = host.receive(flow(7, .flowing))
+        #expect(host.flush() == ["#4 s5 c1 1: a, s5 c1 2: c, s5 c2 2: d, s5 applied 7"])
+        #expect(host.receive(flow(9, .paused)) == ["resumeNeeded 1"])
+    }
+
     @Test func aFlushSendsSoManyBytesAndLeavesTheRestForTheNext() {
         let host = leading()
         _ = host.receive(commands(1, 2, batch: 2, at: 2) { $0.attach(consumer: 1, options: ConsumerOptions()) })

@@ -127,13 +127,15 @@ struct CommandStream {
 
     private mutating func wishes() -> MessageWishes {
         guard hasRules else { return MessageWishes() }
-        return MessageWishes(
+        var wishes = MessageWishes(
             priority: random.oneIn(2) ? UInt8(random.next(below: 40)) : nil,
             expiration: random.oneIn(4) ? random.next(below: 30) : nil,
             delay: random.oneIn(8) ? random.next(below: 20) : nil, headLength: UInt32(random.next(below: 2)),
             publishingID: random.oneIn(6)
                 ? PublishingID(publisher: random.next(below: 3), number: random.next(below: 200)) : nil,
             isKept: version >= 4 && random.oneIn(3))
+        wishes.isDeadLetter = version >= 5 && random.oneIn(3)
+        return wishes
     }
 
     private mutating func rules() -> QueueRules {

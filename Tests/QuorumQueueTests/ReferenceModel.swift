@@ -265,8 +265,9 @@ struct ReferenceModel {
         while let limit = rules.maxLengthBytes, readyBytes > limit, let at = front() { bury(at, .maxlen) }
     }
 
-    func hasRoom(for length: Int) -> Bool {
-        let leaving = version < 3 || rules.hasDeadLetterExchange ? dead : []
+    func hasRoom(for length: Int, _ wishes: MessageWishes) -> Bool {
+        let countsLetters = version < 3 || rules.hasDeadLetterExchange && !(version >= 5 && wishes.isDeadLetter)
+        let leaving = countsLetters ? dead : []
         if let limit = rules.maxLength, readyCount + leaving.count + 1 > limit { return false }
         let deadBytes = messages.reduce(0) { leaving.contains($1.id) ? $0 + $1.length : $0 }
         if let limit = rules.maxLengthBytes, length > 0, readyBytes + deadBytes + length > limit { return false }
@@ -290,9 +291,9 @@ struct ReferenceModel {
         if rules.maxLengthBytes != nil { message.length = max(0, run.length - Int(run.wishes.headLength)) }
         if let delay = run.wishes.delay, delay > 0 {
             message.due = now + delay
-        } else if rules.overflow != .dropHead && !hasRoom(for: message.length) {
+        } else if rules.overflow != .dropHead && !hasRoom(for: message.length, run.wishes) {
             serve()
-            if !hasRoom(for: message.length) {
+            if !hasRoom(for: message.length, run.wishes) {
                 let isBuried = rules.overflow == .rejectPublishDeadLetter && !run.wishes.isKept
                 let isThere = version >= 4 && isBuried && rules.hasDeadLetterExchange
                 record(.rejected(isThere ? .buried : .full), session, sequence)

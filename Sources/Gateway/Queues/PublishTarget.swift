@@ -51,20 +51,24 @@ final class PublishTarget: QueueUser {
         lastUse = handle.broker.now
     }
 
+    /// Whether the queue's client has too much unanswered for more messages.
+    var isBlocked: Bool { handle.client.isBlocked }
+
     /// - Parameter answer: hears later whether the queue has the message.
     /// - Returns: false when the queue or the session is gone: there is no answer, and the next message begins anew.
     @discardableResult
     func publish(
-        _ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer, priority: UInt8? = nil, trace: String? = nil,
-        _ answer: ((_ isStored: Bool) -> Void)? = nil
+        _ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer, _ wishes: MessageWishes = MessageWishes(),
+        trace: String? = nil, _ answer: ((_ isStored: Bool) -> Void)? = nil
     ) -> Bool {
         lastUse = handle.broker.now
-        let sequence = handle.client.publish(session, MessageWishes(priority: priority), head, body)
+        let sequence = handle.client.publish(session, wishes, head, body)
         handle.markDirty()
         guard sequence != 0 else {
             forget()
             return false
         }
+        precondition(sequence > unconfirmed.last?.sequence ?? 0, "outcomes are found by binary search")
         if let trace { handle.follow(trace) }
         if let answer { unconfirmed.append(Publish(sequence: sequence, answer: answer)) }
         return true
@@ -85,9 +89,13 @@ final class PublishTarget: QueueUser {
 
     func outcome(_ outcome: Outcome, of sequence: UInt64) {
         guard case .rejected(.full) = outcome else { return }
-        for place in 0..<unconfirmed.count where unconfirmed[place].sequence == sequence {
-            unconfirmed[place].isRefused = true
+        var low = 0
+        var high = unconfirmed.count
+        while low < high {
+            let middle = (low + high) / 2
+            if unconfirmed[middle].sequence < sequence { low = middle + 1 } else { high = middle }
         }
+        if low < unconfirmed.count && unconfirmed[low].sequence == sequence { unconfirmed[low].isRefused = true }
     }
 
     func ended(_ end: SessionEnd) {

@@ -121,6 +121,23 @@ package final class QueueSession: QueueUser {
         wait(for: handle.client.setPrefetch(id, consumer: consumer, prefetch)) { _ in heard() }
     }
 
+    /// Whether every node understands `setPaused`.
+    package var canPause: Bool { channel.access.topology.isEnabled(.pausedDeliveries) }
+
+    /// Asks the queue's leader to hold a consumer's deliveries back, or to send them again.
+    package func setPaused(_ consumer: UInt32, _ isPaused: Bool) {
+        precondition(canPause || !isPaused, "a node of the previous release would reset the link")
+        handle.client.setPaused(id, consumer: consumer, isPaused)
+        handle.markDirty()
+    }
+
+    /// Calls `done` when everything that the session has said so far is committed, or the queue is deleted. If the
+    /// session is lost instead, its channel is closed and `done` is not called.
+    package func whenCommitted(_ done: @escaping () -> Void) {
+        guard let sequence = handle.client.lastUnanswered(id) else { return done() }
+        wait(for: sequence) { _ in done() }
+    }
+
     func get(autoAck: Bool, _ answer: @escaping (Got) -> Void) {
         hasGets = true
         wait(for: handle.client.get(id, autoAck: autoAck)) { [self] result in
@@ -156,6 +173,7 @@ package final class QueueSession: QueueUser {
 
     private func wait(for sequence: UInt64, _ answer: @escaping (Result) -> Void) {
         guard sequence != 0 else { return answer(.queueGone) }
+        precondition(sequence >= waiting.last?.sequence ?? 0, "waiters are answered in order")
         waiting.append(Waiting(sequence: sequence, answer: answer))
         handle.markDirty()
     }

@@ -1,0 +1,59 @@
+import Primitives
+public import QuorumQueue
+
+/// Messages for the leader that belong to one epoch. They are not retained: a resume works them out again.
+struct EpochNotices: Sendable {
+    /// Batches that reopen or close sessions on which the leader and the client disagree.
+    var repairs: [CommandBatch] = []
+    /// Changes of the flow of deliveries, in order.
+    var flows: [FlowChange] = []
+
+    var isEmpty: Bool { repairs.isEmpty && flows.isEmpty }
+}
+
+extension QueueClient {
+    /// Asks the leader to hold a consumer's deliveries back, or to send them again. The messages stay assigned to the
+    /// consumer, and those that are already on their way still arrive. All nodes have to know `pausedDeliveries`.
+    ///
+    /// Nothing of this enters the log. If the consumer is detached, the messages that it was never sent go back to the
+    /// queue.
+    public mutating func setPaused(_ session: SessionID, consumer: UInt32, _ isPaused: Bool) {
+        precondition(consumer != 0, "the answers to basic.get cannot be paused")
+        guard let place = open(session), let slot = sessions[place].consumer(consumer),
+            sessions[place].consumers[slot].isPaused != isPaused
+        else { return }
+        sessions[place].consumers[slot].isPaused = isPaused
+        sessions[place].consumers[slot].wasPaused = true
+        notices.flows.append(FlowChange(session: session.number, consumer: consumer, isPaused ? .paused : .flowing))
+    }
+
+    /// A new attachment knows of no pause, so those in force follow the resume.
+    mutating func repeatPauses() {
+        notices.flows.removeAll()
+        for session in sessions {
+            for consumer in session.consumers where consumer.isPaused {
+                notices.flows.append(FlowChange(session: session.number, consumer: consumer.number, .paused))
+            }
+        }
+    }
+
+    /// Gives back what the leader may have held back from a consumer whose detach was answered.
+    mutating func returnUnsent(of consumer: ClientConsumer, in session: UInt64) {
+        guard consumer.wasPaused, consumer.received < CommandLimits.number else { return }
+        `return`(id(session), consumer: consumer.number, consumer.received + 1...CommandLimits.number, .unused)
+        endFlow(of: consumer, in: session)
+    }
+
+    /// Lets the leader forget the pause of a consumer that is gone.
+    mutating func endFlow(of consumer: ClientConsumer, in session: UInt64) {
+        if consumer.isPaused { notices.flows.append(FlowChange(session: session, consumer: consumer.number, .ended)) }
+    }
+
+    mutating func sendFlows(to leader: NodeID, into out: inout [(NodeID, ClientMessage)]) {
+        guard !notices.flows.isEmpty else { return }
+        out.append(
+            (leader, .flow(FlowMessage(gateway: gateway, epoch: epoch, number: nextNumber, changes: notices.flows))))
+        nextNumber += 1
+        notices.flows = []
+    }
+}

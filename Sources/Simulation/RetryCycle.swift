@@ -1,0 +1,66 @@
+import AMQP
+import Primitives
+import QuorumQueue
+import Replication
+import Topology
+
+/// A work queue and a retry queue that dead-letter to each other. Both have a length limit and refuse what exceeds it.
+///
+/// A worker rejects every message until the faults end. The final phase then requires that both queues drain.
+enum RetryCycle {
+    private static let work = "work"
+    private static let retry = "retry"
+    private static let limit: Int64 = 3
+    /// The messages that the worker takes in a turn before it rejects them, which is more than both queues and
+    /// their letters under way hold.
+    private static let burst = 32
+    /// The dead letters that a queue has under way in seeds with a cycle. These take no room in their queue, so that
+    /// the usual number would hide a deadlock.
+    static let deadLetterWindow: UInt32 = 8
+
+    static func contains(_ queue: String) -> Bool { queue == work || queue == retry }
+
+    /// Declares the queues, or lets the worker fail at some messages, through any node.
+    static func turn(_ simulation: Simulation) {
+        guard let process = simulation.process(simulation.anyNode), simulation.random.oneIn(12) else { return }
+        process.loop(after: .zero) { [unowned simulation, unowned process] in
+            guard !simulation.isDraining, let channel = process.clients.openChannel() else { return }
+            let topology = process.shard.topology
+            if let queue = topology.queue(work, vhost: "/"), topology.queue(retry, vhost: "/") != nil {
+                fail(at: queue, channel, simulation.checker)
+            } else {
+                declare(retry, target: work, lifetime: 20, channel)
+                declare(work, target: retry, lifetime: nil, channel)
+                channel.close {}
+            }
+        }
+    }
+
+    private static func declare(_ name: String, target: String, lifetime: Int64?, _ channel: SimulatedChannel) {
+        var arguments = QueueHabits.plain.arguments
+        arguments["x-max-length"] = .int64(limit)
+        arguments["x-overflow"] = .string("reject-publish")
+        arguments["x-dead-letter-exchange"] = .string("")
+        arguments["x-dead-letter-routing-key"] = .string(target)
+        if let lifetime { arguments["x-message-ttl"] = .int64(lifetime) }
+        channel.ask(.queueDeclare(QueueDeclare(queue: name, durable: true, arguments: arguments))) { _ in }
+    }
+
+    /// Publishes and takes messages in turn, so that the queue has room for each, and then rejects them all.
+    private static func fail(at queue: QueueRecord, _ channel: SimulatedChannel, _ checker: Checker) {
+        let publisher = checker.newPublisher(of: queue.group)
+        for _ in 0..<burst {
+            checker.newMessage(publisher, MessageWishes()).body(count: MessageStamp.size).withUnsafeBytes {
+                channel.publish(BasicPublish(routingKey: work), BasicProperties(), $0)
+            }
+            channel.ask(.basicGet(BasicGet(queue: work))) { _ in }
+        }
+        channel.send(.basicNack(BasicNack(deliveryTag: 0, multiple: true, requeue: false)))
+        channel.close {}
+    }
+}
+
+extension Simulation {
+    /// The mean time between two turns of the `RetryCycle`; nil in seeds without one.
+    var retryCycle: Interval? { plant == nil ? plan.policies : nil }
+}

@@ -1,0 +1,92 @@
+import AMQP
+import AMQPServer
+import Gateway
+import Primitives
+import QuorumQueue
+import Testing
+import Topology
+
+/// A consumer whose client does not read, with 200 messages of about 1,000 bytes assigned to it.
+@Suite struct PausedDeliveryTests {
+    private let cluster: FakeCluster
+    private let publisher: TestClient
+    private let slow: TestClient
+
+    init() {
+        var configuration = BrokerConfiguration()
+        configuration.backlogLimit = 20_000
+        cluster = FakeCluster(nodes: 2, configuration: configuration)
+        cluster.change(.raiseFeatureLevel(.newest))
+        publisher = TestClient.open(cluster)
+        slow = TestClient.open(cluster, node: 2)
+    }
+
+    private func start(noAck: Bool = false, arguments: FieldTable = [:]) throws -> FakeCluster.Queue {
+        publisher.send(.queueDeclare(QueueDeclare(queue: "q", durable: true, arguments: arguments)))
+        for number in 1...200 { publisher.publish("\(number) " + String(repeating: "x", count: 1_000), key: "q") }
+        let queue = try #require(cluster.queue("q"))
+        queue.byteLimit = 10_000
+        slow.isWritable = false
+        slow.send(.basicConsume(BasicConsume(queue: "q", consumerTag: "slow", noAck: noAck)))
+        return queue
+    }
+
+    private func numbers(_ lines: [String]) -> [Int] {
+        lines.filter { $0.hasPrefix("deliver") }.compactMap { line in
+            line.split(separator: "[").last?.split(separator: " ").first.flatMap { Int($0) }
+        }
+    }
+
+    /// Empties the socket again and again; each time the node fills it anew.
+    private func readSlowly() -> [String] {
+        var heard: [String] = []
+        for _ in 0..<30 {
+            #expect(slow.waitingBytes < 180_000)
+            heard += slow.hear()
+            slow.connection.becameWritable()
+            cluster.run()
+        }
+        return heard
+    }
+
+    @Test(arguments: [false, true], [false, true])
+    func eachBodyIsSentOnceAndIsNotFlagged(noAck: Bool, isLimited: Bool) throws {
+        let queue = try start(noAck: noAck, arguments: isLimited ? ["x-max-length": .int64(1_000_000)] : [:])
+        #expect(queue.sentBytes < 50_000)
+        let heard = readSlowly()
+        #expect(numbers(heard) == Array(1...200))
+        #expect(!heard.contains { $0.contains("again") })
+        #expect(queue.sentBytes < 210_000)
+    }
+
+    @Test func aPauseOutlastsAFailover() throws {
+        let queue = try start()
+        cluster.elect(NodeID(2), try #require(cluster.group("q")))
+        cluster.run()
+        #expect(queue.sentBytes < 50_000)
+        #expect(numbers(readSlowly()) == Array(1...200))
+    }
+
+    @Test func otherConsumersGetNewMessages() throws {
+        _ = try start()
+        publisher.send(.basicConsume(BasicConsume(queue: "q", consumerTag: "quick")))
+        for number in 201...210 { publisher.publish("\(number) x", key: "q") }
+        #expect(numbers(publisher.hear()).suffix(10) == Array(201...210))
+    }
+
+    @Test func theChannelOfAPausedConsumerIsStillConfirmed() throws {
+        let queue = try start()
+        slow.send(.confirmSelect(ConfirmSelect()))
+        slow.publish("201 x", key: "q")
+        #expect(queue.sentBytes < 50_000)
+        #expect(slow.hear().contains("ack 1"))
+    }
+
+    @Test(arguments: [false, true]) func whatWasNotSentReturnsWhenTheConsumerEnds(disconnects: Bool) throws {
+        let queue = try start()
+        if disconnects { slow.disconnect() } else { slow.send(.basicCancel(BasicCancel(consumerTag: "slow"))) }
+        #expect(queue.sentBytes < 50_000)
+        let kept = disconnects ? 0 : numbers(slow.hear()).count
+        #expect(queue.machine.messagesUnacknowledged == kept && queue.machine.messagesReady == 200 - kept)
+    }
+}

@@ -1,0 +1,151 @@
+import AMQP
+import Gateway
+import Primitives
+import QuorumQueue
+import Replication
+import Testing
+import Topology
+
+/// Dead letters whose target queue is full.
+@Suite struct RefusedDeadLetterTests {
+    private let cluster = FakeCluster()
+    private let client: TestClient
+
+    init() {
+        cluster.change(.raiseFeatureLevel(.newest))
+        client = TestClient.open(cluster)
+        client.send(.exchangeDeclare(ExchangeDeclare(exchange: "x", durable: true)))
+    }
+
+    /// Declares a queue whose dead letters go to the exchange `x`, with `key` as their routing key.
+    private func declare(_ name: String, key: String, isUpgraded: Bool = true, _ rules: (inout QueueRules) -> Void) {
+        let arguments: FieldTable = [
+            "x-dead-letter-exchange": "x", "x-dead-letter-routing-key": .string(key),
+            "x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish",
+        ]
+        client.send(.queueDeclare(QueueDeclare(queue: name, durable: true, arguments: arguments)))
+        client.send(.queueBind(QueueBind(queue: name, exchange: "x", routingKey: name)))
+        if isUpgraded { cluster.upgrade(name) }
+        cluster.configure(name) {
+            $0.hasDeadLetterExchange = true
+            rules(&$0)
+        }
+        if let group = cluster.group(name) { cluster[1].broker.take(.deadLettersWait(group)) }
+        cluster.run()
+    }
+
+    private func declareTarget(_ name: String, length: UInt64? = nil, bytes: UInt64? = nil) throws -> FakeCluster.Queue
+    {
+        let arguments: FieldTable = bytes.map { ["x-max-length-bytes": .int64(Int64($0))] } ?? [:]
+        client.send(.queueDeclare(QueueDeclare(queue: name, durable: true, arguments: arguments)))
+        client.send(.queueBind(QueueBind(queue: name, exchange: "x", routingKey: name)))
+        cluster.configure(name) { ($0.overflow, $0.maxLength, $0.maxLengthBytes) = (.rejectPublish, length, bytes) }
+        return try #require(cluster.queue(name))
+    }
+
+    private func consume(_ queue: String, by client: TestClient? = nil) -> [String] {
+        let consumer = client ?? TestClient.open(cluster)
+        consumer.send(.basicConsume(BasicConsume(queue: queue, consumerTag: "c", noAck: true)))
+        cluster.tick(3_000)
+        return bodies(consumer)
+    }
+
+    private func bodies(_ consumer: TestClient) -> [String] {
+        consumer.hear().filter { $0.hasPrefix("deliver") }.compactMap {
+            $0.dropLast().split(separator: "[").last.map { String($0) }
+        }
+    }
+
+    @Test func aFullQueueIsOfferedOneLetterASecond() throws {
+        let target = try declareTarget("dead", length: 1)
+        let names = ["a", "b", "c"]
+        for name in names {
+            declare(name, key: "dead") { $0.messageTTL = 0 }
+            for number in 1...500 { client.publish("\(name)\(number)", key: name) }
+        }
+        cluster.tick(3_000)
+        let offered = target.machine.traffic.published
+        cluster.tick(5_000)
+        #expect((4...6).contains(target.machine.traffic.published - offered))
+
+        let arrived = consume("dead")
+        #expect(arrived.count == 1_500)
+        for name in names { #expect(arrived.filter { $0.hasPrefix(name) } == (1...500).map { "\(name)\($0)" }) }
+    }
+
+    @Test func lettersWithoutARouteAreNotRoutedAgainUntilTheTopologyChanges() throws {
+        declare("a", key: "dead") { $0.messageTTL = 0 }
+        for number in 1...3 { client.publish("\(number)", key: "a") }
+        cluster.tick(2_000)
+        cluster[1].heldQuestions = []
+        cluster.tick(3_000)
+        #expect(cluster[1].heldQuestions?.count == 0)
+        cluster[1].heldQuestions = nil
+        _ = try declareTarget("dead")
+        #expect(consume("dead") == ["1", "2", "3"])
+    }
+
+    @Test func lettersLeaveAFullQueueForANewRoute() throws {
+        _ = try declareTarget("dead", length: 0)
+        _ = try declareTarget("other")
+        for name in ["a", "b"] { declare(name, key: "for \(name)") { $0.messageTTL = 0 } }
+        for name in ["a", "b"] {
+            client.send(.queueBind(QueueBind(queue: "dead", exchange: "x", routingKey: "for \(name)")))
+            for number in 1...3 { client.publish("\(name)\(number)", key: name) }
+        }
+        cluster.tick(2_000)
+        client.send(.queueBind(QueueBind(queue: "other", exchange: "x", routingKey: "for b")))
+        client.send(.queueUnbind(QueueUnbind(queue: "dead", exchange: "x", routingKey: "for b")))
+        #expect(consume("other") == ["b1", "b2", "b3"])
+        #expect(cluster.queue("b")?.machine.messagesUnacknowledged == 0)
+    }
+
+    @Test func aLetterThatCanNeverFitDoesNotBlockOthers() throws {
+        _ = try declareTarget("dead", bytes: 10)
+        declare("a", key: "dead") { $0.messageTTL = 0 }
+        for body in ["longer than the whole queue", "1", "2"] { client.publish(body, key: "a") }
+        #expect(consume("dead") == ["1", "2"])
+        #expect(cluster.queue("a")?.machine.messagesUnacknowledged == 1)
+    }
+
+    @Test func aSmallLetterDoesNotLiftTheByteLimit() throws {
+        let target = try declareTarget("dead", length: 0)
+        declare("a", key: "dead") { $0.maxLength = 0 }
+        let source = try #require(cluster.queue("a"))
+        source.byteLimit = 8 << 20
+        client.publish("small", key: "a")
+        cluster.configure("a") { $0.maxLength = nil }
+        let body = String(repeating: "x", count: 1 << 20)
+        for _ in 0..<30 { client.publish(body, key: "a", frameMax: 131_072) }
+        cluster.configure("a") { $0.maxLength = 0 }
+        cluster.tick(1_000)
+        #expect(source.sentBytes < 17 << 20)
+
+        cluster.configure("dead") { $0.maxLength = nil }
+        cluster.tick(2_000)
+        #expect(target.machine.messagesReady == 31 && source.machine.messagesUnacknowledged == 0)
+    }
+
+    /// Queues that still follow older rules block each other, until their leaders upgrade them.
+    @Test(arguments: [true, false]) func aWorkQueueAndItsRetryQueueDrain(isUpgraded: Bool) {
+        declare("work", key: "retry", isUpgraded: isUpgraded) { ($0.overflow, $0.maxLength) = (.rejectPublish, 200) }
+        declare("retry", key: "work", isUpgraded: isUpgraded) {
+            ($0.overflow, $0.maxLength, $0.messageTTL) = (.rejectPublish, 200, 0)
+        }
+        // The worker rejects more messages than both queues and their letters under way have room for.
+        let worker = TestClient.open(cluster)
+        worker.send(.basicConsume(BasicConsume(queue: "work", consumerTag: "w")))
+        for number in 1...1_800 { client.publish("\(number)", key: "work") }
+        worker.send(.basicCancel(BasicCancel(consumerTag: "w")))
+        worker.send(.basicNack(BasicNack(deliveryTag: 1_800, multiple: true, requeue: false)))
+        cluster.tick(5_000)
+        let consumer = TestClient.open(cluster)
+        if !isUpgraded {
+            #expect(consume("work", by: consumer).isEmpty)
+            for name in ["work", "retry"] { cluster.upgrade(name) }
+            cluster.tick(3_000)
+        }
+        let arrived = isUpgraded ? consume("work", by: consumer) : bodies(consumer)
+        #expect(arrived.compactMap { Int($0) }.sorted() == Array(1...1_800))
+    }
+}

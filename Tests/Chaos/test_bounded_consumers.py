@@ -1,0 +1,117 @@
+"""Slow consumers and full dead letter queues take bounded memory, and do not block each other."""
+import json
+import pathlib
+import urllib.parse
+
+import pika
+import pytest
+from conftest import NODES, ask, connect, exchange, run, wait_for
+
+MIB = 1 << 20
+MESSAGES = 400
+PERSISTENT = pika.BasicProperties(delivery_mode=2)
+
+
+@pytest.fixture
+def limited(tmp_path):
+    """A new cluster with a memory limit of 256 MiB, in which no node may ever have more than 384 MiB resident."""
+    config = tmp_path / "limited.conf"
+    config.write_text("vm_memory_high_watermark.absolute = 256MiB\n")
+    run("Cluster/up", "--fresh", "--config", config)
+    wait_for(lambda: all(flag["state"] == "enabled" for node in NODES for flag in ask("feature-flags", node)),
+             what="all features")
+    yield
+    peaks = [resident(node, "VmHWM") for node in NODES]
+    run("Cluster/up", "--fresh")
+    print("peak resident MiB:", peaks)
+    assert max(peaks) <= 384
+
+
+def resident(node, kind):
+    """A line of the node's process status, in MiB."""
+    pid = int(run("Cluster/node", node, "pid").stdout)
+    lines = pathlib.Path(f"/proc/{pid}/status").read_text().splitlines()
+    return next(int(line.split()[1]) for line in lines if line.startswith(kind)) // 1024
+
+
+def confirming(node):
+    channel = connect(node, heartbeat=0, blocked_connection_timeout=20).channel()
+    channel.confirm_delivery()
+    return channel
+
+
+def fill(channel, queue):
+    for number in range(MESSAGES):
+        channel.basic_publish("", queue, b"%04d" % number + bytes(MIB), PERSISTENT)
+
+
+def ready(channel, queue):
+    return channel.queue_declare(queue, passive=True).method.message_count
+
+
+def set_policy(queue, definition):
+    body = json.dumps({"pattern": f"^{queue}$", "definition": definition, "apply-to": "queues"}).encode()
+    status, answer = exchange(1, f"policies/{urllib.parse.quote('/', safe='')}/{queue}", body, "PUT")
+    assert status // 100 == 2, answer
+
+
+@pytest.mark.parametrize("node", [1, 2])
+@pytest.mark.parametrize("arguments", [{}, {"x-max-length": 1_000_000}], ids=["unlimited", "limited"])
+def test_a_slow_consumer_is_sent_each_message_once(limited, arguments, node):
+    channel = confirming(1)
+    channel.queue_declare("backlog", durable=True, arguments=arguments)
+    fill(channel, "backlog")
+    got = []
+
+    def take(consumer, delivery, _, body):
+        got.append((int(body[:4]), delivery.redelivered))
+        consumer.basic_ack(delivery.delivery_tag)
+
+    slow = connect(node, heartbeat=0).channel()
+    slow.basic_consume("backlog", take)
+    # The consumer reads nothing while the same amount passes through the same nodes to another one.
+    other = confirming(node)
+    channel.queue_declare("other", durable=True)
+    for _ in range(MESSAGES):
+        channel.basic_publish("", "other", bytes(MIB), PERSISTENT)
+        assert other.basic_get("other", auto_ack=True)[0]
+    wait_for(lambda: slow.connection.process_data_events(0.05) or len(got) >= MESSAGES, 120, "all messages")
+    assert got == [(number, False) for number in range(MESSAGES)]
+
+
+def test_large_dead_letters_behind_a_small_one_wait_in_their_queue(limited):
+    channel = confirming(1)
+    channel.queue_declare("dead", durable=True)
+    set_policy("dead", {"max-length": 0, "overflow": "reject-publish"})
+    channel.queue_declare(
+        "source", durable=True, arguments={"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+    channel.basic_publish("", "source", b"small", PERSISTENT)
+    channel.basic_reject(channel.basic_get("source")[0].delivery_tag, requeue=False)
+    fill(channel, "source")
+    set_policy("source", {"max-length": 0})
+    wait_for(lambda: ready(channel, "source") == 0, what="the death of all messages")
+    # Publishers go on meanwhile, which a memory alarm would prevent.
+    channel.queue_declare("other", durable=True)
+    fill(channel, "other")
+    set_policy("dead", {"max-length": 1_000_000})
+    wait_for(lambda: ready(channel, "dead") == MESSAGES + 1, 120, "all dead letters")
+
+
+def test_a_work_queue_and_its_retry_queue_drain(limited):
+    channel = confirming(1)
+    for name, target, more in [("work", "retry", {}), ("retry", "work", {"x-message-ttl": 50})]:
+        channel.queue_declare(name, durable=True, arguments={
+            "x-max-length": 200, "x-overflow": "reject-publish", "x-dead-letter-exchange": "",
+            "x-dead-letter-routing-key": target, **more})
+    # The worker takes more messages than both queues and their 512 letters under way hold, and fails at all of them.
+    total = 2_000
+    worker = connect(2).channel()
+    for number in range(total):
+        channel.basic_publish("", "work", b"%d" % number, PERSISTENT)
+        last = worker.basic_get("work")[0].delivery_tag
+    worker.basic_nack(last, multiple=True, requeue=False)
+    wait_for(lambda: ask("queues/%2F/retry").get("messages_dlx", 0) >= 512 + 200, what="a full retry queue")
+
+    done = set()
+    worker.basic_consume("work", lambda *delivery: done.add(int(delivery[3])), auto_ack=True)
+    wait_for(lambda: worker.connection.process_data_events(0.05) or len(done) == total, 30, "all messages")

@@ -1,0 +1,46 @@
+import Primitives
+import QueueClient
+import QuorumQueue
+import Testing
+
+/// The client's side of paused deliveries.
+@Suite struct PauseTests {
+    /// Consumer 1 of session 5 has received two messages and is paused.
+    private func paused() -> (Dialogue, SessionID) {
+        let (dialogue, session) = attached()
+        dialogue.client.attach(session, consumer: 1, options: ConsumerOptions())
+        _ = dialogue.flush()
+        dialogue.say(.applied(session: 5, through: 2), deliver(5, 1, 1, ["a", "b"]))
+        dialogue.client.setPaused(session, consumer: 1, true)
+        #expect(dialogue.patientFlush() == ["\(firstLeader) #3 s5 c1 paused"])
+        return (dialogue, session)
+    }
+
+    @Test func aPauseFollowsEveryResume() {
+        let (dialogue, session) = paused()
+        dialogue.client.linkReset(firstLeader)
+        #expect(dialogue.flush() == ["\(firstLeader) resume [s5 2/2 c1@2]", "\(firstLeader) #1 s5 c1 paused"])
+        dialogue.client.setPaused(session, consumer: 1, false)
+        #expect(dialogue.needsFlush)
+        #expect(dialogue.flush() == ["\(firstLeader) #2 s5 c1 flowing"])
+    }
+
+    @Test func whatWasNeverReceivedIsReturnedAfterTheDetach() {
+        let (dialogue, session) = paused()
+        dialogue.client.detach(session, consumer: 1)
+        _ = dialogue.flush()
+        dialogue.say(deliver(5, 1, 3, ["c"]), .applied(session: 5, through: 3))
+        #expect(
+            dialogue.flush() == [
+                "\(firstLeader) #5 s5 c1 ended", "\(firstLeader) #6 b4 s5@4 return c1 4...\(CommandLimits.number)",
+            ])
+    }
+
+    @Test func theLeaderForgetsThePausesOfAClosedSession() {
+        let (dialogue, session) = paused()
+        dialogue.client.closeSession(session)
+        _ = dialogue.flush()
+        dialogue.say(.applied(session: 5, through: 3))
+        #expect(dialogue.flush() == ["\(firstLeader) #5 s5 c1 ended"])
+    }
+}
