@@ -55,13 +55,16 @@ final class HostedQueue: HostedMachine {
         if entry.header.kind == .commands && !replica.isCatchingUp { samples.noteActivity(at: shard.now, sample) }
         machine.apply(entry, into: &shard.effects)
         shard.performEffects(replica, self)
+        if lastTable != nil && refersToNothing { lastTable = nil }
     }
 
     func startServing(_ replica: Replica, in shard: Shard) { shard.startServing(replica, self) }
 
     func table(of entry: Entry) -> MessageTable {
         if let lastTable, lastTable.index == entry.index, lastTable.term == entry.term { return lastTable.table }
-        let table = MessageTable(entry)
+        // The table outlives the entry, and a slice of the headers would keep the bodies in memory too.
+        let headers = entry.header.kind == .commands ? entry.headers.withUnsafeBytes { Bytes(copying: $0) } : Bytes()
+        let table = MessageTable(headers: headers, bodiesLength: entry.header.bodiesLength)
         lastTable = (entry.index, entry.term, table)
         return table
     }
