@@ -140,7 +140,7 @@ extension Shard {
     /// Applies what is committed of the topology before the end of the tick.
     func applyTopologySoon() {
         guard let replica = replicas[.topology], replica.applied < replica.raft.commit else { return }
-        var budget = Shard.applyLimit
+        var budget = configuration.applyLimit
         apply(replica, budget: &budget)
     }
 

@@ -225,16 +225,13 @@ package final class Shard {
 
     // MARK: The end of a tick
 
-    /// Most entries applied in one tick, so that a long replay does not hold the loop.
-    static let applyLimit = 2_048
-
     /// Ends the tick: proposes, applies, and returns all work.
     package func flush(now: Instant, wall: WallTime) -> ShardOutput {
         self.now = now
         clock.note(wall, at: now)
         if metadata.areMembersNew { followMembers() }
         sendPostponedAppends()
-        var budget = Shard.applyLimit
+        var budget = configuration.applyLimit
         var postponed: [GroupID] = []
         while let group = agenda.queued.popFirst() {
             guard let replica = replicas[group] else { continue }

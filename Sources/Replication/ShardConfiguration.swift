@@ -17,6 +17,8 @@ package struct ShardConfiguration: Sendable {
     package var bytesInFlightLimit = 4 << 20
     /// Bytes that one tick sends to one peer, or to one gateway; the last message may exceed it.
     package var tickBytesLimit = 8 << 20
+    /// The most entries that one tick applies, so that a long replay does not hold the loop.
+    package var applyLimit = 2_048
     /// The step between the successors' campaigns (consensus design: rank k waits k steps).
     package var rankStep = Interval.milliseconds(15)
     /// Random addition to a campaign's delay.

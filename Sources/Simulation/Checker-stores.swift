@@ -28,6 +28,8 @@ extension Checker {
     /// Checks what applies to every tick, and returns whether the other checks apply too. They do not to a stranded
     /// witness, whose history the checker has given up: that process must never write an entry.
     func isWatched(_ process: SimulatedProcess, _ output: ShardOutput) -> Bool {
+        bounds.appliedInTick = 0
+        checkSentBytes(of: process, output)
         checkMemory(of: process, output)
         guard process.node == simulation.strays.stranded else { return true }
         for case .entry(let entry) in output.records {

@@ -123,7 +123,7 @@ final class Checker {
     /// Since then new queues follow the rules of their type; nil before all nodes know them.
     var typesSince: LogIndex?
     var totals = EventTotals()
-    var memory = MemoryCheck()
+    var bounds = BoundsCheck()
 
     struct Published {
         var group: GroupID
@@ -392,6 +392,7 @@ final class Checker {
         }
         index = max(before?.applied ?? .zero, base).next
         while index <= state.applied && simulation.failure == nil {
+            noteApplied(index, of: group, at: process)
             applied(process, group, index, &list[Int(index.rawValue) - 1])
             index = index.next
         }

@@ -157,6 +157,7 @@ struct FaultPlan {
         if random.oneIn(3) {
             backedUpBytes = 2_048 << random.next(below: 8)
             shard.tickBytesLimit = backedUpBytes
+            shard.applyLimit = backedUpBytes / 512
         }
         if random.oneIn(2) { shard.cacheLimit = 8 << (10 + random.next(below: 5)) }
         shard.entriesInFlightLimit = 1 + Int(random.next(below: 12))

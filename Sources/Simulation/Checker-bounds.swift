@@ -1,0 +1,75 @@
+import LogStore
+import Primitives
+import Raft
+import Replication
+
+/// What the invariants on memory and work have to remember.
+struct BoundsCheck {
+    /// The largest single read of any process. A budget may be exceeded by one item.
+    var largestRead = 0
+    var ticks = 0
+    var appliedInTick = 0
+
+    /// Counting all buffers is too slow to be done after every tick.
+    static let tickInterval = 16
+}
+
+// The memory that a process holds, and the work that it does in one tick, stay within its configured limits.
+extension Checker {
+    /// A tick starts no further message with entries once it has its limit of bytes for that peer.
+    func checkSentBytes(of process: SimulatedProcess, _ output: ShardOutput) {
+        let limit = simulation.plan.shard.tickBytesLimit
+        guard output.payloads.reduce(0, { $0 + $1.1.count }) > limit else { return }
+        var sent: [NodeID: Int] = [:]
+        for (peer, payload) in output.payloads {
+            for item in PeerPayloadItem.items(of: payload) where item.kind == .raft {
+                guard case .append(let append)? = item.raftMessage, append.count > 0 else { continue }
+                if let earlier = sent[peer], earlier >= limit {
+                    fail("work", "\(process.node) sends \(peer) more entries after \(earlier) bytes in one tick")
+                }
+                sent[peer, default: 0] += item.content.count
+            }
+        }
+    }
+
+    /// A tick applies a bounded number of entries to all queues together.
+    func noteApplied(_ index: LogIndex, of group: GroupID, at process: SimulatedProcess) {
+        guard group != .topology else { return }
+        bounds.appliedInTick += 1
+        guard bounds.appliedInTick > simulation.plan.shard.applyLimit else { return }
+        fail("work", "\(process.node) applies \(bounds.appliedInTick) entries in one tick, up to \(index) of \(group)")
+    }
+
+    func checkMemory(of process: SimulatedProcess, _ output: ShardOutput) {
+        for read in output.reads {
+            bounds.largestRead = max(bounds.largestRead, read.locations.reduce(0) { $0 + Int($1.length) })
+        }
+        bounds.ticks += 1
+        guard bounds.ticks % BoundsCheck.tickInterval == 0 else { return }
+        let limits = simulation.plan.shard
+        let use = process.shard.memoryUse
+        func check(_ bytes: Int, _ limit: Int, _ name: String) {
+            if bytes > limit { fail("memory", "\(process.node) holds \(bytes) bytes \(name); the bound is \(limit)") }
+        }
+        check(use.cached, limits.cacheLimit + use.undurable, "of recent entries")
+        check(use.reading, limits.readBackLimit / 2 + bounds.largestRead, "in reads")
+        check(use.windows, max(limits.readBackLimit / 2, bounds.largestRead), "in read windows")
+        checkProposals(of: process, output, undurable: use.undurable)
+    }
+
+    /// A leader adds commands to its queues only while the disk backlog is below its limit.
+    private func checkProposals(of process: SimulatedProcess, _ output: ShardOutput, undurable: Int) {
+        var earlier = undurable
+        var hasProposed = false
+        for case .entry(let entry) in output.records {
+            earlier -= entry.bytes.count
+            guard entry.group != .topology, entry.header.kind == .commands,
+                process.shard.location(of: entry.group, at: entry.index) == nil,
+                let state = process.shard.replicaState(of: entry.group)
+            else { continue }
+            if state.role == .leader && state.term == entry.term && !state.isVolatile { hasProposed = true }
+        }
+        guard hasProposed, earlier >= simulation.plan.shard.backlogLimit else { return }
+        fail("memory", "\(process.node) proposes entries while \(earlier) bytes wait for its disk")
+    }
+}
