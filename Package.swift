@@ -153,8 +153,8 @@ let package = Package(
         .executableTarget(
             name: "cost",
             dependencies: [
-                "AMQP", "AMQPServer", "Gateway", "LogStore", "PeerLink", "Primitives", "QueueClient", "QuorumQueue",
-                "Replication", "Topology", nioEmbedded, logging,
+                "AMQP", "AMQPServer", "CHeap", "Gateway", "LogStore", "PeerLink", "Primitives", "QueueClient",
+                "QuorumQueue", "Replication", "Topology", nioEmbedded, logging,
             ], path: "Tests/CostDriver", exclude: ["baseline", "growth.sh"], swiftSettings: settings),
 
         // It sees what another package would.

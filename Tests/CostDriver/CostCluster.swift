@@ -28,12 +28,14 @@ final class CostCluster {
 
     init(
         directory: String, size: UInt16 = 3, configuration: BrokerConfiguration = BrokerConfiguration(),
-        meter: TurnMeter? = nil
+        shard: ShardConfiguration = ShardConfiguration(), meter: TurnMeter? = nil
     ) throws {
         self.meter = meter
         let ids = (1...size).map { NodeID($0) }
         for id in ids {
-            nodes.append(try CostNode(id, of: ids, directory: directory, configuration: configuration, cluster: self))
+            nodes.append(
+                try CostNode(
+                    id, of: ids, directory: directory, configuration: configuration, shard: shard, cluster: self))
         }
         let members = nodes.map { GroupDescriptor.Member(node: $0.nodeID, store: $0.shard.store) }
         for node in nodes { node.begin(with: members) }

@@ -39,7 +39,10 @@ final class CostNode {
         var outgoing = ByteWriter()
     }
 
-    init(_ id: NodeID, of nodes: [NodeID], directory: String, configuration: BrokerConfiguration, cluster: CostCluster)
+    init(
+        _ id: NodeID, of nodes: [NodeID], directory: String, configuration: BrokerConfiguration,
+        shard limits: ShardConfiguration, cluster: CostCluster
+    )
         throws
     {
         self.cluster = cluster
@@ -49,7 +52,7 @@ final class CostNode {
         (log, recovered) = try NodeLog.open(disk: disk, randomness: &random)
         reader = EntryReader(disk: disk)
         shard = Shard(
-            node: id, peers: nodes.filter { $0 != id }, recovered: recovered, configuration: ShardConfiguration(),
+            node: id, peers: nodes.filter { $0 != id }, recovered: recovered, configuration: limits,
             seed: random.next(), now: cluster.now)
         broker = BrokerLoop(
             node: self, configuration: configuration,

@@ -12,11 +12,15 @@ import Topology
 final class GrowthBench {
     /// The size of a slow consumer's messages. The node's backlog limit is 16 of them, as the default is of 1 MiB ones.
     static let slowBodySize = 16 << 10
+    /// The node's memory limit. Nothing raises an alarm here, so the node has to stay below it by its budgets alone.
+    static let memoryLimit: UInt64 = 256 << 20
     private static let turnLimit = 1_000_000
 
     private let cluster: CostCluster
     private let meter: TurnMeter
+    private(set) var heap = HeapMeter()
     let node: CostNode
+    private var clients: [GrowthClient] = []
     /// Clients whose sockets have something for the node.
     private var senders: [GrowthClient] = []
     /// What the next turn begins with.
@@ -28,7 +32,10 @@ final class GrowthBench {
     init(directory: String, meter: TurnMeter) throws {
         var configuration = BrokerConfiguration()
         configuration.backlogLimit = 16 * GrowthBench.slowBodySize
-        cluster = try CostCluster(directory: directory, size: 1, configuration: configuration, meter: meter)
+        var shard = ShardConfiguration()
+        shard.fit(memoryLimit: GrowthBench.memoryLimit)
+        cluster = try CostCluster(
+            directory: directory, size: 1, configuration: configuration, shard: shard, meter: meter)
         self.meter = meter
         node = cluster[NodeID(1)]
     }
@@ -40,6 +47,22 @@ final class GrowthBench {
         try work()
         try pass(.milliseconds(100))
         endMeasurement()
+    }
+
+    /// Disconnects all clients and empties all queues.
+    /// - Returns: the bytes that the node holds a few seconds later, and the number of its queues.
+    func drain() throws -> (bytes: Int, queues: Int) {
+        for client in clients.take() { client.disconnect() }
+        try pass(.seconds(1))
+        let client = try connect(channels: 100)
+        // Dead letters refill a queue that was purged.
+        try run("empty queues") {
+            let full = node.topology.queues.filter { (ready(in: $0.name) ?? 0) > 0 }
+            try client.ask(full.map { .queuePurge(QueuePurge(queue: $0.name)) })
+            try pass(.seconds(full.isEmpty ? 5 : 1))
+            return full.isEmpty
+        }
+        return (heap.growth, node.topology.queues.count)
     }
 
     // `Tests/cost` tells callgrind the names of these two functions.
@@ -60,13 +83,14 @@ final class GrowthBench {
             for client in senders.take() where client.feed() { senders.append(client) }
             try cluster.step(after: max(time, lastTurn))
         }
+        heap.noteTurn(lastTurn)
         if let trouble { throw CostFailure(trouble) }
     }
 
     /// Turns the loop until the condition holds.
-    func run(_ what: String, until isMet: () -> Bool) throws {
+    func run(_ what: String, until isMet: () throws -> Bool) throws {
         for _ in 0..<GrowthBench.turnLimit {
-            if isMet() { return }
+            if try isMet() { return }
             try turn(after: CostCluster.turn)
         }
         throw CostFailure("waited in vain for \(what)")
@@ -83,6 +107,7 @@ final class GrowthBench {
     /// Opens a connection with channels numbered from 1.
     func connect(channels: UInt16 = 1) throws -> GrowthClient {
         let client = GrowthClient(self, channels: channels)
+        clients.append(client)
         try client.awaitAnswers()
         return client
     }

@@ -8,7 +8,8 @@ enum GrowthMode: String {
     /// Runs rows at their reduced sizes, for a tool that counts instructions. Prints the name and size of each run.
     case count = "growth-count"
     /// Runs rows at their full sizes. Prints for each the name, the large size, the loop's processor time at both
-    /// sizes, and its longest turn at the large size, in microseconds.
+    /// sizes, and its longest turn at the large size, in microseconds. Three figures of the large run follow: the peak
+    /// of the heap, the heap once the queues are empty, both in KiB, and the number of queues.
     case time = "growth-time"
 
     /// - Parameter arguments: an empty directory and the names of rows, unless the mode is `list`.
@@ -20,22 +21,28 @@ enum GrowthMode: String {
                 throw CostFailure("no row '\(name)'")
             }
             let size = self == .time ? row.size : row.reducedSize
-            let (small, large) = (try run(row, size: size / 10, in: directory), try run(row, size: size, in: directory))
-            let times = self == .time ? [small.total, large.total, large.longest] : []
-            print(([name, "\(size)"] + times.map { "\($0.nanoseconds / 1_000)" }).joined(separator: " "))
+            let (small, _) = try run(row, size: size / 10, in: directory)
+            let (large, bench) = try run(row, size: size, in: directory)
+            var figures = [size]
+            if self == .time {
+                figures += [small.total, large.total, large.longest].map { Int($0.nanoseconds / 1_000) }
+                let left = try bench.drain()
+                figures += [bench.heap.peak >> 10, left.bytes >> 10, left.queues]
+            }
+            print(name, figures.map(String.init).joined(separator: " "))
         }
     }
 
-    private func run(_ row: GrowthRow, size: Int, in parent: String) throws -> TurnMeter {
+    private func run(_ row: GrowthRow, size: Int, in parent: String) throws -> (TurnMeter, GrowthBench) {
         let directory = "\(parent)/\(row.name)-\(size)"
         guard mkdir(directory, 0o700) == 0 else { throw CostFailure("\(directory) cannot be created") }
         let meter = TurnMeter(readsClock: self == .time)
         do {
             let bench = try GrowthBench(directory: directory, meter: meter)
             try bench.measure(try row.prepare(bench, size))
+            return (meter, bench)
         } catch {
             throw CostFailure("\(row.name) at size \(size): \(error)")
         }
-        return meter
     }
 }

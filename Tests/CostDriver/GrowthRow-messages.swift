@@ -52,6 +52,15 @@ extension GrowthRow {
                     }
                 }
             },
+            GrowthRow("drain-queues", 160, reduced: 10) { bench, size in
+                let (client, large) = (try publisher(bench), body(1_200_000))
+                for name in names(size) {
+                    try client.ask(declare(name))
+                    client.publish(key: name, body: large)
+                    try client.awaitConfirms()
+                }
+                return { for name in names(size) { try client.ask(.basicGet(BasicGet(queue: name, noAck: true))) } }
+            },
             GrowthRow("large-body", 16 << 20, reduced: 2 << 20) { bench, size in
                 let (client, consumer, large) = (try publisher(bench), try subscribe(bench, consumers: 1), body(size))
                 return {

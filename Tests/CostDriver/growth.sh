@@ -5,24 +5,29 @@
 ratio_limit=125
 # Microseconds of processor time that one turn of the event loop may take.
 turn_limit=100000
+# KiB of heap that a node may use: its memory limit and one message of the largest size.
+peak_limit=$(((256 + 16) * 1024))
+# KiB that may remain when the clients are gone and the queues are empty: a fixed amount, and some for each queue.
+rest_limit=$((8 * 1024))
+rest_per_queue=12
 
-# time_row ROW: prints the row, its size, and the microseconds of the small run, the large run and the longest turn.
+# time_row ROW: prints the row, its size, the microseconds of the small run, the large run and the longest turn, the KiB
+# of the heap at its peak and after draining, and the number of queues.
 time_row() {
     rm -rf "$directory/data" && mkdir "$directory/data"
     "$directory/cost" growth-time "$directory/data" "$1" >"$directory/times" || { cat "$directory/times" >&2; return 1; }
     cat "$directory/times"
 }
 
-# longest_turn ROW: prints the microseconds of the row's longest turn. A busy machine can only make a turn take longer,
-# so a run above the limit is repeated, and the best of three counts.
-longest_turn() {
-    local times best=
+# measure_row ROW: prints the longest turn and the figures that follow it. A busy machine can only make a turn take
+# longer, so a run above the limit is repeated, at most twice.
+measure_row() {
+    local figures
     for _ in 1 2 3; do
-        times=$(time_row "$1") || return
-        [ -n "$best" ] && [ "$best" -le "${times##* }" ] || best=${times##* }
-        [ "$best" -gt $turn_limit ] || break
+        figures=$(time_row "$1" | cut -d' ' -f5-) || return
+        [ "${figures%% *}" -gt $turn_limit ] || break
     done
-    echo "$best"
+    echo "$figures"
 }
 
 # count_rows ROW...: leaves the instructions of each row's small and large run in profile.1, profile.2 and so on. One
@@ -34,24 +39,28 @@ count_rows() {
         "$directory/cost" growth-count "$directory/counted" "$@" >"$directory/out" 2>&1 ||
         { cat "$directory/out" >&2; return 1; }
     rm -rf "$directory/counted"
-    [ -f "$directory/profile.$((2 * $#))" ] && [ ! -f "$directory/profile.$((2 * $# + 1))" ] ||
+    if [ ! -f "$directory/profile.$((2 * $#))" ] || [ -f "$directory/profile.$((2 * $# + 1))" ]; then
         die "callgrind did not write exactly two profiles for each row"
+    fi
 }
 
 instructions() { sed -n 's/^totals: //p' "$directory/profile.$1"; }
 
 check_growth() {
-    local row number=0 failures=0 ratio turn verdict
+    local row number=0 failures=0 ratio figures turn peak rest queues verdict
     count_rows "$@"
     for row in "$@"; do
         number=$((number + 2)) verdict=
         ratio=$(($(instructions $number) * 10 / $(instructions $((number - 1)))))
-        turn=$(longest_turn "$row")
+        figures=$(measure_row "$row")
+        read -r turn peak rest queues <<<"$figures"
         [ $ratio -le $ratio_limit ] || verdict+=", GROWS TOO FAST"
         [ "$turn" -le $turn_limit ] || verdict+=", STALLS"
+        [ "$peak" -le $peak_limit ] || verdict+=", EXCEEDS THE MEMORY LIMIT"
+        [ "$rest" -le $((rest_limit + queues * rest_per_queue)) ] || verdict+=", KEEPS MEMORY"
         [ -z "$verdict" ] || failures=$((failures + 1))
-        printf '%-26s %3d.%d times the instructions, longest turn %4d ms%s\n' "$row" $((ratio / 10)) $((ratio % 10)) \
-            $((turn / 1000)) "$verdict"
+        printf '%-26s %3d.%d times the instructions, longest turn %4d ms, heap %3d MiB, drained %3d MiB%s\n' "$row" \
+            $((ratio / 10)) $((ratio % 10)) $((turn / 1000)) $((peak / 1024)) $((rest / 1024)) "$verdict"
     done
     echo "$(($# - failures)) passed, $failures failed"
     [ $failures -eq 0 ]
@@ -59,11 +68,12 @@ check_growth() {
 
 print_growth_table() {
     local row
-    echo '| row | sizes | small, ms | large, ms | ratio | longest turn, ms |'
-    echo '|---|---|---|---|---|---|'
+    echo '| row | sizes | small, ms | large, ms | ratio | longest turn, ms | heap, MiB | drained, MiB |'
+    echo '|---|---|---|---|---|---|---|---|'
     for row in "$@"; do
         time_row "$row" | awk '{
-            printf "| %s | %d / %d | %.1f | %.1f | %.1f | %.1f |\n", $1, $2 / 10, $2, $3 / 1e3, $4 / 1e3, $4 / $3, $5 / 1e3
+            printf "| %s | %d / %d | %.1f | %.1f | %.1f | %.1f | %d | %d |\n", $1, $2 / 10, $2, $3 / 1e3, $4 / 1e3,
+                $4 / $3, $5 / 1e3, $6 / 1024, $7 / 1024
         }'
     done
 }
