@@ -62,7 +62,8 @@ extension Unreadiness: CustomStringConvertible {
                 + "'warren recover --older-copy'"
         case .unverifiedCopy(let nodes):
             "the node's data directory is a copy, and \(Unreadiness.list(nodes)) must confirm that it is up to date: "
-                + "start all nodes. If the directory was only moved and that is impossible, use 'warren recover --moved'"
+                + "start all nodes. If the directory was only moved and that is impossible, "
+                + "use 'warren recover --moved'"
         case .diverged(let nodes):
             "the node's history differs from that of \(Unreadiness.list(nodes)), because a node was restored from an "
                 + "older copy: start all nodes, so that the side with a majority can replace the other"

@@ -243,8 +243,8 @@ extension Shard {
         forgotAcknowledged(peer)
     }
 
-    /// This node and a peer have appended entries on different branches. They exchange only histories from now on, until
-    /// the side with a majority tells the other one to set its data aside.
+    /// This node and a peer have appended entries on different branches. They exchange only histories from now on,
+    /// until the side with a majority tells the other one to set its data aside.
     private func diverge(from peer: NodeID, isReplaced: Bool) {
         if peers[peer]?.history != .diverged {
             linkDown(peer, now: now)

@@ -42,7 +42,7 @@ package struct ShardConfiguration: Sendable {
     /// They get them sooner when an entry finds no quorum for this long.
     package var quorumPatience = Interval.milliseconds(2)
     /// Where entries do so time after time, all followers get all of them at once for up to this long.
-    package var thriftPauseLimit = Interval.seconds(1)
+    static let thriftPauseLimit = Interval.seconds(1)
     /// Interval of the sweep over active groups; followers learn the last commit index from it.
     package var sweepInterval = Interval.milliseconds(20)
     /// A gateway's suspended sessions are closed after this (`consumer_disconnected_timeout`).

@@ -30,7 +30,7 @@ package struct Thrift {
 
     package mutating func quorumWasSlow(at now: Instant, _ configuration: ShardConfiguration) {
         turn += 1
-        pause = min(max(pause * 2, configuration.spareDelay), configuration.thriftPauseLimit)
+        pause = min(max(pause * 2, configuration.spareDelay), ShardConfiguration.thriftPauseLimit)
         pausedUntil = now + pause
     }
 }

@@ -8,8 +8,7 @@ import QuorumQueue
 import Replication
 import Topology
 
-/// Nodes with a broker each over one topology and one log per queue, all in memory: what is proposed is committed when
-/// `run` is called, and nothing happens by itself.
+/// Nodes with a broker each, one topology and one log per queue, all in memory. Only `run` commits what is proposed.
 final class FakeCluster {
     /// A queue's log, machine and leader.
     final class Queue {

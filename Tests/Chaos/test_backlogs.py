@@ -30,7 +30,8 @@ def peak_memory(node):
 
 def received(node):
     """The bytes that a node has received on its present links."""
-    return sum(link["recv_bytes"] for each in ask("nodes", node) if each["id"] == node for link in each["cluster_links"])
+    own = next(each for each in ask("nodes", node) if each["id"] == node)
+    return sum(link["recv_bytes"] for link in own["cluster_links"])
 
 
 def is_up_to_date(node):

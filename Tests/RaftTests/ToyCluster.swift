@@ -276,7 +276,9 @@ struct ToyCluster {
                 let isSame =
                     message.index.rawValue <= UInt64(log.count)
                     && log.prefix(Int(message.index.rawValue)) == disk.log.prefix(Int(message.index.rawValue))
-                check(isSame, "\(node) acknowledges entries that its disk has otherwise")
+                // A reply that waited for the disk may be older than a later term's truncation of the log in memory.
+                let isCurrent = message.term == replicas[position(of: node)].core.term
+                check(isSame || !isCurrent, "\(node) acknowledges entries that its disk has otherwise")
             }
         case .timeoutNow(let term), .leaderGone(let term):
             check(term <= disk.hardState.term, "\(node) reveals an unwritten term")
