@@ -36,9 +36,12 @@ extension Shard {
         return bytes < configuration.bytesInFlightLimit
     }
 
-    /// Replicated queues use half of the backlog, which leaves room for the groups that this node follows.
+    /// A busy queue uses half of the backlog, which leaves room for the groups that this node follows. A queue with
+    /// nothing waiting for the disk may always add one entry below the full limit, so that others cannot starve it.
     private func proposalBacklogLimit(of replica: Replica) -> Int {
-        replica.isVolatile ? configuration.backlogLimit : configuration.backlogLimit / 2
+        if replica.isVolatile { return configuration.backlogLimit / 4 * 3 }
+        let isWritten = replica.raft.durableIndex >= replica.raft.lastIndex
+        return isWritten ? configuration.backlogLimit : configuration.backlogLimit / 2
     }
 
     /// Hands a group over when the followers have stored everything and only the leader's disk holds it up. Nodes with
