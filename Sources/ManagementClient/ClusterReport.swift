@@ -127,7 +127,7 @@ package struct ClusterReport: Sendable {
     private var setAsideLines: [String] {
         nodes.flatMap { node in
             (node["set_aside"]?.array ?? []).map { directory in
-                "\(node["name"]?.text ?? "") has set \(directory.text) aside, an older copy of its data. It may hold "
+                "\(node["name"]?.text ?? "") has set \(directory.text) aside, its former data. It may hold "
                     + "confirmed messages that the cluster does not have. Delete it when nothing is missing."
             }
         }

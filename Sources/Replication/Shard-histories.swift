@@ -63,6 +63,9 @@ extension Shard {
         verifyCopy(by: node)
     }
 
+    /// Whether this node's directory is a copy that is not known to be up to date.
+    package var isOnUnverifiedCopy: Bool { stores.histories.verifiers != nil }
+
     /// The nodes that have yet to accept this node's copied directory.
     package var missingVerifiers: [NodeID] {
         guard let verifiers = stores.histories.verifiers, let metadata = replicas[.topology] else { return [] }

@@ -206,8 +206,13 @@ extension Shard {
     /// them. A start that has no metadata yet passes on what it was told.
     package var knownStores: [StoreID: ProcessFrame] { watchesStores ? stores.memory.known : [:] }
 
-    /// Takes over what an earlier start knew.
-    package func remember(_ known: [StoreID: ProcessFrame]) { stores.memory.remember(known) }
+    /// Takes over what an earlier start knew. It may be newer than the histories, which are written only with entries.
+    package func remember(_ known: [StoreID: ProcessFrame]) {
+        stores.memory.remember(known)
+        for (store, last) in known {
+            _ = stores.histories.known.note(frame: last.frame, of: last.incarnation, on: store)
+        }
+    }
 
     /// A process says that an operator has accepted its data directory as it is.
     package func accepted(_ identity: PeerIdentity) {

@@ -96,10 +96,14 @@ package struct StoreHistories: Hashable, Sendable {
     ///
     /// - Returns: whether that was new.
     package mutating func note(frame: UInt64, of process: PeerIdentity) -> Bool {
-        guard let place = starts[process.store]?.lastIndex(where: { $0.incarnation == process.incarnation }),
-            frame > self[process.store][place].frame
+        note(frame: frame, of: process.incarnation, on: process.store)
+    }
+
+    mutating func note(frame: UInt64, of incarnation: Incarnation, on store: StoreID) -> Bool {
+        guard let place = starts[store]?.lastIndex(where: { $0.incarnation == incarnation }),
+            frame > self[store][place].frame
         else { return false }
-        starts[process.store]?[place].frame = frame
+        starts[store]?[place].frame = frame
         return true
     }
 

@@ -118,3 +118,22 @@ def test_a_backup_that_overwrites_the_files_in_place_is_detected(alone):
     run("Cluster/node", 2, "start", "--no-wait")
     after(2, offset, "this data directory is a copy")
     run("Cluster/node", 2, "kill")
+
+
+def test_a_backup_of_a_running_node_is_detected_when_restored_in_place(alone):
+    declare(1, "q")
+    stamp = pathlib.Path(directory(2)) / "stamp"
+    backed_up = stamp.read_text()
+
+    def is_renewed():
+        publish(1, "q", 1)
+        return stamp.read_text() != backed_up
+
+    wait_for(is_renewed, what="a new stamp")
+    for node in (1, 2):
+        run("Cluster/node", node, "kill")
+    stamp.write_text(backed_up)
+    offset = len(log_of(2))
+    run("Cluster/node", 2, "start", "--no-wait")
+    after(2, offset, "this data directory is a copy")
+    run("Cluster/node", 2, "kill")

@@ -124,7 +124,7 @@ import Testing
             ],
             queues: [])
         #expect(report.isHealthy)
-        #expect(report.text.contains("\na has set /data/set-aside-1 aside, an older copy of its data"))
+        #expect(report.text.contains("\na has set /data/set-aside-1 aside, its former data"))
     }
 
     @Test func showsAlarms() {

@@ -43,7 +43,7 @@ const disk = node => h("span", { class: node.disk_free_alarm && "bad" }, bytes(n
 export const nodeTroubles = nodes => nodes.map(node => [
   node.not_ready && h("p", { class: "problem" }, `${node.name}: ${node.not_ready}`),
   node.set_aside?.map((/** @type {string} */ directory) => h("p", { class: "warn" },
-    `${node.name} has set ${directory} aside, an older copy of its data. `,
+    `${node.name} has set ${directory} aside, its former data. `,
     "It may hold confirmed messages that the cluster does not have. Delete it when nothing is missing.")),
 ])
 

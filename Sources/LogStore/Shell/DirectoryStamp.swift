@@ -20,7 +20,7 @@ package enum DirectoryStamp {
         return birth > 0 && numbers[1] > 0 ? birth != numbers[1] : inode != numbers[0]
     }
 
-    /// Marks the directory as an original. Each stamp is a new file, so that a backup of an earlier start is detected
+    /// Marks the directory as an original. Each stamp is a new file, so that a backup with an earlier one is detected
     /// even when it is written over the existing files.
     package static func renew(on disk: FileDisk) throws(DiskFailure) {
         try disk.replace(fileName, isDurable: true) { file throws(DiskFailure) in

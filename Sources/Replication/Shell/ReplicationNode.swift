@@ -325,6 +325,8 @@ package final class ReplicationNode {
         let known = shard.knownStores
         guard known != knownStores else { return eventLoop.makeSucceededVoidFuture() }
         knownStores = known
+        // A backup that is written over the existing files is detected only if the stamp has changed since.
+        if !shard.isOnUnverifiedCopy { renewStamp() }
         let (disk, logger) = (disk, logger)
         return snapshotThread.runIfActive(eventLoop: eventLoop) {
             do throws(DiskFailure) {
