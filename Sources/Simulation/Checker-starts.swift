@@ -14,7 +14,7 @@ extension Checker {
         }
         disks[store.storeID] = DiskLog(store)
         lastWords.restarted(on: store.storeID)
-        for group in [GroupID.topology] + committed.keys.sorted() { seen[Replica(node: node, group: group)] = nil }
+        seen = seen.filter { $0.key.node != node }
         for group in store.groups {
             guard let created = group.created.flatMap({ try? GroupDescriptor(decoding: $0) }) else { continue }
             copies[StoredReplica(store: store.storeID, group: group.group)] = created.revision
