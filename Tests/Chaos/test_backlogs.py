@@ -2,12 +2,14 @@
 import os
 import pathlib
 import re
+import threading
 
 import pytest
 
 from conftest import NODES, ask, connect, run, wait_for
 from test_chaos import PERSISTENT, leader
 from test_disks import needs_root
+from test_faults import interrupted, start
 from test_identity import count, declare, publish
 
 MIB = 1 << 20
@@ -111,3 +113,35 @@ def test_clients_behind_a_cut_link_are_served(alone):
         finally:
             run("Chaos/heal")
     assert count(leading, "q") == 1
+
+
+@needs_root
+def test_a_flooded_volatile_queue_does_not_starve_a_durable_one(alone):
+    run("Chaos/slow-disk", 1, "--prepare")
+    declare(1, "q")
+    wait_for(lambda: leader("q") == 1, what="the leader on the slow disk")
+    flooding, done = threading.Event(), threading.Event()
+
+    def flood():
+        with connect(1) as connection:
+            channel = connection.channel()
+            queue = channel.queue_declare("", exclusive=True, arguments={"x-max-length": 5}).method.queue
+            sent = 0
+            while not done.is_set():
+                channel.basic_publish("", queue, bytes(120_000))
+                sent += 120_000
+                if sent > 100 * MIB:
+                    flooding.set()
+
+    slowed, _ = start("Chaos/slow-disk", 1, "--for", 40, "--freeze", 300, "--every", 310)
+    flooder = threading.Thread(target=flood)
+    flooder.start()
+    try:
+        assert flooding.wait(30)
+        for _ in range(8):
+            publish(1, "q", 1)
+        assert slowed.poll() is None, "the messages were confirmed only after the disk had recovered"
+    finally:
+        done.set()
+        interrupted(slowed)
+        flooder.join()

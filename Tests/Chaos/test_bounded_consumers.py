@@ -79,6 +79,27 @@ def test_a_slow_consumer_is_sent_each_message_once(limited, arguments, node):
     assert got == [(number, False) for number in range(MESSAGES)]
 
 
+@pytest.mark.parametrize("auto_ack", [False, True])
+def test_a_consumer_that_never_reads_leaves_the_backlog_to_others(limited, auto_ack):
+    channel = confirming(1)
+    channel.queue_declare("backlog", durable=True)
+    fill(channel, "backlog")
+    stalled, healthy = [], []
+
+    def consume(node, got, **options):
+        consumer = connect(node, heartbeat=0).channel()
+        consumer.basic_consume(
+            "backlog", lambda _, delivery, __, body: got.append((int(body[:4]), delivery.redelivered)), **options)
+        return consumer.connection
+
+    first = consume(2, stalled, auto_ack=auto_ack)
+    second = consume(3, healthy, auto_ack=True)
+    wait_for(lambda: second.process_data_events(0.05) or len(healthy) > MESSAGES // 2, 30, "most of the messages")
+    wait_for(lambda: first.process_data_events(0.05) or second.process_data_events(0.05)
+             or len(stalled + healthy) >= MESSAGES, 60, "all messages")
+    assert sorted(stalled + healthy) == [(number, False) for number in range(MESSAGES)]
+
+
 def test_large_dead_letters_behind_a_small_one_wait_in_their_queue(limited):
     channel = confirming(1)
     channel.queue_declare("dead", durable=True)

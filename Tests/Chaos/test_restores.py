@@ -72,6 +72,34 @@ def test_a_witness_sets_its_history_aside_after_a_block_level_restore(alone, ele
         run("Cluster/node", stopped, "start")
 
 
+def test_a_witness_sets_its_last_burst_aside(alone):
+    declare(1, "q")
+    wait_for(lambda: all(flag["state"] == "enabled" for flag in ask("feature-flags", 1)), what="the feature level")
+    run("Cluster/node", 3, "stop")
+    known = pathlib.Path(directory(1)) / "known-stores"
+
+    def confirm_and_await_record(messages):
+        publish(1, "q", messages)
+        recorded = known.read_text()
+        wait_for(lambda: known.read_text() != recorded, what="the witness's record")
+
+    confirm_and_await_record(1)
+    # The node is idle, so the copy is consistent.
+    shutil.copytree(directory(2), directory(2) + ".copy")
+    confirm_and_await_record(5)
+    for node in (1, 2):
+        run("Cluster/node", node, "kill")
+    put_back(2)
+    (pathlib.Path(directory(2)) / "stamp").unlink()
+    for node in (2, 3):
+        run("Cluster/node", node, "start", "--no-wait")
+    wait_for(lambda: count(3, "q") == 1, what="a majority without the witness")
+    publish(3, "q", 3)
+    offset = len(log_of(1))
+    run("Cluster/node", 1, "start", "--no-wait")
+    after(1, offset, "the cluster has gone on without this data directory")
+
+
 def move(node):
     """Moves a stopped node's directory as to another file system: by copying its files."""
     keep_copy(node)
