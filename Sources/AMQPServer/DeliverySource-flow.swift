@@ -5,6 +5,7 @@ import Topology
 
 // Output for a client that does not read stays in this node's memory. Once the connection is backed up, the queue's
 // leader is asked to pause the consumer's deliveries, and its prefetch is lowered so that new messages go to others.
+// If the pause lasts, the messages that were assigned to it and never sent go back to the queue.
 //
 // While the cluster has nodes that cannot pause, the deliveries that still arrive are given back instead.
 extension DeliverySource {
@@ -18,18 +19,29 @@ extension DeliverySource {
         case narrow
     }
 
+    /// How long a paused consumer keeps its unsent messages. A client that merely reads slowly is back before then.
+    private static let holdTime = Interval.seconds(1)
+
     /// Pauses the deliveries of a consumer whose connection is backed up.
     func pause() {
         guard !isPaused, flow == .full, state == .active, outstandingLimit != 1, let session, session.canPause else {
             return
         }
         isPaused = true
+        pauseCount &+= 1
         session.setPaused(consumer, true)
         channel.connection.narrowed.append(self)
         // A queue with a length limit would drop or refuse the messages that it can no longer assign.
         guard queueArguments.map({ !DeliverySource.isLimited($0) }) ?? false else { return }
         flow = .narrow
-        session.setPrefetch(consumer, window) {}
+        let pause = pauseCount
+        // The answer follows the leader's report of all messages that were assigned under the former prefetch.
+        session.setPrefetch(consumer, window) { [self] in
+            channel.broker.node.schedule(after: DeliverySource.holdTime) { [weak self] in
+                guard let self, pauseCount == pause, isPaused, state == .active, mayGiveBack else { return }
+                self.session?.returnHeld(consumer)
+            }
+        }
     }
 
     /// Gives a delivery back if the connection is backed up and the cluster cannot pause deliveries.

@@ -45,6 +45,8 @@ final class DeliverySource: QueueConsumer {
     var flow = Flow.full
     /// Whether the queue's leader was asked to hold its deliveries back.
     var isPaused = false
+    /// Tells a pause from the next one.
+    var pauseCount: UInt32 = 0
     /// What the client cannot read.
     var left = LeftDeliveries()
     /// Messages that the queue may send before it hears of them; 0 leaves it to the queue.

@@ -84,7 +84,8 @@ struct Attachment: Sendable {
         case .paused:
             if paused[consumer] == nil { paused[consumer] = [] }
         case .flowing:
-            guard let held = paused.removeValue(forKey: consumer), !held.isEmpty else { return }
+            let held = paused.removeValue(forKey: consumer)?.filter { $0.lastNumber > change.received } ?? []
+            guard !held.isEmpty else { return }
             for delivery in held.reversed() { waiting.prepend(delivery) }
             waitingSessions[change.session, default: 0] += held.count
         case .ended: paused[consumer] = nil
@@ -95,7 +96,15 @@ struct Attachment: Sendable {
     /// - Returns: whether it did.
     @inline(__always)
     mutating func holdIfPaused(_ delivery: Delivery) -> Bool {
-        !paused.isEmpty && paused[delivery.consumer]?.append(delivery) != nil
+        guard !paused.isEmpty, paused[delivery.consumer]?.append(delivery) != nil else { return false }
+        reportHeld(delivery)
+        return true
+    }
+
+    private mutating func reportHeld(_ delivery: Delivery) {
+        let (session, consumer) = (delivery.consumer.session.number, delivery.consumer.number)
+        if case .held(session, consumer, _) = events.last { events.removeLast() }
+        events.append(.held(session: session, consumer: consumer, through: delivery.lastNumber))
     }
 
     /// Answers the resume from the machine's state: per session what is applied, the outcomes that the gateway may not
@@ -138,4 +147,8 @@ struct Attachment: Sendable {
         }
         return unlisted
     }
+}
+
+extension Delivery {
+    fileprivate var lastNumber: UInt64 { firstNumber + UInt64(count) - 1 }
 }

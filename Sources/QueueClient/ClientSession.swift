@@ -80,7 +80,7 @@ struct ClientConsumer: Sendable {
     let attachSequence: UInt64
     /// The sequence number of the detach; 0 while attached.
     var detachSequence: UInt64 = 0
-    /// All deliveries up to this number were received.
+    /// All deliveries up to this number were received, or were returned without being sent.
     var received: UInt64 = 0
     /// Most unsettled messages; 0 leaves it to the queue.
     var prefetch: UInt32 = 0
@@ -88,6 +88,8 @@ struct ClientConsumer: Sendable {
     var isPaused = false
     /// Whether it was ever paused, so that the leader may hold deliveries that were never sent.
     var wasPaused = false
+    /// The highest delivery number that a leader has reported as held back.
+    var heldThrough: UInt64 = 0
 
     /// So many settled messages cannot wait: the consumer would run out of others.
     var settlementShare: UInt64 { UInt64(prefetch == 0 ? 1_024 : prefetch) / 16 }

@@ -39,18 +39,21 @@ public struct FlowChange: Sendable, Equatable {
     public var consumer: UInt32
     /// The new state.
     public var state: State
+    /// With `flowing`: the held deliveries up to this number were returned, and are not sent.
+    public var received: UInt64
 
     /// A change with all its fields.
-    public init(session: UInt64, consumer: UInt32, _ state: State) {
+    public init(session: UInt64, consumer: UInt32, _ state: State, received: UInt64 = 0) {
         self.session = session
         self.consumer = consumer
         self.state = state
+        self.received = received
     }
 }
 
 extension FlowMessage {
     /// Writes the epoch, the number and the count of changes as varints. Each change is the session and the consumer
-    /// as varints, and the state as a byte.
+    /// as varints, the state as a byte, and the received number as a varint.
     func encode(into writer: inout ByteWriter) {
         writer.writeVarint(epoch)
         writer.writeVarint(number)
@@ -59,6 +62,7 @@ extension FlowMessage {
             writer.writeVarint(change.session)
             writer.writeVarint(UInt64(change.consumer))
             writer.write(change.state.rawValue)
+            writer.writeVarint(change.received)
         }
     }
 
@@ -73,7 +77,7 @@ extension FlowMessage {
             let session = try reader.readVarint()
             guard let consumer = UInt32(exactly: try reader.readVarint()) else { throw .invalid("consumer number") }
             guard let state = FlowChange.State(rawValue: try reader.read()) else { throw .invalid("flow state") }
-            changes.append(FlowChange(session: session, consumer: consumer, state))
+            changes.append(FlowChange(session: session, consumer: consumer, state, received: try reader.readVarint()))
         }
     }
 }

@@ -10,6 +10,7 @@ extension LeaderEvent {
         case sessionClosed = 5
         case deliver = 6
         case consumerGone = 7
+        case held = 8
     }
 
     func encode(into writer: inout ByteWriter) {
@@ -41,6 +42,10 @@ extension LeaderEvent {
         case .consumerGone(let session, let consumer):
             LeaderEvent.begin(.consumerGone, session, into: &writer)
             writer.writeVarint(UInt64(consumer))
+        case .held(let session, let consumer, let through):
+            LeaderEvent.begin(.held, session, into: &writer)
+            writer.writeVarint(UInt64(consumer))
+            writer.writeVarint(through)
         }
     }
 
@@ -66,6 +71,11 @@ extension LeaderEvent {
         case .consumerGone:
             guard let consumer = UInt32(exactly: try reader.readVarint()) else { throw .invalid("consumer number") }
             self = .consumerGone(session: session, consumer: consumer)
+        case .held:
+            guard let consumer = UInt32(exactly: try reader.readVarint()) else { throw .invalid("consumer number") }
+            let through = try reader.readVarint()
+            guard through <= CommandLimits.number else { throw .invalid("delivery") }
+            self = .held(session: session, consumer: consumer, through: through)
         }
     }
 

@@ -101,4 +101,6 @@ public enum LeaderEvent: Sendable {
         session: UInt64, consumer: UInt32, firstNumber: UInt64, MessageHistory, bodies: MessageBodies)
     /// The consumer is not attached any more: its node was not heard, and another one has taken its place.
     case consumerGone(session: UInt64, consumer: UInt32)
+    /// The leader holds back the deliveries up to this number, because the consumer is paused.
+    case held(session: UInt64, consumer: UInt32, through: UInt64)
 }

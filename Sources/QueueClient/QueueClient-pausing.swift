@@ -24,7 +24,24 @@ extension QueueClient {
         else { return }
         sessions[place].consumers[slot].isPaused = isPaused
         sessions[place].consumers[slot].wasPaused = true
-        notices.flows.append(FlowChange(session: session.number, consumer: consumer, isPaused ? .paused : .flowing))
+        let received = sessions[place].consumers[slot].received
+        notices.flows.append(
+            FlowChange(session: session.number, consumer: consumer, isPaused ? .paused : .flowing, received: received))
+    }
+
+    /// Returns the messages that the leader holds back for a paused consumer, so that other consumers can have them.
+    /// They count as received from now on, so no leader's late delivery of them reaches the consumer.
+    public mutating func returnHeld(_ session: SessionID, consumer: UInt32) {
+        guard let place = open(session), let slot = sessions[place].consumer(consumer) else { return }
+        let state = sessions[place].consumers[slot]
+        guard state.isPaused, state.heldThrough > state.received else { return }
+        sessions[place].consumers[slot].received = state.heldThrough
+        `return`(session, consumer: consumer, state.received + 1...state.heldThrough, .unused)
+    }
+
+    mutating func noteHeld(_ consumer: UInt32, of session: UInt64, through: UInt64) {
+        guard let place = find(session), let slot = sessions[place].consumer(consumer) else { return }
+        sessions[place].consumers[slot].heldThrough = max(sessions[place].consumers[slot].heldThrough, through)
     }
 
     /// A new attachment knows of no pause, so those in force follow the resume.

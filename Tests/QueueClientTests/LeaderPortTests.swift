@@ -100,6 +100,7 @@ private func describe(_ event: LeaderEvent) -> String {
         "s\(session) c\(consumer) \(first): " + bodies.map { String(decoding: $0) }.joined(separator: " ")
             + (history.redelivered ? " again" : "")
     case .consumerGone(let session, let consumer): "s\(session) c\(consumer) gone"
+    case .held(let session, let consumer, let through): "s\(session) c\(consumer) held \(through)"
     }
 }
 
@@ -295,15 +296,15 @@ extension CommandEncoder {
         _ = host.flush()
         _ = host.receive(flow(4, .paused))
         _ = host.receive(commands(1, 5, batch: 4, at: 4) { for body in ["a", "b"] { $0.enqueue(body) } })
-        #expect(host.flush() == ["#3 s5 c2 1: b, s5 applied 5"])
+        #expect(host.flush() == ["#3 s5 c1 held 1, s5 c2 1: b, s5 applied 5"])
         #expect(!host.port.needsFlush)
         // What was held back goes before what has only waited for the link.
         host.isBackedUp = true
         _ = host.receive(commands(1, 6, batch: 5, at: 6) { for body in ["c", "d"] { $0.enqueue(body) } })
-        #expect(host.flush() == [])
+        #expect(host.flush() == ["#4 s5 c1 held 2"])
         host.isBackedUp = false
         _ = host.receive(flow(7, .flowing))
-        #expect(host.flush() == ["#4 s5 c1 1: a, s5 c1 2: c, s5 c2 2: d, s5 applied 7"])
+        #expect(host.flush() == ["#5 s5 c1 1: a, s5 c1 2: c, s5 c2 2: d, s5 applied 7"])
         #expect(host.receive(flow(9, .paused)) == ["resumeNeeded 1"])
     }
 

@@ -36,6 +36,15 @@ import Testing
             ])
     }
 
+    @Test func heldMessagesAreReturnedOnceAndNeverDelivered() {
+        let (dialogue, session) = paused()
+        dialogue.say(.held(session: 5, consumer: 1, through: 4))
+        for _ in 0..<2 { dialogue.client.returnHeld(session, consumer: 1) }
+        #expect(dialogue.flush() == ["\(firstLeader) #4 b3 s5@3 return c1 3...4"])
+        dialogue.client.linkReset(firstLeader)
+        #expect(dialogue.flush().first == "\(firstLeader) resume [s5 2/3 c1@4]")
+    }
+
     @Test func theLeaderForgetsThePausesOfAClosedSession() {
         let (dialogue, session) = paused()
         dialogue.client.closeSession(session)

@@ -131,6 +131,12 @@ package final class QueueSession: QueueUser {
         handle.markDirty()
     }
 
+    /// Returns the messages that the queue's leader holds back for a paused consumer.
+    package func returnHeld(_ consumer: UInt32) {
+        handle.client.returnHeld(id, consumer: consumer)
+        handle.markDirty()
+    }
+
     /// Calls `done` when everything that the session has said so far is committed, or the queue is deleted. If the
     /// session is lost instead, its channel is closed and `done` is not called.
     package func whenCommitted(_ done: @escaping () -> Void) {
