@@ -5,7 +5,7 @@ import Topology
 
 // Output for a client that does not read stays in this node's memory. Once the connection is backed up, the queue's
 // leader is asked to pause the consumer's deliveries, and its prefetch is lowered so that new messages go to others.
-// If the pause lasts, the messages that were assigned to it and never sent go back to the queue.
+// If the pause lasts and other consumers are idle, the messages that were never sent go back to the queue.
 //
 // While the cluster has nodes that cannot pause, the deliveries that still arrive are given back instead.
 extension DeliverySource {
@@ -34,14 +34,29 @@ extension DeliverySource {
         // A queue with a length limit would drop or refuse the messages that it can no longer assign.
         guard queueArguments.map({ !DeliverySource.isLimited($0) }) ?? false else { return }
         flow = .narrow
-        let pause = pauseCount
         // The answer follows the leader's report of all messages that were assigned under the former prefetch.
-        session.setPrefetch(consumer, window) { [self] in
-            channel.broker.node.schedule(after: DeliverySource.holdTime) { [weak self] in
-                guard let self, pauseCount == pause, isPaused, state == .active, mayGiveBack else { return }
-                self.session?.returnHeld(consumer)
+        session.setPrefetch(consumer, window) { [self, pauseCount] in awaitIdleConsumers(during: pauseCount) }
+    }
+
+    /// Returns the unsent messages once the queue has nothing else for its other consumers. Without such consumers
+    /// they stay assigned, because a returned message is marked as redelivered.
+    private func awaitIdleConsumers(during pause: UInt32) {
+        channel.broker.node.schedule(after: DeliverySource.holdTime) { [weak self] in
+            guard let self, isStillPaused(pause), let record = channel.topology.queue(queue, vhost: channel.vhost),
+                !channel.broker.isOrdered(record)
+            else { return }
+            channel.broker.counts(of: record) { [self] answer in
+                guard isStillPaused(pause) else { return }
+                guard let counts = answer.counts, counts.ready == 0, counts.consumers > 1, mayGiveBack else {
+                    return awaitIdleConsumers(during: pause)
+                }
+                session?.returnHeld(consumer)
             }
         }
+    }
+
+    private func isStillPaused(_ pause: UInt32) -> Bool {
+        isPaused && pauseCount == pause && state == .active && session != nil
     }
 
     /// Gives a delivery back if the connection is backed up and the cluster cannot pause deliveries.

@@ -88,8 +88,7 @@ def test_a_consumer_that_never_reads_leaves_the_backlog_to_others(limited, auto_
 
     def consume(node, got, **options):
         consumer = connect(node, heartbeat=0).channel()
-        consumer.basic_consume(
-            "backlog", lambda _, delivery, __, body: got.append((int(body[:4]), delivery.redelivered)), **options)
+        consumer.basic_consume("backlog", lambda *delivery: got.append(int(delivery[3][:4])), **options)
         return consumer.connection
 
     first = consume(2, stalled, auto_ack=auto_ack)
@@ -97,7 +96,7 @@ def test_a_consumer_that_never_reads_leaves_the_backlog_to_others(limited, auto_
     wait_for(lambda: second.process_data_events(0.05) or len(healthy) > MESSAGES // 2, 30, "most of the messages")
     wait_for(lambda: first.process_data_events(0.05) or second.process_data_events(0.05)
              or len(stalled + healthy) >= MESSAGES, 60, "all messages")
-    assert sorted(stalled + healthy) == [(number, False) for number in range(MESSAGES)]
+    assert sorted(stalled + healthy) == list(range(MESSAGES))
 
 
 def test_large_dead_letters_behind_a_small_one_wait_in_their_queue(limited):
