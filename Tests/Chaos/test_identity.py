@@ -139,6 +139,10 @@ def test_what_a_discarded_copy_has_counts_for_nobody(alone):
     leading = int(leader(queue))
     deaf, other = [node for node in having if node != leading]
     name = json.dumps({"node": next(node["name"] for node in ask("nodes", leading) if node["id"] == deaf)}).encode()
+    # Otherwise a node that reaches all others would take the metadata's leadership, and inform the deaf one.
+    (spare,) = set(range(1, 6)) - {deciding, *having}
+    for node in having:
+        run("Chaos/partition", spare, "--from", node)
     run("Chaos/partition", deaf, "--from", deciding)
     replicas = f"queues/quorum/%2F/{queue}/replicas"
     assert exchange(leading, f"{replicas}/delete", name, "DELETE")[0] == 204

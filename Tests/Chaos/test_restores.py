@@ -78,10 +78,13 @@ def test_a_witness_sets_its_last_burst_aside(alone):
     run("Cluster/node", 3, "stop")
     known = pathlib.Path(directory(1)) / "known-stores"
 
+    def record():
+        return known.read_text() if known.exists() else ""
+
     def confirm_and_await_record(messages):
+        before = record()
         publish(1, "q", messages)
-        recorded = known.read_text()
-        wait_for(lambda: known.read_text() != recorded, what="the witness's record")
+        wait_for(lambda: record() != before, what="the witness's record")
 
     confirm_and_await_record(1)
     # The node is idle, so the copy is consistent.
