@@ -43,6 +43,9 @@ package struct EntryTail {
 
 /// Keeps the sum of all groups' tails under the node's budget by dropping the oldest entries first.
 package struct EntryCacheBudget {
+    /// An entry that came in. The term tells it from one that has replaced it after a truncation.
+    package typealias Arrival = (group: GroupID, index: LogIndex, term: Term)
+
     /// Items from which on a sweep may be worth it.
     private static let fewItems = 4_096
 
@@ -51,14 +54,14 @@ package struct EntryCacheBudget {
     package private(set) var used = 0
     /// Entries in the order in which they came in. What goes otherwise, by a truncation or with a snapshot, leaves
     /// stale items: dropped when they are the oldest, and swept out when they may be the most.
-    private var arrivals = Ring<(group: GroupID, index: LogIndex)>()
+    private var arrivals = Ring<Arrival>()
     private var sweepsAt = fewItems
 
     package init(limit: Int) { self.limit = limit }
 
-    package mutating func added(_ bytes: Int, group: GroupID, index: LogIndex) {
+    package mutating func added(_ bytes: Int, group: GroupID, index: LogIndex, term: Term) {
         used += bytes
-        arrivals.append((group, index))
+        arrivals.append((group, index, term))
     }
 
     package mutating func freed(_ bytes: Int) { used -= bytes }
@@ -66,7 +69,7 @@ package struct EntryCacheBudget {
     package var isExceeded: Bool { used > limit }
 
     /// The entry to drop next when the budget is exceeded, or a stale item.
-    package var oldest: (group: GroupID, index: LogIndex)? { arrivals.first }
+    package var oldest: Arrival? { arrivals.first }
 
     package mutating func dropOldest() { arrivals.popFirst() }
 
@@ -74,7 +77,7 @@ package struct EntryCacheBudget {
     /// - Parameter isHeld: whether a group's tail holds the entry.
     package mutating func sweep(_ isHeld: (GroupID, LogIndex) -> Bool) {
         guard arrivals.count >= sweepsAt else { return }
-        var held = Ring<(group: GroupID, index: LogIndex)>()
+        var held = Ring<Arrival>()
         for item in arrivals where isHeld(item.group, item.index) { held.append(item) }
         arrivals = held
         sweepsAt = max(EntryCacheBudget.fewItems, 2 * held.count)

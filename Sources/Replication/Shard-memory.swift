@@ -17,7 +17,9 @@ extension Shard {
 
     func evict() {
         while let oldest = cache.oldest {
-            guard let replica = replicas[oldest.group], replica.tail.first == oldest.index, !replica.tail.isEmpty else {
+            guard let replica = replicas[oldest.group], replica.tail.first == oldest.index,
+                replica.tail[oldest.index]?.term == oldest.term
+            else {
                 cache.dropOldest()
                 continue
             }

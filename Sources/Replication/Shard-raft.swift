@@ -103,7 +103,7 @@ extension Shard {
         }
         replica.tail.append(entry)
         replica.groupTime.adjust(to: entry.header.timestamp, at: now)
-        cache.added(entry.bytes.count, group: replica.group, index: entry.index)
+        cache.added(entry.bytes.count, group: replica.group, index: entry.index, term: entry.term)
         barriers.add(entryBytes: entry.bytes.count)
         write(.entry(entry), of: replica)
     }

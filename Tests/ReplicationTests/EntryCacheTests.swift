@@ -54,10 +54,10 @@ import Testing
 @Suite struct EntryCacheBudgetTests {
     @Test func namesTheOldest() {
         var budget = EntryCacheBudget(limit: 100)
-        budget.added(60, group: GroupID(1), index: LogIndex(1))
-        budget.added(40, group: GroupID(2), index: LogIndex(9))
+        budget.added(60, group: GroupID(1), index: LogIndex(1), term: Term(1))
+        budget.added(40, group: GroupID(2), index: LogIndex(9), term: Term(1))
         #expect(!budget.isExceeded)
-        budget.added(1, group: GroupID(1), index: LogIndex(2))
+        budget.added(1, group: GroupID(1), index: LogIndex(2), term: Term(1))
         #expect(budget.used == 101 && budget.isExceeded)
         #expect(budget.oldest?.group == GroupID(1) && budget.oldest?.index == LogIndex(1))
         budget.dropOldest()
@@ -69,10 +69,10 @@ import Testing
     /// Entries that went with snapshots must not be remembered for ever, behind one that stays.
     @Test func staleItemsAreSweptOut() {
         var budget = EntryCacheBudget(limit: .max)
-        budget.added(1, group: GroupID(1), index: LogIndex(1))
+        budget.added(1, group: GroupID(1), index: LogIndex(1), term: Term(1))
         var asked = 0
         for number in 1...20_000 {
-            budget.added(1, group: GroupID(2), index: LogIndex(UInt64(number)))
+            budget.added(1, group: GroupID(2), index: LogIndex(UInt64(number)), term: Term(1))
             budget.freed(1)
             budget.sweep { group, _ in
                 asked += 1
