@@ -17,7 +17,7 @@ extension GrowthRow {
                 }
             },
             GrowthRow("acknowledge-each", 100_000, reduced: 5_000) { bench, size in
-                let consumer = try hold(size, bench, consumers: 1)
+                let consumer = try hold(size, bench, consumers: 2)
                 return {
                     acknowledge(1...size, by: consumer)
                     try consumer.ask(.basicQos(BasicQos()))
@@ -147,7 +147,7 @@ extension GrowthRow {
 
     /// Returns a client whose consumers hold messages. These differ in expiration, so the queue cannot merge them.
     private static func hold(
-        _ count: Int, _ bench: GrowthBench, consumers: Int, prefetch: UInt16 = 0
+        _ count: Int, _ bench: GrowthBench, consumers: Int, prefetch: UInt16 = .max
     ) throws -> GrowthClient {
         let (client, consumer) = (try publisher(bench), try subscribe(bench, consumers: consumers, prefetch: prefetch))
         try fill(client, count: count) { $0.expiration = "\(3_600_000 + $1)" }
