@@ -202,6 +202,7 @@ extension ClientChannel {
             case .done, .outcome, .queueGone: ifGone()
             }
         }
+        if connection.isBackedUp { source.pause() }
     }
 
     private func attached(_ source: DeliverySource) {

@@ -268,6 +268,16 @@ package final class ClientConnection: Door {
         isBackedUp = !transport.isWritable && transport.waitingBytes >= broker.configuration.backlogLimit
     }
 
+    /// Pauses a consumer that has delivered to this backed-up connection. If the backlog has doubled nevertheless, all
+    /// consumers are paused: each of many could otherwise add one large message.
+    func pauseDeliveries(after source: DeliverySource) {
+        guard !source.isPaused, source.session?.canPause == true else { return }
+        guard waitingBytes >= 2 * broker.configuration.backlogLimit else { return source.pause() }
+        for channel in openChannels {
+            for consumer in channel.consumersInOrder { consumer.pause() }
+        }
+    }
+
     private func widen() {
         let sources = narrowed
         narrowed = []

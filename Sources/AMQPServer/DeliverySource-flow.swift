@@ -24,7 +24,7 @@ extension DeliverySource {
 
     /// Pauses the deliveries of a consumer whose connection is backed up.
     func pause() {
-        guard !isPaused, flow == .full, state == .active, outstandingLimit != 1, let session, session.canPause else {
+        guard !isPaused, flow == .full, state == .active || state == .attaching, let session, session.canPause else {
             return
         }
         isPaused = true
@@ -33,6 +33,7 @@ extension DeliverySource {
         channel.connection.narrowed.append(self)
         // A queue with a length limit would drop or refuse the messages that it can no longer assign.
         guard queueArguments.map({ !DeliverySource.isLimited($0) }) ?? false else { return }
+        guard outstandingLimit != 1 else { return awaitIdleConsumers(during: pauseCount) }
         flow = .narrow
         // The answer follows the leader's report of all messages that were assigned under the former prefetch.
         session.setPrefetch(consumer, window) { [self, pauseCount] in awaitIdleConsumers(during: pauseCount) }
@@ -94,7 +95,7 @@ extension DeliverySource {
 
     /// Restores the full flow, because the client reads again.
     func widen() {
-        guard state == .active else { return }
+        guard state == .active || state == .attaching else { return }
         precondition(isPaused || flow == .narrow, "only a consumer that was held back waits for its connection")
         if isPaused { session?.setPaused(consumer, false) }
         isPaused = false

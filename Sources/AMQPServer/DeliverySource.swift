@@ -101,7 +101,7 @@ final class DeliverySource: QueueConsumer {
                 start = end
             }
         }
-        if channel.connection.isBackedUp { pause() }
+        if channel.connection.isBackedUp { channel.connection.pauseDeliveries(after: self) }
     }
 
     private func deliver(number: UInt64, _ history: MessageHistory, _ message: UnsafeRawBufferPointer) {

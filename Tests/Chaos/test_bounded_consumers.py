@@ -99,6 +99,30 @@ def test_a_consumer_that_never_reads_leaves_the_backlog_to_others(limited, auto_
     assert sorted(stalled + healthy) == list(range(MESSAGES))
 
 
+@pytest.mark.parametrize("node, prefetch", [(1, 0), (2, 0), (2, 1)])
+def test_many_consumers_on_a_connection_that_is_not_read(limited, node, prefetch):
+    channel = confirming(1)
+    queues = [f"q{number}" for number in range(60)]
+    for queue in queues:
+        channel.queue_declare(queue, durable=True)
+        channel.queue_bind(queue, "amq.fanout")
+    channel.basic_publish("amq.fanout", "", bytes(12 * MIB), PERSISTENT)
+    stalled = connect(node, heartbeat=0)
+    consumers = [stalled.channel() for _ in queues]
+    got = []
+    for consumer in consumers:
+        consumer.basic_qos(prefetch_count=prefetch)
+    # The asynchronous channels send all requests before any answer is read.
+    for consumer, queue in zip(consumers, queues):
+        consumer._impl.basic_consume(queue, lambda *delivery: got.append(len(delivery[3])))
+    stalled._flush_output()
+    wait_for(lambda: sum(ready(channel, queue) for queue in queues) == 0, what="the assignment of all messages")
+    channel.queue_declare("other", durable=True)
+    for _ in range(100):
+        channel.basic_publish("", "other", bytes(MIB), PERSISTENT)
+    wait_for(lambda: stalled.process_data_events(0.05) or len(got) == len(queues), 120, "all messages")
+
+
 def test_large_dead_letters_behind_a_small_one_wait_in_their_queue(limited):
     channel = confirming(1)
     channel.queue_declare("dead", durable=True)
