@@ -57,13 +57,13 @@ extension Unreadiness: CustomStringConvertible {
             "the disk has lost records, so that the node never votes again: stop it, delete its data directory and "
                 + "start it"
         case .olderCopy:
-            "the node's data directory is an older copy of itself, and the others are no majority without it: start "
-                + "them. If they run, go on by the newest with 'warren recover --lost', or accept the copy with "
-                + "'warren recover --older-copy'"
+            "the node's data directory is an older copy of itself, and it is refilled once the other nodes have a "
+                + "majority without it: start all of them. Only if their data are lost or restored too, see 'warren "
+                + "recover --help'; recovery can lose confirmed messages"
         case .unverifiedCopy(let nodes):
             "the node's data directory is a copy, and \(Unreadiness.list(nodes)) must confirm that it is up to date: "
                 + "start all nodes. If the directory was only moved and that is impossible, "
-                + "use 'warren recover --moved'"
+                + "stop the node and run 'warren recover --moved --unsafe DIRECTORY'"
         case .diverged(let nodes):
             "the node's history differs from that of \(Unreadiness.list(nodes)), because a node was restored from an "
                 + "older copy: start all nodes, so that the side with a majority can replace the other"

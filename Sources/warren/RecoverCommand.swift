@@ -9,7 +9,7 @@ import Topology
 struct RecoverCommand: StoreUsing {
     static let configuration = CommandConfiguration(
         commandName: "recover",
-        abstract: "Lets the nodes that are left go on when the disks of a majority are lost for good.",
+        abstract: "Resumes service after most disks were lost or restored, or after a directory was moved.",
         discussion: """
             For the last resort: whatever only the lost nodes had is lost. While any of them can come back with its \
             data directory, bring it back instead. Otherwise stop all nodes that are left, run this with the same \
@@ -25,13 +25,13 @@ struct RecoverCommand: StoreUsing {
     @Option(help: ArgumentHelp("The number of a node whose disk is lost for good; once for each.", valueName: "node"))
     var lost: [UInt16] = []
 
-    @Flag(help: "The directory is an older copy of itself, and the node goes on by it.")
+    @Flag(help: "Accept a restored directory. Later messages are lost, even if a node that is down has them.")
     var olderCopy = false
 
     @Flag(help: "The directory was moved after the node's last stop, and need not be verified by all other nodes.")
     var moved = false
 
-    @Flag(name: .customLong("unsafe"), help: "Write it: the lost nodes count no more.")
+    @Flag(name: .customLong("unsafe"), help: "Apply the change. Without this option nothing is written.")
     var writes = false
 
     @Flag(name: .customLong("yes"), help: "Do not ask.")

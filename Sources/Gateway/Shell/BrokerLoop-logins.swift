@@ -13,7 +13,7 @@ package enum LoginRefusal: Error, Hashable, CustomStringConvertible {
     package var description: String {
         switch self {
         case .wrongPassword: "wrong user or password"
-        case .noUsers: "the node has not got the cluster's metadata yet, and knows no users"
+        case .noUsers: "the node has not got the cluster's metadata yet, and knows no users; see 'warren check ready'"
         case .tooManyGuesses(let pause): "too many wrong passwords; the next attempt counts in \(pause.seconds) s"
         }
     }

@@ -29,8 +29,8 @@ extension ReplicationNode: PeerLinksDelegate {
         case .isOlder:
             return PeerRefusal(
                 peer.found == nil ? .stale : .older,
-                "\(older), and there is no majority without it: start the other nodes, or accept the copy with 'warren "
-                    + "recover --older-copy'")
+                "\(older), and there is no majority without it: start all other nodes. Only if their data are lost or "
+                    + "restored too, see 'warren recover --help'; recovery can lose confirmed messages")
         }
     }
 

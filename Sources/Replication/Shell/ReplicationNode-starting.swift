@@ -109,7 +109,8 @@ package struct OpenedStore: Sendable {
             left.acceptsOlderCopy = order.acceptsOlderCopy
             do throws(DiskFailure) { try left.write(to: disk) } catch { throw .disk(error) }
             knownStores = KnownStores.read(from: disk)
-            isCopy = (try? DirectoryStamp.isCopy(disk)) ?? false
+            // Once the data are set aside, the directory holds a new store.
+            isCopy = order.setAside == nil && (try? DirectoryStamp.isCopy(disk)) ?? false
             // On a full disk the previous stamp stays valid.
             if !isCopy { try? DirectoryStamp.renew(on: disk) }
         } catch {
@@ -225,7 +226,8 @@ extension ReplicationNode {
             logger.warning(
                 """
                 this data directory is a copy. The node does not vote until all other nodes have confirmed that it is \
-                up to date. If it was only moved and one of them cannot be started, use 'warren recover --moved'
+                up to date. If it was only moved and one of them cannot be started, stop this node and run \
+                'warren recover --moved --unsafe DIRECTORY'
                 """, metadata: ["directory": directory, "nodes": "\(shard.missingVerifiers)"])
         }
         if recovery.tornBytes > 0 {
