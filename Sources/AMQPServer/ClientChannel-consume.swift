@@ -60,23 +60,22 @@ extension ClientChannel {
         for run in runs { settle(run, .giveBack(.unused)) }
     }
 
-    /// The channel ends with deliveries that are not acknowledged. What a client had asked for one by one, and the
-    /// oldest that each consumer holds, is what it was working on, and counts as a failure. Nobody has touched the
-    /// others.
+    /// Returns the unacknowledged deliveries of a channel that ends. The client was working on each message that it got
+    /// with `basic.get` and on the oldest of each consumer, so these count as failed.
+    ///
+    /// A consumer's other messages are returned by one command. With one for each run, the returns would fill several
+    /// log entries, and the queue would deliver the first ones to this channel again.
     func leaveDeliveries() {
         unacked.giveHeldBack()
         var working: Set<UInt32> = []
         for run in takeUnacked() {
             guard let source = source(at: run.slot) else { continue }
-            let (first, last) = (run.numbers.lowerBound, run.numbers.upperBound)
             if source.state == .getting {
                 settle(run, .giveBack(.failed))
             } else if working.insert(run.slot).inserted {
-                settle(AcknowledgedRun(slot: run.slot, numbers: first...first), .giveBack(.failed))
-                guard first < last else { continue }
-                settle(AcknowledgedRun(slot: run.slot, numbers: first + 1...last), .giveBack(.unused))
-            } else {
-                settle(run, .giveBack(.unused))
+                let oldest = run.numbers.lowerBound
+                source.giveBack(oldest...oldest, .failed)
+                source.giveBack(oldest + 1...CommandLimits.number, .unused)
             }
         }
     }
