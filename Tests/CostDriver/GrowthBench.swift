@@ -2,6 +2,7 @@ import AMQP
 import Gateway
 import Glibc
 import Primitives
+import QuorumQueue
 import Replication
 import Topology
 
@@ -50,19 +51,18 @@ final class GrowthBench {
     }
 
     /// Disconnects all clients and empties all queues.
-    /// - Returns: the bytes that the node holds a few seconds later, and the number of its queues.
-    func drain() throws -> (bytes: Int, queues: Int) {
+    /// - Returns: the bytes that the node holds a few seconds later, and the numbers of its queues and bindings.
+    func drain() throws -> (bytes: Int, queues: Int, bindings: Int) {
         for client in clients.take() { client.disconnect() }
-        try pass(.seconds(1))
         let client = try connect(channels: 100)
-        // Dead letters refill a queue that was purged.
-        try run("empty queues") {
-            let full = node.topology.queues.filter { (ready(in: $0.name) ?? 0) > 0 }
-            try client.ask(full.map { .queuePurge(QueuePurge(queue: $0.name)) })
-            try pass(.seconds(full.isEmpty ? 5 : 1))
-            return full.isEmpty
-        }
-        return (heap.growth, node.topology.queues.count)
+        // Dead letters would refill a limited queue for a long time. Without it they are dropped.
+        let limited = node.topology.queues.filter { $0.arguments["x-max-length"] != nil }
+        try client.ask(limited.map { .queueDelete(QueueDelete(queue: $0.name)) })
+        try pass(.seconds(1))
+        let filled = node.topology.queues.filter { !(node.shard.machine(of: $0.group)?.isEmpty ?? true) }
+        try client.ask(filled.map { .queuePurge(QueuePurge(queue: $0.name)) })
+        try pass(.seconds(5))
+        return (heap.growth, node.topology.queues.count, node.topology.bindings(vhost: "/").count)
     }
 
     // `Tests/cost` tells callgrind the names of these two functions.

@@ -8,8 +8,8 @@ enum GrowthMode: String {
     /// Runs rows at their reduced sizes, for a tool that counts instructions. Prints the name and size of each run.
     case count = "growth-count"
     /// Runs rows at their full sizes. Prints for each the name, the large size, the loop's processor time at both
-    /// sizes, and its longest turn at the large size, in microseconds. Three figures of the large run follow: the peak
-    /// of the heap, the heap once the queues are empty, both in KiB, and the number of queues.
+    /// sizes, and its longest turn at the large size, in microseconds. Four figures of the large run follow: the peak
+    /// of the heap, the heap once the queues are empty, both in KiB, and the numbers of queues and bindings.
     case time = "growth-time"
 
     /// - Parameter arguments: an empty directory and the names of rows, unless the mode is `list`.
@@ -27,7 +27,7 @@ enum GrowthMode: String {
             if self == .time {
                 figures += [small.total, large.total, large.longest].map { Int($0.nanoseconds / 1_000) }
                 let left = try bench.drain()
-                figures += [bench.heap.peak >> 10, left.bytes >> 10, left.queues]
+                figures += [bench.heap.peak >> 10, left.bytes >> 10, left.queues, left.bindings]
             }
             print(name, figures.map(String.init).joined(separator: " "))
         }

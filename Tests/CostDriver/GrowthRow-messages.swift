@@ -91,7 +91,7 @@ extension GrowthRow {
                 let client = try publisher(bench)
                 return {
                     try fill(client, count: size) { $0.priority = UInt8($1 % 10) }
-                    let consumer = try subscribe(bench, consumers: 1)
+                    let consumer = try subscribe(bench, consumers: 2, prefetch: .max)
                     try consumer.awaitDeliveries(size)
                     consumer.send(.basicAck(BasicAck(deliveryTag: UInt64(size), multiple: true)))
                 }

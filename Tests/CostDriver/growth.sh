@@ -7,12 +7,14 @@ ratio_limit=125
 turn_limit=100000
 # KiB of heap that a node may use: its memory limit and one message of the largest size.
 peak_limit=$(((256 + 16) * 1024))
-# KiB that may remain when the clients are gone and the queues are empty: a fixed amount, and some for each queue.
-rest_limit=$((8 * 1024))
+# KiB that may remain when the clients are gone and the queues are empty: a fixed amount, which includes the capacity
+# of tables that once held 10,000 queues, and some for each queue and binding.
+rest_limit=$((12 * 1024))
 rest_per_queue=12
+rest_per_binding=1
 
 # time_row ROW: prints the row, its size, the microseconds of the small run, the large run and the longest turn, the KiB
-# of the heap at its peak and after draining, and the number of queues.
+# of the heap at its peak and after draining, and the numbers of queues and bindings.
 time_row() {
     rm -rf "$directory/data" && mkdir "$directory/data"
     "$directory/cost" growth-time "$directory/data" "$1" >"$directory/times" || { cat "$directory/times" >&2; return 1; }
@@ -47,17 +49,18 @@ count_rows() {
 instructions() { sed -n 's/^totals: //p' "$directory/profile.$1"; }
 
 check_growth() {
-    local row number=0 failures=0 ratio figures turn peak rest queues verdict
+    local row number=0 failures=0 ratio figures turn peak rest queues bindings verdict
     count_rows "$@"
     for row in "$@"; do
         number=$((number + 2)) verdict=
         ratio=$(($(instructions $number) * 10 / $(instructions $((number - 1)))))
         figures=$(measure_row "$row")
-        read -r turn peak rest queues <<<"$figures"
+        read -r turn peak rest queues bindings <<<"$figures"
         [ $ratio -le $ratio_limit ] || verdict+=", GROWS TOO FAST"
         [ "$turn" -le $turn_limit ] || verdict+=", STALLS"
         [ "$peak" -le $peak_limit ] || verdict+=", EXCEEDS THE MEMORY LIMIT"
-        [ "$rest" -le $((rest_limit + queues * rest_per_queue)) ] || verdict+=", KEEPS MEMORY"
+        [ "$rest" -le $((rest_limit + queues * rest_per_queue + bindings * rest_per_binding)) ] ||
+            verdict+=", KEEPS MEMORY"
         [ -z "$verdict" ] || failures=$((failures + 1))
         printf '%-26s %3d.%d times the instructions, longest turn %4d ms, heap %3d MiB, drained %3d MiB%s\n' "$row" \
             $((ratio / 10)) $((ratio % 10)) $((turn / 1000)) $((peak / 1024)) $((rest / 1024)) "$verdict"
