@@ -118,6 +118,7 @@ final class DeadLetterSource {
     func settled(_ number: UInt64) {
         bytes -= letters.removeValue(forKey: number)?.message.count ?? 0
         precondition(bytes >= 0 && (bytes == 0 || !letters.isEmpty), "the bytes are those of the letters")
+        if letters.isEmpty && letters.capacity > 64 { letters = [:] }
         if !traces.isEmpty { traces = traces.filter { $0.value != number } }
     }
 
