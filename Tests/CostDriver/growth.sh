@@ -4,7 +4,7 @@
 # Tenths of the factor by which the instructions may grow when the size grows tenfold.
 ratio_limit=125
 # Microseconds of processor time that one turn of the event loop may take.
-turn_limit=100000
+turn_limit=${turn_limit:-100000}
 # KiB of heap that a node may use: its memory limit and one message of the largest size.
 peak_limit=$(((256 + 16) * 1024))
 # KiB that may remain when the clients are gone and the queues are empty: a fixed amount, which includes the capacity
