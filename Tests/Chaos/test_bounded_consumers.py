@@ -113,7 +113,7 @@ def test_many_consumers_on_a_connection_that_is_not_read(limited, node, prefetch
     for consumer in consumers:
         consumer.basic_qos(prefetch_count=prefetch)
     # The asynchronous channels send all requests before any answer is read.
-    for consumer, queue in zip(consumers, queues):
+    for consumer, queue in zip(consumers, queues, strict=True):
         consumer._impl.basic_consume(queue, lambda *delivery: got.append(len(delivery[3])))
     stalled._flush_output()
     wait_for(lambda: sum(ready(channel, queue) for queue in queues) == 0, what="the assignment of all messages")

@@ -27,7 +27,7 @@ measure_row() {
     local figures
     for _ in 1 2 3; do
         figures=$(time_row "$1" | cut -d' ' -f5-) || return
-        [ "${figures%% *}" -gt $turn_limit ] || break
+        [ "${figures%% *}" -gt "$turn_limit" ] || break
     done
     echo "$figures"
 }
@@ -57,7 +57,7 @@ check_growth() {
         figures=$(measure_row "$row")
         read -r turn peak rest queues bindings <<<"$figures"
         [ $ratio -le $ratio_limit ] || verdict+=", GROWS TOO FAST"
-        [ "$turn" -le $turn_limit ] || verdict+=", STALLS"
+        [ "$turn" -le "$turn_limit" ] || verdict+=", STALLS"
         [ "$peak" -le $peak_limit ] || verdict+=", EXCEEDS THE MEMORY LIMIT"
         [ "$rest" -le $((rest_limit + queues * rest_per_queue + bindings * rest_per_binding)) ] ||
             verdict+=", KEEPS MEMORY"
