@@ -233,9 +233,13 @@ struct FaultPlan {
         switch plant {
         case .leaseNotSealed: leasedQueues = .milliseconds(20)
         case .oldMetadataTrusted, .deletionNotSealed, .answeredForMainLoop: freshQueues = .milliseconds(50)
-        case .answeredByOne: (policies, latency) = (.milliseconds(5), .milliseconds(3))
+        case .answeredByOne: (freshQueues, latency) = (.milliseconds(20), .milliseconds(3))
         case .lateConnectionOpens: (partition, damage) = (.seconds(2), nil)
         case .blindTransfer: transfer = transfer ?? .milliseconds(300)
+        case .lostRecordsVote: (nodes, move, damage, crash) = (3, nil, damage ?? .seconds(3), .milliseconds(800))
+        case .failedSyncRetried: (syncFailure, damage, misdirection) = (.seconds(1), nil, 0)
+        case .unconfirmedRead: (reads, partition, pause) = (300, .milliseconds(800), .seconds(2))
+        case .expiredSessionRevived: (partition, shard.sessionExpiry) = (.seconds(2), .milliseconds(500))
         case .emptyStoreVotes: diskLoss = .milliseconds(500)
         case .changeBeforeBarrier, .twoChangesAtOnce, .learnerCounts, .removedLeaderCountsItself, .earlyPromotion:
             dismissal = dismissal ?? .milliseconds(500)

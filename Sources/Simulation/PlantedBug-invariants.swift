@@ -2,15 +2,15 @@ extension PlantedBug {
     /// The invariant that this bug violates, by the name that its check reports.
     package var invariant: String {
         switch self {
-        case .voteNotPersisted, .ackBeforeFsync, .damageCut, .failedSyncRetried, .overwrittenWriteCounts,
+        case .voteNotPersisted, .ackBeforeFsync, .damageCut, .overwrittenWriteCounts,
             .snapshotAckBeforeFsync, .termNotPersisted, .relocationBeforeFsync:
             "durable ⊇ acknowledged"
         case .commitOldTermByCounting: "commit rule"
         case .snapshotForgetsSessions, .snapshotForgetsDeliveries, .dictionaryOrder: "equal states"
         case .liveEntryDropped: "live entries"
         case .footerBeforeData: "log store"
-        case .pageCacheTrusted, .directoryNotSynced: "recovery"
-        case .lostRecordsVote, .blindAppend: "log matching"
+        case .pageCacheTrusted, .directoryNotSynced, .failedSyncRetried: "recovery"
+        case .blindAppend: "log matching"
         case .transferTakenForLoss: "a crash costs no vote"
         case .changeBeforeBarrier: "change after commit"
         case .twoChangesAtOnce: "one change at a time"
@@ -20,11 +20,12 @@ extension PlantedBug {
         case .leaderNotHeldOnTo, .noPreVote: "elections have a cause"
         case .matchingEntriesTruncated: "acknowledged entries stay"
         case .unverifiedCommit: "state machine safety"
-        case .blindVote, .blindTransfer, .olderCopyTrusted: "leader completeness"
+        case .blindVote, .blindTransfer, .olderCopyTrusted, .lostRecordsVote: "leader completeness"
         case .unconfirmedRead: "reads are fresh"
         case .earlyPromotion: "promotion"
         case .applyBeforeCommit: "apply after commit"
-        case .resentCommandsRepeated, .expiredSessionRevived: "dedup"
+        case .resentCommandsRepeated: "dedup"
+        case .expiredSessionRevived: "exclusive assignment"
         case .requestRepeated: "metadata"
         case .incarnationReused: "incarnations"
         case .awayDiskRetired: "retirement"
@@ -36,9 +37,8 @@ extension PlantedBug {
         case .buriedEarly: "no loss"
         case .deletionNotSealed: "conditional deletions"
         case .leaseNotSealed: "queues in use stay"
-        case .answeredByOne: "policies"
         case .historiesMerged: "histories never merge"
-        case .answeredForMainLoop: "answers hold"
+        case .answeredByOne, .answeredForMainLoop: "answers hold"
         case .lateConnectionOpens: "older copies"
         }
     }

@@ -77,6 +77,8 @@ extension Simulation {
 
     /// Whether the witness has recorded more of a directory than the copy holds. It has not if nothing was written.
     private func hasEvidence(_ witness: NodeID, against copy: StrayDisks.OldCopy, of store: StoreID) -> Bool {
+        // With this bug no histories are exchanged.
+        if plant == .historiesMerged { return true }
         let metadata = contents(of: disk(of: witness))?.groups.first { $0.recovered.group == .topology }
         let note = metadata?.recovered.configuration.flatMap { try? ReplicaNote(decoding: $0) }
         return note?.histories?[store].contains { $0.isFollowed && $0.frame > copy.mark.frame } ?? false
