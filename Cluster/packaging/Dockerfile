@@ -3,6 +3,7 @@
 #   docker run -p 5672:5672 -p 15672:15672 -v warren:/var/lib/warren warren
 FROM swift:6.2-bookworm AS build
 WORKDIR /source
+# This includes .git, from which Cluster/package takes the commit for the version.
 COPY . .
 RUN Cluster/package /warren.tar.gz && tar -C / -xzf /warren.tar.gz
 
@@ -11,11 +12,12 @@ RUN groupadd --system --gid 999 warren \
     && useradd --system --uid 999 --gid warren --home-dir /var/lib/warren --shell /usr/sbin/nologin warren \
     && install -d -o warren -g warren -m 0750 /var/lib/warren
 COPY --from=build /warren/warren /warren/warren-simulator /usr/local/bin/
+COPY --from=build /warren/LICENCES /usr/share/doc/warren/copyright
 COPY Cluster/packaging/container.conf /etc/warren/warren.conf
 USER 999:999
 VOLUME /var/lib/warren
 # AMQP, AMQPS, HTTP, the other nodes.
 EXPOSE 5672 5671 15672 25672
-# The start reads the whole store before it answers.
-HEALTHCHECK --interval=10s --timeout=5s --start-period=5m --retries=3 CMD ["warren", "check", "alive"]
+# The start reads the whole store before it answers. Docker defines only the exit statuses 0 and 1.
+HEALTHCHECK --interval=10s --timeout=5s --start-period=5m --retries=3 CMD warren check alive || exit 1
 CMD ["warren", "server", "--config", "/etc/warren/warren.conf"]

@@ -1,7 +1,10 @@
 """What Cluster/packaging holds, as far as it can be tried without systemd running, Docker and Kubernetes."""
+import fnmatch
 import json
 import os
 import re
+import shlex
+import signal
 import subprocess
 import tarfile
 
@@ -12,6 +15,7 @@ import yaml
 from single import BINARY, ROOT
 
 PLACE = ROOT / "Cluster/packaging"
+RECIPE = (PLACE / "Dockerfile").read_text()
 MANIFEST = [document for document in yaml.safe_load_all((PLACE / "kubernetes.yaml").read_text())]
 STATEFUL_SET = next(document for document in MANIFEST if document["kind"] == "StatefulSet")
 POD = STATEFUL_SET["spec"]["template"]["spec"]
@@ -68,15 +72,42 @@ def test_systemd_understands_the_unit(tmp_path):
 
 
 def test_the_image_runs_what_there_is():
-    recipe = (PLACE / "Dockerfile").read_text()
-    sources = re.findall(r"^COPY (?!--from)(\S+) ", recipe, re.MULTILINE)
+    sources = re.findall(r"^COPY (?!--from)(\S+) ", RECIPE, re.MULTILINE)
     assert "Cluster/packaging/container.conf" in sources
     assert all((ROOT / source).exists() for source in sources)
-    assert re.findall(r"^USER (\S+)$", recipe, re.MULTILINE) == ["999:999"]
-    commands = [json.loads(command) for command in re.findall(r"CMD (\[.*\])$", recipe, re.MULTILINE)]
-    assert len(commands) == 2
-    for command in commands:
-        assert_is_known(command)
+    assert re.findall(r"^USER (\S+)$", RECIPE, re.MULTILINE) == ["999:999"]
+    assert_is_known(json.loads(re.search(r"^CMD (.*)", RECIPE, re.MULTILINE)[1]))
+
+
+def test_a_reload_sends_a_hangup_to_the_node():
+    line = re.search(r"^ExecReload=(.*)", (PLACE / "warren.service").read_text(), re.MULTILINE)
+    assert line, "the unit cannot be reloaded"
+    with subprocess.Popen(["sleep", "10"], preexec_fn=lambda: signal.signal(signal.SIGHUP, signal.SIG_DFL)) as node:
+        # A minimal system has no `kill` program, hence the empty PATH.
+        done = run(*shlex.split(line[1].replace("${MAINPID}", str(node.pid))), PATH="/nonexistent")
+        assert done.returncode == 0, done.stderr
+        assert node.wait() == -signal.SIGHUP
+
+
+def test_the_image_has_the_licences():
+    assert re.search(r"^COPY --from=build /warren/LICENCES /usr/share/doc/warren/", RECIPE, re.MULTILINE)
+
+
+def test_the_build_of_the_image_sees_the_history():
+    """Cluster/package takes the commit for the version from git."""
+    patterns = [line for line in (PLACE / "Dockerfile.dockerignore").read_text().splitlines() if line[:1] != "#"]
+    assert not [pattern for pattern in patterns if fnmatch.fnmatch(".git", pattern.strip("/"))]
+
+
+@pytest.mark.parametrize("status, expected", [(0, 0), (1, 1), (2, 1), (os.EX_UNAVAILABLE, 1)])
+def test_the_health_check_exits_with_0_or_1(status, expected, tmp_path):
+    """Docker defines no other status."""
+    line = re.search(r"^HEALTHCHECK .* CMD (.*)", RECIPE, re.MULTILINE)[1]
+    command = json.loads(line) if line.startswith("[") else ["/bin/sh", "-c", line]
+    (tmp_path / "warren").write_text(f'#!/bin/sh\necho "$@"\nexit {status}\n')
+    (tmp_path / "warren").chmod(0o755)
+    done = run(*command, PATH=str(tmp_path))
+    assert (done.returncode, done.stdout) == (expected, "check alive\n")
 
 
 @pytest.mark.parametrize("document", MANIFEST, ids=lambda document: document["kind"])
