@@ -32,7 +32,7 @@ put() { install -D -m 644 /dev/stdin "$contents/debian/$1"; }
 make_debian_package() {
     command -v dpkg-shlibdeps >/dev/null ||
         die "dpkg-shlibdeps is missing; on Debian and Ubuntu: apt-get install dpkg-dev"
-    local root=$contents/debian version=${release/-/\~} libraries
+    local root=$contents/debian version=${release/-/\~} libraries built_using=
     local maintainer="${DEBFULLNAME:-Warren} <${DEBEMAIL:-warren@localhost}>"
     mkdir -p "$root/DEBIAN" "$root/etc/warren/conf.d"
     install -D -m 755 "$1" "$root/usr/bin/warren"
@@ -52,10 +52,13 @@ make_debian_package() {
 
     install -m 755 "$PACKAGING"/debian/{postinst,prerm,postrm} "$root/DEBIAN/"
     libraries=$(library_packages "$1")
+    # Only a release build records its static libraries. Without the record, the field is left out.
+    [ ! -f "$binary.built-using" ] || built_using=$(<"$binary.built-using")
     (cd "$root" && find etc -type f -printf '/%p\n' | sort >DEBIAN/conffiles &&
         find usr -type f -print0 | sort -z | xargs -0 md5sum >DEBIAN/md5sums)
     sed -e "s|@version@|$version|; s|@architecture@|$(dpkg --print-architecture)|; s|@maintainer@|$maintainer|" \
         -e "s|@size@|$(du -sk --exclude=DEBIAN "$root" | cut -f1)|; s|@libraries@|$libraries|" \
+        -e "s|@built-using@|$built_using|; /^Static-Built-Using: $/d" \
         "$PACKAGING/debian/control" >"$root/DEBIAN/control"
     # What newer systems compress with unless told is unknown to older ones.
     dpkg-deb --root-owner-group -Zxz --build "$root" "$2" >&2 || die "dpkg-deb made no package"
