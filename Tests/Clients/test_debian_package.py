@@ -11,14 +11,24 @@ from single import BINARY, ROOT, free_port
 pytestmark = pytest.mark.skipif(
     os.geteuid() != 0 or not shutil.which("dpkg-shlibdeps"), reason="packages are installed by root, and on Debian")
 
-# Says what it is asked and does nothing. The service runs where /run/active is.
+# Records its arguments and does nothing. The service is active if /run/active exists; /run/main-pid names its process.
 SYSTEMCTL = """#!/bin/sh
 echo "$*" >>/run/asked
 case "$*" in
 *is-active*) test -e /run/active ;;
 *is-enabled*) echo enabled ;;
+*MainPID*) cat /run/main-pid 2>/dev/null || echo 0 ;;
 esac
 """
+
+# Takes the place of the executable, and records how it was started.
+RECORDER = """#!/bin/sh
+/usr/bin/id -un >/tmp/check.user
+/usr/bin/cat /proc/$$/environ >/tmp/check.environ
+/usr/bin/cut -d' ' -f6 /proc/$$/stat >/tmp/check.session
+"""
+
+BUILT_USING = "openssl (= 3.0.19-1~deb12u2), pcre2 (= 10.46-1~deb13u3)"
 
 
 def run(*command, **options):
@@ -74,6 +84,19 @@ class Machine:
         text = self.run("sh", "-c", "cat /run/asked 2>/dev/null; rm -f /run/asked")
         return re.findall(r"\b(start|stop|restart|try-restart) warren\.service", text)
 
+    def configure_beside_service(self, variables):
+        """Runs postinst as an upgrade does while the service has this environment, and returns its output."""
+        service = subprocess.Popen([shutil.which("sleep"), "infinity"], env=variables)
+        try:
+            self.write("/run/active", "")
+            self.write("/run/main-pid", f"{service.pid}\n")
+            self.asked()
+            script = {"DPKG_MAINTSCRIPT_PACKAGE": "warren", "DPKG_MAINTSCRIPT_NAME": "postinst", "ONLY_FOR_ROOT": "1"}
+            return self.run("/var/lib/dpkg/info/warren.postinst", "configure", "0.0.1", env=script)
+        finally:
+            service.kill()
+            service.wait()
+
     def end(self):
         self.holder.kill()
         self.holder.wait()
@@ -93,7 +116,10 @@ def packages(tmp_path_factory):
     # Packed loosely, as that takes a tenth of the time.
     quick = {"DPKG_DEB_COMPRESSOR_LEVEL": "0"}
     first, second, tree = place / "first.deb", place / "second.deb", place / "tree"
-    done = run(ROOT / "Cluster/package", first, env={"WARREN_BINARY": BINARY} | quick)
+    # A release build leaves this record beside its executable.
+    (place / "warren").symlink_to(os.path.abspath(BINARY))
+    (place / "warren.built-using").write_text(BUILT_USING + "\n")
+    done = run(ROOT / "Cluster/package", first, env={"WARREN_BINARY": str(place / "warren")} | quick)
     assert done.returncode == 0, done.stderr
     assert done.stdout.strip() == str(first)
     assert run("dpkg-deb", "--raw-extract", first, tree).returncode == 0
@@ -120,6 +146,18 @@ def test_the_package_says_what_it_has_and_needs(packages):
             "usr/share/doc/warren/copyright", "usr/share/bash-completion/completions/warren",
             "usr/share/zsh/vendor-completions/_warren", "usr/share/fish/vendor_completions.d/warren.fish"]:
         assert re.search(rf"^-r\S+ root/root +[1-9]\d+ .* \./{re.escape(path)}$", listing, re.MULTILINE), path
+
+
+def test_the_package_names_its_static_libraries(packages):
+    assert run("dpkg-deb", "--field", packages[0], "Static-Built-Using").stdout.strip() == BUILT_USING
+
+
+def test_the_copyright_file_covers_warren_itself(packages):
+    text = (packages[0].parent / "tree/usr/share/doc/warren/copyright").read_text()
+    assert text.startswith((ROOT / "Cluster/packaging/copyright").read_text())
+    assert "pcre2" in text and "libssl" in text
+    # Once the project has a licence, Cluster/packaging/copyright has to state it.
+    assert not list(ROOT.glob("LICEN[CS]E*")) + list(ROOT.glob("COPYING*")) or "has no licence" not in text
 
 
 def test_messages_outlive_upgrade_removal_and_purge(packages, machine):
@@ -191,3 +229,48 @@ def test_an_upgrade_restarts_a_node_only_where_it_is_alone(packages, machine):
     said = machine.install(second)
     assert "refuses the settings" in said and "no.such.key" in said
     assert machine.asked() == []
+
+
+def test_the_check_of_an_upgrade_gets_only_the_settings_of_the_service(packages, machine):
+    machine.install(packages[0])
+    machine.write("/usr/bin/warren", RECORDER)
+    settings = {
+        "WARREN_DEFAULT_PASS": "two lines\nTZ=UTC", "WARREN_CLUSTER_NAME": "-u PATH $(id) 'a' \\n",
+        "RABBITMQ_NODENAME": "a=b"}
+    others = {
+        "PATH": "/usr/bin:/bin:/from-the-service", "LD_LIBRARY_PATH": "/from-the-service", "NOT_WARREN_X": "1",
+        "OTHER": "\nWARREN_HEARTBEAT=1", "WARREN_A -i B": "1", "WARREN_A[0]": "1"}
+    machine.configure_beside_service(others | settings)
+    assert machine.run("cat", "/tmp/check.user") == "warren\n"
+    received = dict(entry.split("=", 1) for entry in machine.run("cat", "/tmp/check.environ").split("\0") if entry)
+    for set_by_the_shell in ["PWD", "OLDPWD", "SHLVL", "_"]:
+        received.pop(set_by_the_shell, None)
+    assert received == settings | {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin"}
+    # In the administrator's session it could use the administrator's terminal.
+    assert int(machine.run("cat", "/tmp/check.session")) != os.getsid(0)
+    assert machine.asked() == ["try-restart"]
+
+    # An entry that looks like an option is ignored as well.
+    machine.configure_beside_service({"--chdir": "/no-such-directory"})
+    assert machine.asked() == ["try-restart"]
+
+
+def test_an_upgrade_notices_a_file_that_the_service_cannot_read(packages, machine):
+    machine.install(packages[0])
+    machine.write("/etc/warren/secret", "s" * 32)
+    variables = {"WARREN_CLUSTER_SECRET_FILE": "/etc/warren/secret"}
+    machine.configure_beside_service(variables)
+    assert machine.asked() == ["try-restart"]
+
+    machine.run("chmod", "600", "/etc/warren/secret")
+    said = machine.configure_beside_service(variables)
+    assert "refuses the settings" in said and "/etc/warren/secret" in said
+    assert machine.asked() == []
+
+
+def test_an_upgrade_prints_no_control_characters_from_the_service(packages, machine):
+    machine.install(packages[0])
+    # The second sequence is plain text, which the `echo` of dash would turn into an escape character.
+    said = machine.configure_beside_service({"WARREN_HEARTBEAT": "bold\x1b[1m \\033[1m \x9b1m"})
+    assert "refuses the settings" in said and "bold" in said
+    assert re.fullmatch(r"[ -~\n]*", said), repr(said)
