@@ -1,0 +1,94 @@
+# Unit tests of the alert rules: promtool test rules alerts-test.yml
+rule_files:
+  - alerts.yml
+evaluation_interval: 15s
+
+tests:
+  - name: A node that stays down is reported, but a quick restart and other jobs are not
+    interval: 15s
+    input_series:
+      - {series: 'up{job="warren", instance="a"}', values: 1x3 0x20}
+      - {series: 'up{job="warren", instance="b"}', values: 1x3 0x2 1x20}
+      - {series: 'up{job="warren-queues", instance="a"}', values: 1x3 0x20}
+    alert_rule_test:
+      - {alertname: WarrenNodeDown, eval_time: 1m30s}
+      - alertname: WarrenNodeDown
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: warren, instance: a}
+            exp_annotations: {summary: Node a does not answer.}
+
+  - name: Missing fault tolerance is reported once for the cluster, even if leaders move
+    interval: 1m
+    input_series:
+      - {series: 'warren_queues_without_fault_tolerance{job="warren", instance="a"}', values: 0 3 3 3 0 0 0 0}
+      - {series: 'warren_queues_without_fault_tolerance{job="warren", instance="b"}', values: 0 0 0 0 3 3 3 0}
+    alert_rule_test:
+      - {alertname: WarrenNoFaultTolerance, eval_time: 5m}
+      - alertname: WarrenNoFaultTolerance
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: warren}
+            exp_annotations: {summary: 3 queues will lose their majority if one more member fails.}
+      - {alertname: WarrenNoFaultTolerance, eval_time: 7m}
+
+  - name: A missing leader is reported, but an election is not
+    interval: 15s
+    input_series:
+      - {series: 'warren_queues_without_leader{job="warren", instance="a"}', values: 0x3 2x20}
+      - {series: 'warren_queues_without_leader{job="warren", instance="b"}', values: 0x7 5 0x20}
+    alert_rule_test:
+      - {alertname: WarrenQueueWithoutLeader, eval_time: 1m30s}
+      - alertname: WarrenQueueWithoutLeader
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: warren, instance: a}
+            exp_annotations: {summary: 2 replicas on a have no leader.}
+
+  - name: A recurring memory alarm is reported, but a single short one is not
+    interval: 30s
+    input_series:
+      - {series: 'rabbitmq_alarms_memory_used_watermark{job="warren", instance="a"}', values: 0 1 0 1 0 1 0x10}
+      - {series: 'rabbitmq_alarms_memory_used_watermark{job="warren", instance="b"}', values: 0 1 0x14}
+    alert_rule_test:
+      - alertname: WarrenMemoryAlarm
+        eval_time: 2m30s
+        exp_alerts:
+          - exp_labels: {severity: critical, job: warren, instance: a}
+            exp_annotations: {summary: "Node a has reached its memory limit, and publishers are blocked."}
+      - {alertname: WarrenMemoryAlarm, eval_time: 5m}
+
+  - name: A disk alarm is reported until it ends
+    interval: 30s
+    input_series:
+      - {series: 'rabbitmq_alarms_free_disk_space_watermark{job="warren", instance="a"}', values: 0 1x5 0x10}
+      - {series: 'rabbitmq_alarms_free_disk_space_watermark{job="warren", instance="b"}', values: 0x17}
+    alert_rule_test:
+      - {alertname: WarrenDiskAlarm, eval_time: 2m}
+      - alertname: WarrenDiskAlarm
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: warren, instance: a}
+            exp_annotations: {summary: "Node a is low on disk space, and publishers are blocked."}
+      - {alertname: WarrenDiskAlarm, eval_time: 5m}
+
+  - name: A long, growing queue is reported across a failover, but short, steady and shrinking queues are not
+    interval: 15s
+    input_series:
+      - series: 'rabbitmq_detailed_queue_messages_ready{job="warren-queues", instance="a", vhost="/", queue="grows"}'
+        values: 20000+100x47 stale
+      - series: 'rabbitmq_detailed_queue_messages_ready{job="warren-queues", instance="b", vhost="/", queue="grows"}'
+        values: _x50 25000+100x50
+      - series: 'rabbitmq_detailed_queue_messages_ready{job="warren-queues", instance="a", vhost="/", queue="short"}'
+        values: 0+10x100
+      - series: 'rabbitmq_detailed_queue_messages_ready{job="warren-queues", instance="a", vhost="/", queue="steady"}'
+        values: 50000x100
+      - series: 'rabbitmq_detailed_queue_messages_ready{job="warren-queues", instance="a", vhost="/", queue="shrinks"}'
+        values: 90000-100x100
+    alert_rule_test:
+      - {alertname: WarrenBacklogGrowing, eval_time: 19m}
+      - alertname: WarrenBacklogGrowing
+        eval_time: 21m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: warren-queues, vhost: /, queue: grows}
+            exp_annotations: {summary: Queue grows in virtual host / has been growing for 15 minutes.}

@@ -1,0 +1,59 @@
+# Alert rules for Warren. The manual's page "Monitoring" says what to do about each alert.
+# After a change, run: promtool test rules alerts-test.yml
+groups:
+  - name: warren
+    rules:
+      - alert: WarrenNodeDown
+        expr: up{job="warren"} == 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Node {{ $labels.instance }} does not answer."
+
+      # Each node counts the queues that it leads. The sum keeps the alert pending when leaders move.
+      - alert: WarrenNoFaultTolerance
+        expr: sum without (instance) (warren_queues_without_fault_tolerance{job="warren"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} queues will lose their majority if one more member fails."
+
+      - alert: WarrenQueueWithoutLeader
+        expr: warren_queues_without_leader{job="warren"} > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $value }} replicas on {{ $labels.instance }} have no leader."
+
+      # The alarms switch on and off while a node stays near its limit, so the rules look at the last minute.
+      - alert: WarrenMemoryAlarm
+        expr: max_over_time(rabbitmq_alarms_memory_used_watermark{job="warren"}[1m]) == 1
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Node {{ $labels.instance }} has reached its memory limit, and publishers are blocked."
+
+      - alert: WarrenDiskAlarm
+        expr: max_over_time(rabbitmq_alarms_free_disk_space_watermark{job="warren"}[1m]) == 1
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Node {{ $labels.instance }} is low on disk space, and publishers are blocked."
+
+      # Only a queue's leader reports its length. max_over_time bridges the scrapes that miss it during a failover.
+      - alert: WarrenBacklogGrowing
+        expr: |
+          max without (instance) (max_over_time(rabbitmq_detailed_queue_messages_ready{job="warren-queues"}[1m]))
+            > 10000
+            > max without (instance) (
+                max_over_time(rabbitmq_detailed_queue_messages_ready{job="warren-queues"}[1m] offset 5m))
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Queue {{ $labels.queue }} in virtual host {{ $labels.vhost }} has been growing for 15 minutes."

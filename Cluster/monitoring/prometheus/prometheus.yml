@@ -1,0 +1,19 @@
+# The alert rules and the dashboard select the nodes by the job name `warren`.
+global:
+  scrape_interval: 15s
+  evaluation_interval: 15s
+
+rule_files:
+  - alerts.yml
+
+scrape_configs:
+  - job_name: warren
+    static_configs: &nodes
+      - targets: ["warren-1:15672", "warren-2:15672", "warren-3:15672"]
+
+  # The length of each queue, for the backlog alert and the panel of the longest queues: three series per queue.
+  - job_name: warren-queues
+    metrics_path: /metrics/detailed
+    params:
+      family: [queue_coarse_metrics]
+    static_configs: *nodes
