@@ -34,16 +34,28 @@ extension AMQPChannel {
     ) async throws(ClientError) -> Messages {
         try check(queue: queue, options.consumerTag)
         let (stream, feed) = AsyncStream.makeStream(of: Result<Message, ClientError>.self)
+        let unread = UnreadMessages()
         let tag: String = try await perform { done in
             self.subscribe(queue, options, completion: done) {
+                if !options.noAck { unread.add($0.deliveryTag) }
                 feed.yield(.success(Message($0)))
             } ended: { error in
                 if error != .closed { feed.yield(.failure(error)) }
                 feed.finish()
             }
         }
-        feed.onTermination = { if case .cancelled = $0 { self.eventLoop.execute { self.cancel(tag) { _ in } } } }
-        return Messages(stream: stream)
+        feed.onTermination = { termination in
+            guard case .cancelled = termination else { return }
+            self.eventLoop.execute {
+                // Deliveries may arrive until the cancellation is answered.
+                self.cancel(tag) { _ in
+                    guard !options.noAck else { return }
+                    for deliveryTag in unread.abandon() { self.nack(deliveryTag, requeue: true) }
+                    self.flush()
+                }
+            }
+        }
+        return Messages(stream: stream, unread: unread)
     }
 
     /// Starts a consumer whose callbacks come on the loop, without a copy or a task for a message. Its tag comes back.

@@ -11,7 +11,8 @@ public struct ClientTLS: Sendable {
     /// - Parameters:
     ///   - authorities: a PEM file with the certificates to trust in place of the system's.
     ///   - identity: PEM files with the client's own certificate chain and key, for servers that ask for one.
-    ///   - serverName: the name to ask for and to expect, if it is not the host's.
+    ///   - serverName: the name to ask for and to expect, if it is not the host's. A host name with an underscore,
+    ///     as services of Docker Compose may have, never matches a certificate and needs one.
     /// - Throws: `tlsFailed` for a file that cannot be read.
     public init(
         authorities: String? = nil, identity: (certificate: String, key: String)? = nil, serverName: String? = nil

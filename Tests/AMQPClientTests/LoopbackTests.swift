@@ -99,6 +99,26 @@ import Testing
         await server.stop()
     }
 
+    @Test func messagesThatWereNotReadAreRequeued() async throws {
+        let server = try await ScriptedServer()
+        let connection = try await AMQPConnection.connect(server.address)
+        let channel = try await connection.openChannel()
+        try await channel.confirmSelect()
+        func readOneOfThree() async throws {
+            let messages = try await channel.messages(from: "q")
+            let route = try PublishRoute(routingKey: "q")
+            for _ in 0..<3 { #expect(try await channel.publishConfirmed(route, body: ScriptedServer.body)) }
+            for try await _ in messages { break }
+        }
+        try await readOneOfThree()
+        for tag in 2...3 as ClosedRange<UInt64> {
+            let nack = BasicNack(deliveryTag: tag, multiple: false, requeue: true)
+            #expect(await server.hear(through: BasicNack.id).last == .basicNack(nack))
+        }
+        await connection.close()
+        await server.stop()
+    }
+
     @Test func refusalsOverASocket() async throws {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         let server = try await ScriptedServer(group: group)

@@ -13,7 +13,27 @@ import Testing
         #expect(try ClientSettings.list(urls: "a:1,amqp://b").map(\.description) == ["a:1", "b:5672"])
     }
 
-    @Test(arguments: ["", ",", "amqp://", "http://a", "a:0", "a:70000", "a:x", "a/%2", "a/%zz", ":5672", "[]"])
+    @Test func whatTheURISpecificationAllowsIsRead() throws {
+        for url in ["amqp://127.0.0.1:5672/%2F?heartbeat=30", "amqp://127.0.0.1?heartbeat=30", "AMQP://:?heartbeat=30"]
+        {
+            #expect(try ClientSettings(url: url) == ClientSettings(heartbeat: 30))
+        }
+        #expect(
+            try ClientSettings(url: "amqp://us%65r:p?w@ho%61st:10000/v%2fhost?connection_timeout=9&frame_max=8192")
+                == ClientSettings(
+                    host: "hoast", port: 10_000, user: "user", password: "p?w", virtualHost: "v/host", frameMax: 8_192,
+                    connectTimeoutMilliseconds: 9))
+        let list = try ClientSettings.list(urls: "amqp://user:a,,b@one,amqp://two:1,me:pw@three,amqp://x,y:z@four")
+        #expect(
+            list.map { "\($0.user) \($0.password) \($0)" }
+                == ["user a,,b one:5672", "guest guest two:1", "me pw three:5672", "x,y z four:5672"])
+        let error = #expect(throws: ClientError.self) { try ClientSettings(url: "amqps://a?cacertfile=/etc/ca.pem") }
+        #expect("\(String(describing: error))".contains("cacertfile"))
+    }
+
+    @Test(arguments: [
+        "", ",", "a?heartbeat=x", "a?frame_max=1", "http://a", "a:0", "a:70000", "a:x", "a/%2", "a/%zz", ":5672", "[]",
+    ])
     func badAddressesAreRefused(_ text: String) {
         #expect(throws: ClientError.self) { try ClientSettings.list(urls: text) }
     }

@@ -40,7 +40,7 @@ enum Arrows {
         "Simulation": ["Logging"],
         "SimulatorArguments": ["ArgumentParser"],
         "Simulator": ["ArgumentParser", "Synchronization"],
-        "AMQPClient": ["NIOCore", "NIOPosix", "NIOSSL"],
+        "AMQPClient": ["NIOCore", "NIOPosix", "NIOSSL", "Synchronization"],
         "Bench": ["Histogram", "NIOCore", "NIOPosix", "Glibc", "Musl"],
         "FaultProbes": ["NIOCore", "NIOPosix", "Glibc", "Musl"],
         "warren": [
