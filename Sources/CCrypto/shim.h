@@ -3,6 +3,7 @@
 #define WARREN_CCRYPTO_H
 
 #include <openssl/crypto.h>
+#include <openssl/err.h>
 #include <openssl/evp.h>
 #include <openssl/hmac.h>
 

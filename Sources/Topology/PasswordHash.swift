@@ -17,6 +17,14 @@ package enum PasswordAlgorithm: String, Hashable, Sendable, CaseIterable {
         }
     }
 
+    /// libcrypto's reason for refusing the algorithm; nil if it works.
+    package var failure: String? {
+        guard digest([]).isEmpty else { return nil }
+        var text = [CChar](repeating: 0, count: 256)
+        ERR_error_string_n(ERR_get_error(), &text, text.count)
+        return String(decoding: text.prefix { $0 != 0 }.map { UInt8(truncatingIfNeeded: $0) }, as: UTF8.self)
+    }
+
     /// Empty when libcrypto refuses the algorithm, as a system under FIPS 140 does MD5.
     func digest(_ bytes: [UInt8]) -> [UInt8] {
         let algorithm =

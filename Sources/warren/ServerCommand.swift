@@ -1,8 +1,11 @@
 import ArgumentParser
+import CPlatform
+import Gateway
 import Glibc
 import Logging
 import ServiceLifecycle
 import Settings
+import Topology
 import UnixSignals
 
 struct ServerCommand: AsyncParsableCommand {
@@ -14,6 +17,12 @@ struct ServerCommand: AsyncParsableCommand {
         // Whoever renews certificates says so at any time, and a start may take long. The files are watched from then
         // on.
         signal(SIGHUP, SIG_IGN)
+        warren_restore_process_name(CommandLine.arguments[0])
+        if let reason = PasswordAlgorithm.sha256.failure {
+            throw ConfigurationError(
+                "libcrypto cannot compute SHA-256, which passwords and the cluster's secret need (\(reason)). Activate "
+                    + "the default provider in OpenSSL's configuration; see OPENSSL_CONF")
+        }
         let configuration = try sources.load()
         let logger = try Logger.forServer(configuration)
         // An error that ends the start is printed behind what was logged before.

@@ -50,6 +50,8 @@ def test_a_restored_copy_does_not_vote_before_its_witness_returns(alone):
     after(3, 0, "out of service, as there is no leader")
     run("Cluster/node", 1, "start", "--no-wait")
     after(2, 0, "node 2 has all of its")
+    # It has restarted itself, and monitors still find it by its name.
+    assert pathlib.Path(f"/proc/{int(run('Cluster/node', 2, 'pid').stdout)}/comm").read_text().startswith("warren")
     assert [count(node, "q") for node in NODES] == [20, 20, 20]
 
 

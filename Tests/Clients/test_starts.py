@@ -49,3 +49,11 @@ def test_a_disk_that_does_not_count_its_blocks_is_not_full(tmp_path):
             assert node.get("nodes")[1][0]["disk_free_alarm"] is False
         finally:
             node.stop()
+
+
+def test_a_libcrypto_without_sha256_ends_the_start(tmp_path):
+    settings = tmp_path / "openssl.cnf"
+    settings.write_text("openssl_conf = start\n[start]\nproviders = all\n[all]\nnull = null\n[null]\nactivate = 1\n")
+    done = subprocess.run([os.environ["WARREN_BINARY"], "server"], cwd=tmp_path, capture_output=True, text=True,
+                          timeout=20, env={**os.environ, "OPENSSL_CONF": str(settings)})
+    assert done.returncode == 1 and "libcrypto cannot compute SHA-256" in done.stderr

@@ -91,4 +91,7 @@ void warren_trim_thread(void);
 /// standard descriptors. Returns the errno if that fails.
 int warren_execute(const char *_Nonnull program, char *_Nullable const *_Nonnull arguments);
 
+/// Names the process after `program` if it was started through /proc/self/exe, which Linux calls "exe".
+void warren_restore_process_name(const char *_Nonnull program);
+
 #endif
