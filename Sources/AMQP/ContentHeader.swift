@@ -56,6 +56,9 @@ public struct ContentProgress: Hashable, Sendable {
         return bodySize == 0
     }
 
+    /// - Throws: 505 unless a header frame is due, so that a misplaced one is refused whatever it holds.
+    @inlinable package func expectHeader() throws(AMQPError) { guard state == .header else { throw unexpected } }
+
     /// A body frame of `count` octets came; true when the content is complete.
     ///
     /// - Throws: 505 when none was due, 501 when it holds more than was announced.

@@ -58,7 +58,8 @@ public struct FrameParser: Hashable, Sendable {
     /// The frame that starts at `offset`, which then moves behind it; nil, and `offset` untouched, while it is
     /// incomplete.
     ///
-    /// - Throws: 501 for an unknown type, a size beyond the limit, a wrong end octet, a heartbeat that is not empty.
+    /// - Throws: 501 for an unknown type, a size beyond the limit, a wrong end octet, a heartbeat that is not empty;
+    ///   505 for a heartbeat on a channel.
     @inlinable @inline(__always) public func next(
         _ buffer: UnsafeRawBufferPointer, at offset: inout Int
     ) throws(AMQPError) -> Frame? {
@@ -95,7 +96,10 @@ public struct FrameParser: Hashable, Sendable {
     }
 
     @usableFromInline static func malformed(_ type: FrameType, channel: UInt16, size: UInt32, end: UInt8) -> AMQPError {
-        guard end != FrameFormat.endOctet else { return .frame("heartbeat with channel \(channel) and \(size) octets") }
+        guard end != FrameFormat.endOctet else {
+            return size == 0
+                ? .unexpectedFrame("heartbeat on channel \(channel)") : .frame("heartbeat of \(size) octets")
+        }
         return .frame("type \(type.rawValue), \(size) octets: it ends with \(end), not \(FrameFormat.endOctet)")
     }
 }

@@ -25,6 +25,7 @@ extension ClientChannel {
     }
 
     func contentHeader(_ payload: UnsafeRawBufferPointer) throws(AMQPError) {
+        try content.expectHeader()
         let header = try ContentHeader(payload: payload)
         try asking(for: BasicPublish.id) { () throws(Refusal) in try publisher.checkSize(header.bodySize) }
         let isComplete = try content.header(bodySize: header.bodySize)

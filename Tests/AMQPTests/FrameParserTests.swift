@@ -55,7 +55,6 @@ import Testing
         #expect(frameError(bytes("01 0001 00000001 00 cf")))
         #expect(frameError(bytes("04 0001 00000000 ce")))
         #expect(frameError(bytes("47")))
-        #expect(frameError(bytes("08 0001 00000000 ce")))
         #expect(frameError(bytes("08 0000 00000001 00 ce")))
     }
 

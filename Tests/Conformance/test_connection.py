@@ -314,3 +314,10 @@ def test_an_error_of_a_connection_comes_with_its_code(channel):
         channel.basic_publish("", "k", b"x", pika.BasicProperties())
         channel.basic_recover(requeue=False)
     assert closed.value.reply_code == 540
+
+
+@pytest.mark.parametrize("kind, payload", [(8, b""), (2, struct.pack(">HHQH", 60, 0, 1 << 40, 0))],
+                         ids=["heartbeat", "header of a huge body"])
+def test_a_frame_that_does_not_belong_on_a_channel(opened, kind, payload):
+    opened.send(frame(kind, 1, payload))
+    assert opened.closed()[:2] == ("connection", 505)
