@@ -11,15 +11,80 @@ final class CompiledPattern: @unchecked Sendable {
 
     /// Nil for a text that is no pattern.
     init?(_ text: String, ignoringCase: Bool = false) {
+        let text = CompiledPattern.spellingOutMinimums(text)
+        let options = ignoringCase ? PCRE2_CASELESS : 0
+        guard
+            let code = CompiledPattern.compile(text, options)
+                ?? CompiledPattern.compile(CompiledPattern.withHexadecimalEscapes(text), options | PCRE2_UTF)
+        else { return nil }
+        self.code = code
+    }
+
+    /// The first release stored patterns in the syntax of Swift's Regex, where `\u00fc` and `\u{fc}` are characters.
+    private static func withHexadecimalEscapes(_ text: String) -> String {
+        var (rest, result) = (text.unicodeScalars[...], "")
+        while let scalar = rest.popFirst() {
+            result.unicodeScalars.append(scalar)
+            guard scalar == "\\", let escaped = rest.popFirst() else { continue }
+            let digits = rest.prefix(escaped == "u" ? 4 : escaped == "U" ? 8 : 0)
+            if escaped == "u" && rest.first == "{" {
+                result += "x"
+            } else if digits.count >= 4, digits.allSatisfy(\.properties.isASCIIHexDigit) {
+                result += "x{\(String(String.UnicodeScalarView(digits)))}"
+                rest = rest.dropFirst(digits.count)
+            } else {
+                result.unicodeScalars.append(escaped)
+            }
+        }
+        return result
+    }
+
+    private static func compile(_ text: String, _ options: UInt32) -> OpaquePointer? {
         var text = text
-        let code = text.withUTF8 { bytes in
+        return text.withUTF8 { bytes in
             var error: Int32 = 0
             var offset = 0
-            return pcre2_compile_8(
-                bytes.baseAddress, bytes.count, ignoringCase ? PCRE2_CASELESS : 0, &error, &offset, nil)
+            return pcre2_compile_8(bytes.baseAddress, bytes.count, options, &error, &offset, nil)
         }
-        guard let code else { return nil }
-        self.code = code
+    }
+
+    /// Writes the quantifier `{,n}` as `{0,n}`. Before 10.43 PCRE2 takes it for literal text.
+    private static func spellingOutMinimums(_ text: String) -> String {
+        guard text.contains("{,") else { return text }
+        var rest = Substring(text).utf8
+        var result: [UInt8] = []
+        // What ends each quotation or character class that is open, the innermost last.
+        var open: [String] = []
+        func copy(_ count: Int) {
+            result += rest.prefix(count)
+            rest = rest.dropFirst(count)
+        }
+        func skip(_ words: String...) -> Bool {
+            guard let word = words.first(where: { rest.starts(with: $0.utf8) }) else { return false }
+            copy(word.utf8.count)
+            return true
+        }
+        while let first = rest.first {
+            if let closing = open.last, skip(closing) {
+                open.removeLast()
+            } else if open.last == "\\E" {
+                copy(1)
+            } else if skip("\\Q") {
+                open.append("\\E")
+            } else if open.last == "]" && skip("[:") {
+                open.append(":]")
+            } else if open.isEmpty && skip("[^]", "[]", "[") {
+                open.append("]")
+            } else if open.isEmpty && rest.starts(with: "{,".utf8) {
+                let digits = rest.dropFirst(2).prefix { (UInt8(ascii: "0")...UInt8(ascii: "9")).contains($0) }.count
+                let isQuantifier = digits > 0 && rest.dropFirst(2 + digits).first == UInt8(ascii: "}")
+                copy(1)
+                if isQuantifier { result.append(UInt8(ascii: "0")) }
+            } else {
+                copy(first == UInt8(ascii: "\\") ? 2 : 1)
+            }
+        }
+        return String(decoding: result, as: UTF8.self)
     }
 
     deinit { pcre2_code_free_8(code) }
