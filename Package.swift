@@ -179,7 +179,7 @@ let package = Package(
             "ManagementTests",
             [
                 "AMQP", "Gateway", "History", "LogStore", "Management", "ManagementClient", "ManagementFormat",
-                "PeerLink", "Primitives", "Replication", "Topology", nioCore, nioHTTP1, nioPosix,
+                "PeerLink", "Primitives", "Replication", "Topology", nioCore, nioEmbedded, nioHTTP1, nioPosix,
             ]),
         tests("PeerLinkTests", ["PeerLink", "Primitives", nioCore, nioPosix, nioEmbedded, logging]),
         tests("PrimitivesTests", ["Primitives"]),

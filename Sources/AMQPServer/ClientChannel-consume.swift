@@ -65,19 +65,39 @@ extension ClientChannel {
     ///
     /// A consumer's other messages are returned by one command. With one for each run, the returns would fill several
     /// log entries, and the queue would deliver the first ones to this channel again.
-    func leaveDeliveries() {
+    ///
+    /// - Parameter isOrderly: the client or an operator closed the channel. That is no failure in a queue whose owner
+    ///   asked neither for a quorum queue nor for a delivery limit.
+    func leaveDeliveries(isOrderly: Bool) {
         unacked.giveHeldBack()
         var working: Set<UInt32> = []
+        var forgiving: [String: Bool] = [:]
+        func isForgiven(_ source: DeliverySource) -> Bool {
+            guard isOrderly else { return false }
+            let isSo = forgiving[source.queue] ?? hasOnlyDefaultLimit(source.queue)
+            forgiving[source.queue] = isSo
+            return isSo
+        }
+        // This includes messages that are still on their way, which the queue would count when the session closes.
+        for case let source? in sources where source.state != .getting && isForgiven(source) {
+            working.insert(source.slot)
+            source.giveBack(1...CommandLimits.number, .unused)
+        }
         for run in takeUnacked() {
             guard let source = source(at: run.slot) else { continue }
             if source.state == .getting {
-                settle(run, .giveBack(.failed))
+                settle(run, .giveBack(isForgiven(source) ? .unused : .failed))
             } else if working.insert(run.slot).inserted {
                 let oldest = run.numbers.lowerBound
                 source.giveBack(oldest...oldest, .failed)
                 source.giveBack(oldest + 1...CommandLimits.number, .unused)
             }
         }
+    }
+
+    private func hasOnlyDefaultLimit(_ queue: String) -> Bool {
+        guard let record = topology.queue(queue, vhost: vhost), !record.hasClassicRules else { return false }
+        return record.declaredType != .quorum && topology.effectiveArguments(of: record)["delivery-limit"] == nil
     }
 
     func basicQos(_ qos: BasicQos) throws(AMQPError) {
@@ -172,7 +192,7 @@ extension ClientChannel {
         }
         guard consumers[tag] == nil else { throw .notAllowed("attempt to reuse consumer tag '\(tag)'") }
         let priority: Int32 = try number("x-priority") ?? 0
-        if consume.exclusive, record.hasClassicRules,
+        if consume.exclusive, record.hasClassicRules, record.declaredType == .classic,
             topology.effectiveArguments(of: record)["single-active-consumer"] == .bool(true)
         {
             throw exclusiveUse(of: record.name)

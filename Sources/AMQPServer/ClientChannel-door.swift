@@ -1,6 +1,7 @@
 import AMQP
 import Gateway
 import Primitives
+import Topology
 
 // What the gateway says to a channel, and asks it, besides confirms, returns and direct replies.
 extension ClientChannel: DoorChannel {
@@ -14,6 +15,8 @@ extension ClientChannel: DoorChannel {
     func describe(_ snapshot: inout ChannelSnapshot) {
         snapshot.prefetch = prefetch
         snapshot.unacknowledged = unacked.count
+        snapshot.uncommitted?.acknowledgements = transaction?.settlements.reduce(0) { $0 + $1.run.numbers.count } ?? 0
+        if isClosing { snapshot.state = "closing" }
     }
 
     func count(into traffic: inout MessageTraffic) {
@@ -47,6 +50,10 @@ extension DeliverySource {
         snapshot.timeout = timeout
         snapshot.unacknowledged = outstanding
         snapshot.pace = pace
+        snapshot.isBlocked = isClassic && prefetch != 0 && outstanding >= prefetch
+        if channel.topology.queue(queue, vhost: access.vhost)?.arguments["x-single-active-consumer"] == .bool(true) {
+            snapshot.candidate = session?.name(of: consumer)
+        }
         snapshot.peerHost = endpoints.peerHost
         snapshot.peerPort = endpoints.peerPort
         return snapshot

@@ -138,7 +138,7 @@ final class ClientChannel {
             }
         case .header: try contentHeader(payload)
         case .body: try contentBody(payload)
-        case .heartbeat: throw .frame("heartbeat on channel \(number)")
+        case .heartbeat: throw .unexpectedFrame("heartbeat on channel \(number)")
         }
     }
 
@@ -146,7 +146,7 @@ final class ClientChannel {
         switch method {
         case .channelOpen: throw AMQPError(.channelError, "second 'channel.open' seen", method: method.id)
         case .channelClose:
-            end()
+            end(isOrderly: true)
             connection.forget(self)
             send(.channelCloseOk(ChannelCloseOk()))
         case .channelCloseOk: break
@@ -298,9 +298,9 @@ final class ClientChannel {
     }
 
     /// Gives everything back that the channel holds. Idempotent.
-    func end() {
+    func end(isOrderly: Bool = false) {
         guard !hasEnded else { return }
-        leaveDeliveries()
+        leaveDeliveries(isOrderly: isOrderly)
         hasEnded = true
         operation = 0
         content.reset()

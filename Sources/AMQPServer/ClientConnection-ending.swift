@@ -6,14 +6,16 @@ import Primitives
 /// How a connection ends: by its client, by an error, with the node or with its socket.
 extension ClientConnection {
     /// Closes the connection for a reason.
-    package func fail(_ error: AMQPError) {
+    ///
+    /// - Parameter isOrderly: the broker closes it through no fault of the client.
+    package func fail(_ error: AMQPError, isOrderly: Bool = false) {
         guard stage != .closed, stage != .closing, stage != .leaving else { return }
         guard !hasLostSocket else { return release() }
         broker.logger.warning(
             "connection closed: \(error.replyText)",
             metadata: ["connection": "\(endpoints.name)", "code": "\(error.code.rawValue)", "user": "\(gateway.user)"])
         guard stage == .open || (stage == .handshake && handshake.mayExplain) else { return finish() }
-        sayLast(.connectionClose(error.connectionClose))
+        sayLast(.connectionClose(error.connectionClose), isOrderly: isOrderly)
     }
 
     /// The client has closed the connection or its socket. What it sent before is done first. Once it hears that all
@@ -30,24 +32,24 @@ extension ClientConnection {
         gateway.log("connection closed by its client")
         guard gateway.ownsExclusiveQueues else { return confirmClose() }
         closingSince = broker.now
-        tearDown(to: .leaving) { [self] in if stage == .leaving { confirmClose() } }
+        tearDown(to: .leaving, isOrderly: true) { [self] in if stage == .leaving { confirmClose() } }
     }
 
     /// The client may close its connection. It closes the socket, too, and is given `closeTimeout` for that: one that
     /// reads the socket's end before it has acted on the answer takes the connection for lost.
-    func confirmClose() { sayLast(.connectionCloseOk(ConnectionCloseOk())) }
+    func confirmClose() { sayLast(.connectionCloseOk(ConnectionCloseOk()), isOrderly: true) }
 
     /// What is left is the client's answer or the end of its socket. The time for it runs from the first such word on:
     /// closing again does not put off the end.
-    private func sayLast(_ method: Method) {
+    private func sayLast(_ method: Method, isOrderly: Bool) {
         if stage != .closing { closingSince = broker.now }
-        tearDown(to: .closing)
+        tearDown(to: .closing, isOrderly: isOrderly)
         send(method, channel: 0)
         // The rest has to be read.
         gateway.alarmCleared()
     }
 
-    package func shutDown(_ reason: String) { fail(AMQPError(.connectionForced, reason)) }
+    package func shutDown(_ reason: String) { fail(AMQPError(.connectionForced, reason), isOrderly: true) }
 
     package func disconnected() {
         if stage == .open { gateway.log("client unexpectedly closed its socket", level: .warning) }

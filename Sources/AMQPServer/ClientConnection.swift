@@ -326,8 +326,8 @@ package final class ClientConnection: Door {
     /// Gives everything back that the connection holds, and goes on to a stage behind `open`.
     ///
     /// - Parameter done: called when its exclusive queues are gone.
-    func tearDown(to next: Stage, done: @escaping () -> Void = {}) {
-        for channel in openChannels { channel.end() }
+    func tearDown(to next: Stage, isOrderly: Bool = false, done: @escaping () -> Void = {}) {
+        for channel in openChannels { channel.end(isOrderly: isOrderly) }
         channels.removeAll()
         autoAcks.removeAll()
         narrowed.removeAll()

@@ -22,6 +22,19 @@ extension DeliverySource {
     /// How long a paused consumer keeps its unsent messages. A client that merely reads slowly is back before then.
     private static let holdTime = Interval.seconds(1)
 
+    /// How many more messages than it holds the queue may assign to a consumer without a prefetch count.
+    static let headroom = QueueSettings().defaultPrefetch
+
+    /// Lets a consumer without a prefetch count hold any number of messages. The limit follows what the client has
+    /// received, so the queue never assigns its whole backlog at once.
+    func slideLimit() {
+        guard let limit = slidingLimit, state == .active else { return }
+        let (held, headroom) = (outstanding, Int(DeliverySource.headroom))
+        guard held + headroom / 2 > Int(limit) || held + 4 * headroom < Int(limit) else { return }
+        slidingLimit = UInt32(clamping: held + headroom)
+        if flow == .full { session?.setPrefetch(consumer, window) {} }
+    }
+
     /// Pauses the deliveries of a consumer whose connection is backed up.
     func pause() {
         guard !isPaused, flow == .full, state == .active || state == .attaching, let session, session.canPause else {

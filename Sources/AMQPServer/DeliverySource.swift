@@ -50,7 +50,11 @@ final class DeliverySource: QueueConsumer {
     /// What the client cannot read.
     var left = LeftDeliveries()
     /// Messages that the queue may send before it hears of them; 0 leaves it to the queue.
-    var outstandingLimit: UInt32 { noAck ? channel.broker.configuration.autoAckWindow : prefetch }
+    var outstandingLimit: UInt32 {
+        noAck ? channel.broker.configuration.autoAckWindow : prefetch != 0 ? prefetch : slidingLimit ?? 0
+    }
+    /// The limit in force without a prefetch count; nil where the queue's fixed one applies. See `slideLimit`.
+    var slidingLimit: UInt32?
     /// Ends the `basic.consume` under way.
     var attached: Operations.Answer<String>?
     /// Delivered and not acknowledged.
@@ -73,6 +77,7 @@ final class DeliverySource: QueueConsumer {
         tagBytes = Bytes(tag)
         self.queue = queue.name
         isClassic = queue.hasClassicRules
+        if queue.declaredType != .quorum { slidingLimit = DeliverySource.headroom }
         self.noAck = noAck
         self.isExclusive = isExclusive
         self.prefetch = prefetch
@@ -102,6 +107,7 @@ final class DeliverySource: QueueConsumer {
             }
         }
         if channel.connection.isBackedUp { channel.connection.pauseDeliveries(after: self) }
+        if prefetch == 0 && !noAck { slideLimit() }
     }
 
     private func deliver(number: UInt64, _ history: MessageHistory, _ message: UnsafeRawBufferPointer) {
@@ -204,6 +210,7 @@ final class DeliverySource: QueueConsumer {
     func setPrefetch(_ count: UInt32) {
         guard !noAck && state != .getting else { return }
         prefetch = count
+        if slidingLimit != nil { slidingLimit = UInt32(clamping: outstanding + Int(DeliverySource.headroom)) }
         if flow == .full { session?.setPrefetch(consumer, window) {} }
     }
 

@@ -1,3 +1,4 @@
+import Primitives
 package import Topology
 
 // What changes of the metadata mean for the clients.
@@ -8,7 +9,9 @@ extension BrokerLoop {
         certainty.note(changes, in: node.topology)
         for change in changes {
             switch change {
-            case .virtualHostDeleted(let name): close("vhost '\(name)' is down") { $0.vhost.hasSameBytes(as: name) }
+            case .virtualHostDeleted(let name):
+                close("vhost '\(name)' is down") { $0.vhost.hasSameBytes(as: name) }
+                statistics.endedByVirtualHost[Bytes(name)] = nil
             case .userDeleted(let name): close("user '\(name)' is deleted") { $0.user.hasSameBytes(as: name) }
             case .permissionsSet(let record): endForbiddenConsumers { $0.isOf(record.user, in: record.vhost) }
             case .permissionsCleared(let user, let vhost): endForbiddenConsumers { $0.isOf(user, in: vhost) }

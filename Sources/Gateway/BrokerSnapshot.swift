@@ -1,5 +1,6 @@
 package import AMQP
 package import Primitives
+package import QuorumQueue
 import Topology
 
 /// A client's connection, for management.
@@ -76,6 +77,7 @@ package struct ConnectionSnapshot: Sendable {
 /// What went through a connection so far.
 package struct ConnectionBytes: Sendable {
     package var endpoints: ConnectionEndpoints
+    package var vhost: String
     package var received: UInt64
     package var sent: UInt64
 }
@@ -102,10 +104,12 @@ package struct ChannelSnapshot: Sendable {
     package var unacknowledged: Int
     /// Publishes without confirm.
     package var unconfirmed: Int
-    /// Messages published since the channel was opened.
-    package var published: UInt64
-    /// Messages delivered since the channel was opened.
-    package var delivered: UInt64
+    /// Messages since the channel was opened.
+    package var traffic = MessageTraffic()
+    /// What its transaction holds back; nil outside of transaction mode.
+    package var uncommitted: (messages: Int, acknowledgements: Int)?
+    /// `running`, `flow` while its publishes wait for their queues, or `closing`.
+    package var state = "running"
     /// The client's address.
     package var peerHost = ""
     /// The client's port.
@@ -113,7 +117,7 @@ package struct ChannelSnapshot: Sendable {
 
     package init(
         connection: UInt64, connectionName: String, number: UInt16, user: String, vhost: String, isConfirming: Bool,
-        prefetch: UInt32, consumers: Int, unacknowledged: Int, unconfirmed: Int, published: UInt64, delivered: UInt64
+        prefetch: UInt32, consumers: Int, unacknowledged: Int, unconfirmed: Int
     ) {
         self.connection = connection
         self.connectionName = connectionName
@@ -125,8 +129,6 @@ package struct ChannelSnapshot: Sendable {
         self.consumers = consumers
         self.unacknowledged = unacknowledged
         self.unconfirmed = unconfirmed
-        self.published = published
-        self.delivered = delivered
     }
 }
 
@@ -157,6 +159,10 @@ package struct ConsumerSnapshot: Sendable {
     /// Deliveries that it has not answered.
     package var unacknowledged = 0
     package var pace = ConsumerPace()
+    /// Its name at a queue that serves one consumer at a time; nil at other queues.
+    package var candidate: ConsumerID?
+    /// It is a classic queue's, and holds as many messages as its prefetch count allows.
+    package var isBlocked = false
     /// What its client calls the connection.
     package var connectionTitle: String?
     /// The client's address.
@@ -234,7 +240,8 @@ extension BrokerLoop {
             (snapshot.receivedBytes, snapshot.sentBytes) = (0, 0)
             connection.door?.describe(&snapshot)
             return ConnectionBytes(
-                endpoints: connection.endpoints, received: snapshot.receivedBytes, sent: snapshot.sentBytes)
+                endpoints: connection.endpoints, vhost: connection.vhost, received: snapshot.receivedBytes,
+                sent: snapshot.sentBytes)
         }
     }
 
@@ -271,12 +278,13 @@ extension GatewayConnection {
 
 extension GatewayChannel {
     fileprivate var snapshot: ChannelSnapshot {
-        let traffic = traffic
         var snapshot = ChannelSnapshot(
             connection: connection.id, connectionName: connection.endpoints.name, number: number, user: access.user,
             vhost: access.vhost, isConfirming: publisher.mode == .confirming, prefetch: 0,
-            consumers: door?.consumerCount ?? 0, unacknowledged: 0, unconfirmed: publisher.unconfirmed,
-            published: traffic.received, delivered: traffic.quorum.delivered + traffic.classic.delivered)
+            consumers: door?.consumerCount ?? 0, unacknowledged: 0, unconfirmed: publisher.unconfirmed)
+        snapshot.traffic = traffic
+        if publisher.mode == .transactional { snapshot.uncommitted = (publisher.held.messages.count, 0) }
+        if publisher.isWaiting { snapshot.state = "flow" }
         snapshot.peerHost = connection.endpoints.peerHost
         snapshot.peerPort = connection.endpoints.peerPort
         door?.describe(&snapshot)

@@ -8,6 +8,7 @@ package struct Statistics {
     fileprivate var samples = (older: TrafficSample(), newer: TrafficSample())
     /// Of channels that have ended.
     var endedTraffic = MessageTraffic()
+    var endedByVirtualHost: [Bytes: VirtualHostTraffic] = [:]
     var exchanges = ExchangeTallies()
     /// Bytes of the bodies that clients published, as RabbitMQ groups them.
     package var messageSizes = BucketHistogram(
@@ -22,6 +23,8 @@ package struct TrafficSample: Sendable {
     package var traffic = MessageTraffic()
     /// What came and went.
     package var churn = Churn()
+    /// By the bytes of the virtual hosts' names.
+    package var virtualHosts: [Bytes: VirtualHostTraffic] = [:]
     /// When that was.
     package var at = Instant.zero
 }
@@ -30,7 +33,9 @@ extension BrokerLoop {
     private static let sampleInterval = Interval.seconds(5)
 
     /// What was counted until now.
-    package var sample: TrafficSample { TrafficSample(traffic: traffic, churn: statistics.churn, at: now) }
+    package var sample: TrafficSample {
+        TrafficSample(traffic: traffic, churn: statistics.churn, virtualHosts: trafficByVirtualHost, at: now)
+    }
 
     /// What clients have published since the last call, by exchange.
     package func takeExchangeTallies() -> [ExchangeTally] { statistics.exchanges.take() }

@@ -151,7 +151,7 @@ package struct ClusterHistory: Sendable {
                 case .queue(let group): group.rawValue % UInt64(max(parts, 1)) == part
                 case .exchange(_, let name):
                     Int(name.toArray().reduce(0) { $0 &* 31 &+ UInt16($1) }) % max(parts, 1) == part
-                case .cluster, .node: part == 0
+                case .cluster, .node, .virtualHost: part == 0
                 }
             })
         if part == 0 { extract.marks = marks }

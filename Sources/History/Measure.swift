@@ -9,6 +9,10 @@ package enum Measure: Int, CaseIterable, Sendable {
     case routed, unroutable
     case memoryUsed, diskFree, descriptors, sockets
     case bytesWritten, bytesReceived, bytesSent
+    /// The ways in which messages were delivered, and requests that found none.
+    case toConsumers, toAutoAckConsumers, gets, autoAckGets, emptyGets
+    /// Of a queue's `acknowledged`, those that a client has acknowledged.
+    case manuallyAcknowledged
 
     /// Whether its number says how much there is. The others say how many there were within a time, and add up.
     package var isLevel: Bool {

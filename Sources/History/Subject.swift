@@ -8,6 +8,8 @@ package enum Subject: Hashable, Sendable {
     case exchange(vhost: Bytes, name: Bytes)
     /// By its name. Only its own node has this history, as both end together.
     case connection(String)
+    /// Releases without the feature `virtual_host_history` cannot read it.
+    case virtualHost(Bytes)
 
     func encode(into writer: inout ByteWriter) {
         switch self {
@@ -25,6 +27,9 @@ package enum Subject: Hashable, Sendable {
         case .connection(let name):
             writer.writeVarint(4)
             writer.writeLengthPrefixed(name)
+        case .virtualHost(let name):
+            writer.writeVarint(5)
+            writer.writeLengthPrefixed(name)
         }
     }
 
@@ -37,6 +42,7 @@ package enum Subject: Hashable, Sendable {
             let vhost = Bytes(copying: try reader.readLengthPrefixed(limit: 1 << 16))
             self = .exchange(vhost: vhost, name: Bytes(copying: try reader.readLengthPrefixed(limit: 1 << 16)))
         case 4: self = .connection(try reader.readString())
+        case 5: self = .virtualHost(Bytes(copying: try reader.readLengthPrefixed(limit: 1 << 16)))
         case let kind: throw .invalid("subject \(kind) of a history")
         }
     }

@@ -14,16 +14,15 @@ struct BindingChanges {
         pair.get { _, context in
             let ends = try Ends(context)
             let topology = try await view.virtualHost(context).topology
-            return try ends.bindings(topology)
+            return ends.bindings(topology)
         }
         pair.get(":key") { _, context in
             let ends = try Ends(context)
             let key = try context.part("key")
             let topology = try await view.virtualHost(context).topology
-            guard let found = try ends.bindings(topology).first(where: { $0.properties_key == key }) else {
-                throw HTTPError(.notFound)
-            }
-            return found
+            let bindings = ends.bindings(topology)
+            guard let place = bindings.place(ofKey: key) else { throw HTTPError(.notFound) }
+            return bindings[place]
         }
         pair.post { request, context in
             try await bind(try Ends(context), try await request.exactJSON(context), context)
@@ -54,22 +53,16 @@ struct BindingChanges {
             topology.bindings(destination: destination, vhost: vhost).filter { $0.source.hasSameBytes(as: source) }
         }
 
-        func bindings(_ topology: Topology) throws -> [BindingView] {
-            let isThere: Bool
-            switch destination {
-            case .queue(let name):
-                let queue = topology.queue(name, vhost: vhost)
-                if source.isEmpty, let queue { return [BindingView(implicit: queue)] }
-                isThere = queue != nil
-            case .exchange(let name): isThere = topology.exchange(name, vhost: vhost) != nil
+        func bindings(_ topology: Topology) -> [BindingView] {
+            if source.isEmpty, case .queue(let name) = destination, let queue = topology.queue(name, vhost: vhost) {
+                return [BindingView(implicit: queue)]
             }
-            guard isThere, topology.exchange(source, vhost: vhost) != nil else { throw HTTPError(.notFound) }
             return explicit(topology).map { BindingView($0) }
         }
     }
 
     private func bind(_ ends: Ends, _ body: JSON, _ context: ManagementContext) async throws -> Response {
-        let given = body["arguments"] ?? .object([:])
+        let given = body["arguments"] ?? .null
         guard let arguments = given.fieldTable, given.hasNames else {
             throw HTTPError(.badRequest, message: "'arguments' has to be an object whose names have at most 255 bytes")
         }
@@ -88,9 +81,9 @@ struct BindingChanges {
     private func unbind(_ ends: Ends, _ key: String, _ visitor: Visitor) async throws -> Response {
         try await view.operate(in: ends.vhost, for: visitor) {
             (operations, broker, answer: @escaping Operations.Answer<Void>) in
-            guard let binding = ends.explicit(broker.topology).first(where: { BindingView($0).properties_key == key })
-            else { throw HTTPError(.notFound) }
-            operations.unbind(binding) { result in
+            let bindings = ends.explicit(broker.topology)
+            guard let place = bindings.map({ BindingView($0) }).place(ofKey: key) else { throw HTTPError(.notFound) }
+            operations.unbind(bindings[place]) { result in
                 // Nobody has a right to what is another connection's.
                 if case .failure(.locked(let text)) = result {
                     answer(.failure(.forbidden(text)))

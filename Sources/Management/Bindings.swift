@@ -4,7 +4,8 @@ package import ManagementFormat
 import Primitives
 package import Topology
 
-/// `/api/bindings`, and the bindings of one queue or exchange.
+/// `/api/bindings`, and the bindings of one queue or exchange. As in RabbitMQ these lists are filters: they are empty
+/// where the queue or exchange does not exist.
 struct Bindings {
     let view: NodeView
 
@@ -22,7 +23,7 @@ struct Bindings {
         group.get("queues/:vhost/:name/bindings") { _, context in
             let (vhost, topology) = try await view.virtualHost(context)
             let name = try context.part("name")
-            guard let queue = topology.queue(name, vhost: vhost) else { throw HTTPError(.notFound) }
+            guard let queue = topology.queue(name, vhost: vhost) else { return [BindingView]() }
             return [BindingView(implicit: queue)]
                 + topology.bindings(destination: .queue(name), vhost: vhost).map { BindingView($0) }
         }
@@ -33,7 +34,6 @@ struct Bindings {
         group.get("exchanges/:vhost/:name/bindings/source") { _, context in
             let (vhost, topology) = try await view.virtualHost(context)
             let name = Exchanges.name(try context.part("name"))
-            guard topology.exchange(name, vhost: vhost) != nil else { throw HTTPError(.notFound) }
             return name.isEmpty
                 ? topology.queues(vhost: vhost).map { BindingView(implicit: $0) }
                 : topology.bindings(source: name, vhost: vhost).map { BindingView($0) }
@@ -41,7 +41,6 @@ struct Bindings {
         group.get("exchanges/:vhost/:name/bindings/destination") { _, context in
             let (vhost, topology) = try await view.virtualHost(context)
             let name = Exchanges.name(try context.part("name"))
-            guard topology.exchange(name, vhost: vhost) != nil else { throw HTTPError(.notFound) }
             return topology.bindings(destination: .exchange(name), vhost: vhost).map { BindingView($0) }
         }
     }
@@ -88,12 +87,28 @@ package struct BindingView: ResponseEncodable, Sendable {
     /// As RabbitMQ: the routing key, `~` for none, with a checksum of the arguments behind it when there are any. No
     /// other `~` stands in it.
     private static func key(_ routingKey: String, _ arguments: JSON, isEmpty: Bool) -> String {
-        let key = routingKey.escaped.replacing("~", with: "%7E")
+        let key = routingKey.escaped.replacing("~", with: "%7E").replacing("%20", with: "+")
         guard isEmpty else {
             let text = Array(arguments.description.utf8)
             let checksum = text.withUnsafeBytes { CRC32C.checksum($0) }
             return key + "~" + String(checksum, radix: 16)
         }
         return key.isEmpty ? "~" : key
+    }
+}
+
+extension [BindingView] {
+    /// The place of the binding that a `properties_key` names. Tools send it escaped once or twice, or send the
+    /// routing key itself.
+    func place(ofKey key: String) -> Int? {
+        if let place = firstIndex(where: { $0.properties_key.hasSameBytes(as: key) }) { return place }
+        func parts(_ key: String) -> [Bytes] {
+            key.split(separator: "~", omittingEmptySubsequences: false).map {
+                Bytes(String($0.replacing("+", with: " ")).unescaped)
+            }
+        }
+        let wanted = parts(key)
+        return firstIndex { parts($0.properties_key) == wanted }
+            ?? firstIndex { $0.arguments == [:] && $0.routing_key.hasSameBytes(as: key) }
     }
 }

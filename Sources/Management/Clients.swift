@@ -52,8 +52,11 @@ struct Clients {
         }
         group.get("channels/:name") { _, context in
             let name = try context.part("name")
-            guard let found = try await channels(context.visitor).first(where: { $0.name == name }) else {
+            guard var found = try await channels(context.visitor).first(where: { $0.name == name }) else {
                 throw HTTPError(.notFound)
+            }
+            found.consumer_details = try await consumers(context.visitor).filter {
+                $0.channel_details.name == name && $0.channel_details.node == found.node
             }
             return found
         }
@@ -85,7 +88,15 @@ struct Clients {
     }
 
     func consumers(_ visitor: Visitor) async throws -> [ConsumerView] {
-        try await view.askAll(ConsumersQuestion()).flatMap { $0 }.filter(visitor.sees)
+        let all = try await view.askAll(ConsumersQuestion()).flatMap { $0 }.filter(visitor.sees)
+        let topology = try await view.look { $0.topology }
+        // Only a queue knows which of its consumers is the single active one.
+        let groups = all.map {
+            $0.consumer_id == nil ? nil : topology.queue($0.queue.name, vhost: $0.queue.vhost)?.group
+        }
+        let queues = Set(groups.compactMap(\.self)).compactMap { topology.queue(group: $0) }
+        let active = Dictionary(uniqueKeysWithValues: zip(queues.map(\.group), try await view.describe(queues)))
+        return zip(all, groups).map { $0.marked(active: $1.flatMap { active[$0]?.usage.single_active_consumer_id }) }
     }
 
     private func connection(_ context: ManagementContext) async throws -> ConnectionView {
@@ -200,8 +211,11 @@ package struct ConnectionView: ResponseCodable, Sendable {
     package var client_properties: JSON
     /// What the client calls itself.
     package var user_provided_name: String?
+    /// The user once more; nil from an older release.
+    package var user_who_performed_action: String?
 
     package init(_ snapshot: ConnectionSnapshot, node: String) {
+        user_who_performed_action = snapshot.user
         name = snapshot.name
         self.node = node
         user = snapshot.user
@@ -223,115 +237,4 @@ package struct ConnectionView: ResponseCodable, Sendable {
         client_properties = JSON(snapshot.clientProperties)
         user_provided_name = client_properties["connection_name"]?.string
     }
-}
-
-/// A channel in RabbitMQ's JSON.
-package struct ChannelView: ResponseCodable, Sendable {
-    /// Messages since the channel was opened.
-    package struct Statistics: Codable, Hashable, Sendable {
-        package var publish: UInt64
-        package var deliver_get: UInt64
-    }
-
-    package struct Connection: Codable, Hashable, Sendable {
-        package var name: String
-        /// The client's address; nil from an older release.
-        package var peer_host: String?
-        package var peer_port: Int?
-    }
-
-    package var name: String
-    package var number: Int
-    package var node: String
-    package var user: String
-    package var vhost: String
-    package var state = "running"
-    package var confirm: Bool
-    package var transactional = false
-    package var prefetch_count: Int
-    package var consumer_count: Int
-    package var messages_unacknowledged: Int
-    package var messages_unconfirmed: Int
-    package var message_stats: Statistics
-    package var connection_details: Connection
-
-    package init(_ snapshot: ChannelSnapshot, node: String) {
-        name = "\(snapshot.connectionName) (\(snapshot.number))"
-        number = Int(snapshot.number)
-        self.node = node
-        user = snapshot.user
-        vhost = snapshot.vhost
-        confirm = snapshot.isConfirming
-        prefetch_count = Int(snapshot.prefetch)
-        consumer_count = snapshot.consumers
-        messages_unacknowledged = snapshot.unacknowledged
-        messages_unconfirmed = snapshot.unconfirmed
-        message_stats = Statistics(publish: snapshot.published, deliver_get: snapshot.delivered)
-        connection_details = Connection(
-            name: snapshot.connectionName, peer_host: snapshot.peerHost, peer_port: snapshot.peerPort)
-    }
-}
-
-/// A consumer in RabbitMQ's JSON.
-package struct ConsumerView: ResponseCodable, Sendable {
-    package struct Queue: Codable, Equatable, Sendable {
-        package var name: String
-        package var vhost: String
-
-        package static func == (a: Queue, b: Queue) -> Bool {
-            a.name.hasSameBytes(as: b.name) && a.vhost.hasSameBytes(as: b.vhost)
-        }
-    }
-
-    package struct Channel: Codable, Hashable, Sendable {
-        package var name: String
-        package var number: Int
-        package var connection_name: String
-        package var node: String
-        package var user: String?
-        /// The client's address; nil from an older release.
-        package var peer_host: String?
-        package var peer_port: Int?
-        /// What the client calls its connection.
-        package var user_provided_name: String?
-    }
-
-    package var consumer_tag: String
-    package var queue: Queue
-    package var channel_details: Channel
-    package var ack_required: Bool
-    package var exclusive: Bool
-    package var prefetch_count: Int
-    package var active = true
-    package var activity_status = "up"
-    /// Nil from an older release.
-    package var arguments: JSON?
-    /// Milliseconds that it has to acknowledge a delivery, 0 for ever; nil from an older release.
-    package var consumer_timeout: UInt64?
-    /// Nil from an older release, as the next.
-    package var messages_unacknowledged: Int?
-    /// Acknowledgements a second.
-    package var ack_rate: Double?
-    /// Since when it holds messages and has answered none, in milliseconds since 1970.
-    package var quiet_since: UInt64?
-
-    package init(_ snapshot: ConsumerSnapshot, node: String) {
-        consumer_tag = snapshot.tag
-        queue = Queue(snapshot)
-        channel_details = Channel(
-            name: "\(snapshot.connectionName) (\(snapshot.channel))", number: Int(snapshot.channel),
-            connection_name: snapshot.connectionName, node: node, user: snapshot.user, peer_host: snapshot.peerHost,
-            peer_port: snapshot.peerPort, user_provided_name: snapshot.connectionTitle)
-        messages_unacknowledged = snapshot.unacknowledged
-        ack_rate = (snapshot.pace.rate * 10).rounded() / 10
-        ack_required = snapshot.ackRequired
-        exclusive = snapshot.isExclusive
-        prefetch_count = Int(snapshot.prefetch)
-        arguments = JSON(snapshot.arguments)
-        consumer_timeout = snapshot.timeout ?? 0
-    }
-}
-
-extension ConsumerView.Queue {
-    init(_ snapshot: ConsumerSnapshot) { self.init(name: snapshot.queue, vhost: snapshot.vhost) }
 }

@@ -32,11 +32,12 @@ struct ExchangeChanges {
         guard name.utf8.count <= 255 else {
             throw HTTPError(.badRequest, message: "an exchange's name has at most 255 bytes")
         }
-        guard let arguments = (body["arguments"] ?? .object([:])).fieldTable else {
+        guard let arguments = (body["arguments"] ?? .null).fieldTable else {
             throw HTTPError(.badRequest, message: "'arguments' has to be an object")
         }
         let wish = ExchangeWish(
-            name, type: try body.name(of: "type"), durable: try body.flag("durable") ?? true,
+            name, type: body["type"] == nil ? ExchangeType.direct.rawValue : try body.name(of: "type"),
+            durable: try body.flag("durable") ?? true,
             autoDelete: try body.flag("auto_delete") ?? false, isInternal: try body.flag("internal") ?? false,
             arguments: arguments)
         let vhost = try context.part("vhost")

@@ -1,19 +1,54 @@
 import Gateway
+import ManagementFormat
 import Primitives
 import Replication
 import Topology
 
-/// What the queues of a virtual host hold.
+/// What the queues of a virtual host hold, and what its clients do. Optional members are missing in the answer of an
+/// older release.
 struct HeldMessages: Codable, Sendable {
     var ready = 0
     var unacknowledged = 0
+    /// Messages a second by which they grow.
+    var readyRate: Double?
+    var unacknowledgedRate: Double?
+    /// Its `message_stats` and its bytes, once for each node.
+    var messages: [RatedCount]?
+    var bytes: [RatedCount]?
 
     static func + (a: HeldMessages, b: HeldMessages) -> HeldMessages {
-        HeldMessages(ready: a.ready + b.ready, unacknowledged: a.unacknowledged + b.unacknowledged)
+        HeldMessages(
+            ready: a.ready + b.ready, unacknowledged: a.unacknowledged + b.unacknowledged,
+            readyRate: (a.readyRate ?? 0) + (b.readyRate ?? 0),
+            unacknowledgedRate: (a.unacknowledgedRate ?? 0) + (b.unacknowledgedRate ?? 0),
+            messages: (a.messages ?? []) + (b.messages ?? []), bytes: (a.bytes ?? []) + (b.bytes ?? []))
+    }
+
+    /// `messages`, `messages_ready` and `messages_unacknowledged` with their rates.
+    var lengths: JSON {
+        let (readyRate, unacknowledgedRate) = (readyRate ?? 0, unacknowledgedRate ?? 0)
+        return JSON(statistics: [
+            ("messages", UInt64(clamping: ready + unacknowledged), readyRate + unacknowledgedRate),
+            ("messages_ready", UInt64(clamping: ready), readyRate),
+            ("messages_unacknowledged", UInt64(clamping: unacknowledged), unacknowledgedRate),
+        ])
+    }
+
+    var messageStatistics: JSON {
+        JSON(
+            summing: MessageStatistic.ofClients.map { RatedCount(name: $0.name, count: 0, rate: 0) } + (messages ?? []))
     }
 }
 
-/// Asks a node for what the queues that it leads hold, by virtual host.
+extension HeldMessages {
+    init(_ status: GroupStatus) {
+        self.init(
+            ready: status.messagesReady, unacknowledged: status.messagesUnacknowledged, readyRate: status.rates.ready,
+            unacknowledgedRate: status.rates.unacknowledged)
+    }
+}
+
+/// Asks a node for what the queues that it leads hold, and what its clients do, by virtual host.
 struct HeldMessagesQuestion: PeerQuestion {
     static let name = "held-messages"
 
@@ -22,7 +57,18 @@ struct HeldMessagesQuestion: PeerQuestion {
         var held: HeldMessages
     }
 
-    func answer(_ view: NodeView) async throws -> [Part] { try await view.heldMessages { $1 == $0 } }
+    func answer(_ view: NodeView) async throws -> [Part] {
+        let loops = try await view.look(at: { [TrafficInterval($0)] }) { $1 }
+        let traffic = Set(loops.flatMap(\.now.virtualHosts.keys)).map { name in
+            func rated(_ figure: String, _ count: (VirtualHostTraffic) -> UInt64) -> RatedCount {
+                loops.rated(figure) { $0.virtualHosts[name].map(count) ?? 0 }
+            }
+            let messages = MessageStatistic.ofClients.map { figure in rated(figure.name) { figure.count($0.messages) } }
+            let bytes = [rated("recv_oct", \.receivedBytes), rated("send_oct", \.sentBytes)]
+            return Part(vhost: String(decoding: name), held: HeldMessages(messages: messages, bytes: bytes))
+        }
+        return try await view.heldMessages { $1 == $0 } + traffic
+    }
 }
 
 extension NodeView {
@@ -33,8 +79,7 @@ extension NodeView {
         let queues = try await lookAtQueues { queue, broker -> HeldMessagesQuestion.Part? in
             let shard = broker.replication.shard
             guard let status = shard.status(of: queue.group), isMeant(shard.node, status.leader) else { return nil }
-            let held = HeldMessages(ready: status.messagesReady, unacknowledged: status.messagesUnacknowledged)
-            return HeldMessagesQuestion.Part(vhost: queue.vhost, held: held)
+            return HeldMessagesQuestion.Part(vhost: queue.vhost, held: HeldMessages(status))
         }
         return sum(queues).map { HeldMessagesQuestion.Part(vhost: String(decoding: $0.key), held: $0.value) }
     }

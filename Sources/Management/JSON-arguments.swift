@@ -51,8 +51,9 @@ extension JSON {
     }
 
     /// The field table that an object of arguments stands for, as RabbitMQ takes it; nil for what is no object. Members
-    /// are in order of their names.
+    /// are in order of their names. Null and the empty list, which PHP and Erlang write for it, are the empty table.
     package var fieldTable: FieldTable? {
+        if self == .null || self == [] { return FieldTable() }
         guard case .object(let members) = self else { return nil }
         return FieldTable(members.sorted { $0.key < $1.key }.map { FieldTable.Field($0.key, $0.value.fieldValue) })
     }

@@ -90,7 +90,9 @@ struct Limits {
     /// Sets all limits of an owner; those that are not named go.
     func replace(_ owner: UsageOwner, by value: JSON, _ visitor: Visitor) async throws -> Response {
         try visitor.checkAdministrator()
-        guard case .object(let members) = value else { throw Refusals.validationFailed("limits not a list \(value)") }
+        guard case .object(let members) = value == [] ? [:] : value else {
+            throw Refusals.validationFailed("limits not a list \(value)")
+        }
         var limits: [UsageLimit: Int64] = [:]
         for (name, value) in members {
             let (limit, number) = try Limits.check(name, value, of: owner)

@@ -2,6 +2,7 @@ package import Gateway
 import HummingbirdCore
 import Logging
 import NIOCore
+import NIOHTTP1
 
 /// Where the management API is served.
 package struct ManagementListener: Sendable {
@@ -21,26 +22,30 @@ package struct ManagementListener: Sendable {
 
     /// What opens the connections that come here.
     var server: HTTPServerBuilder {
-        let configuration = HTTP1Channel.Configuration(idleTimeout: ManagementListener.idleLimit)
-        guard let certificates else { return .http1(configuration: configuration) }
-        return HTTPServerBuilder {
-            HTTPSChannel(base: HTTP1Channel(responder: $0, configuration: configuration), certificates: certificates)
+        HTTPServerBuilder { [certificates] in
+            ManagementChannel(base: HTTP1Channel(responder: $0), certificates: certificates)
         }
     }
-
-    /// A connection on which nothing is asked for so long is closed.
-    private static let idleLimit = TimeAmount.seconds(120)
 }
 
-/// HTTP inside of TLS with the certificate of the moment, where the framework's own keeps its first one.
-struct HTTPSChannel: ServerChildChannel {
+/// The framework's HTTP/1 with `HTTPConnectionRules`. TLS uses the certificate of the moment, where the framework's own
+/// keeps its first one.
+private struct ManagementChannel: ServerChildChannel {
+    /// A connection on which nothing is asked or read for so long is closed.
+    private static let idleLimit = TimeAmount.seconds(120)
+
     let base: HTTP1Channel
-    let certificates: TLSCertificates
+    let certificates: TLSCertificates?
 
     func setup(channel: any Channel, logger: Logger) -> EventLoopFuture<HTTP1Channel.Value> {
-        channel.eventLoop.makeCompletedFuture {
-            try certificates.addHandlers(to: channel, logger: logger)
-        }.flatMap { base.setup(channel: channel, logger: logger) }
+        channel.eventLoop.makeCompletedFuture { try certificates?.addHandlers(to: channel, logger: logger) }
+            .flatMap { _ in base.setup(channel: channel, logger: logger) }
+            .flatMapThrowing { value in
+                let pipeline = channel.pipeline.syncOperations
+                let decoder = try pipeline.handler(type: ByteToMessageHandler<HTTPRequestDecoder>.self)
+                try pipeline.addHandler(HTTPConnectionRules(idleLimit: Self.idleLimit), position: .after(decoder))
+                return value
+            }
     }
 
     func handle(value: HTTP1Channel.Value, logger: Logger) async { await base.handle(value: value, logger: logger) }

@@ -13,6 +13,7 @@ package struct ManagementServer: Sendable {
     }
 
     private let view: NodeView
+    private let patterns: PatternWatch
     private let applications: [(listener: ManagementListener, application: any ApplicationProtocol)]
 
     /// - Parameters:
@@ -25,6 +26,7 @@ package struct ManagementServer: Sendable {
         connectionLimit: Int = .max, logger: Logger
     ) {
         self.view = view
+        patterns = PatternWatch(view: view, logger: logger)
         let router = Router(context: ManagementContext.self, options: .autoGenerateHeadEndpoints)
         router.add(middleware: BrowserProtection())
         router.add(middleware: Refusals())
@@ -66,7 +68,7 @@ package struct ManagementServer: Sendable {
         Clients(view: view).addRoutes(to: restricted)
         Definitions(view: view).addRoutes(to: restricted)
         AllowedMethods.addRoutes(to: router)
-        let responder = router.buildResponder()
+        let responder = PathSpelling(next: router.buildResponder())
         applications = listeners.map { listener in
             let address = listener.address
             let application = Application(
@@ -85,7 +87,11 @@ package struct ManagementServer: Sendable {
     package func run() async throws {
         try await view.answerPeers()
         let history = Task { [view] in try await view.keeper.run(view) }
-        defer { history.cancel() }
+        let watch = Task { [patterns] in try await patterns.run() }
+        defer {
+            history.cancel()
+            watch.cancel()
+        }
         try await withThrowingTaskGroup(of: Void.self) { tasks in
             for (listener, application) in applications {
                 tasks.addTask {

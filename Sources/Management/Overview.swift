@@ -22,17 +22,17 @@ struct Overview {
         var rabbitmq_version = Overview.rabbitMQVersion
         var cluster_name: String
         var default_queue_type: String
-        var exchange_types = ExchangeType.allCases.map { ExchangeKind(name: $0.rawValue) }
+        var exchange_types = ExchangeType.allCases.map { ExchangeKind(name: $0.rawValue, description: $0.summary) }
         var object_totals: Objects
-        var queue_totals: Messages
+        var queue_totals: JSON
         var message_stats: JSON
         // Only for who sees the nodes.
         var churn_rates: JSON?
         var node: String?
         var listeners: [ListenerView]?
         var contexts: [ContextView]?
-        // Nobody has set any.
-        var cluster_tags = JSON.object([:])
+        var cluster_tags: JSON
+        // The configuration's `node_tags` are not kept.
         var node_tags = JSON.object([:])
         // RabbitMQ's switches, as tools ask for them.
         var rates_mode = "basic"
@@ -43,7 +43,7 @@ struct Overview {
 
     private struct ExchangeKind: Codable, Sendable {
         var name: String
-        var description = ""
+        var description: String
         var enabled = true
     }
 
@@ -55,51 +55,45 @@ struct Overview {
         var queues: Int
     }
 
-    private struct Messages: Codable, Sendable {
-        var messages: Int
-        var messages_ready: Int
-        var messages_unacknowledged: Int
-    }
-
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("overview") { request, context -> SampledAnswer<Totals> in
-            // The history is that of the whole cluster.
-            guard context.visitor.seesEverything else { return .plain(try await totals(of: context.visitor)) }
-            return try await view.sampled(.cluster, for: request) { _ in try await totals() }
+            let visitor = context.visitor
+            guard !visitor.seesEverything else {
+                return try await view.sampled(.cluster, for: request) { _ in try await totals() }
+            }
+            let topology = try await view.look { $0.topology }
+            let vhosts = topology.virtualHosts.map(\.name).filter { visitor.sees(vhost: $0, in: topology) }
+            return try await view.sampled(.cluster, for: request, vhosts: vhosts) { _ in
+                try await totals(of: visitor, in: vhosts)
+            }
         }
     }
 
-    /// What the user's virtual hosts hold, and his own clients.
-    private func totals(of visitor: Visitor) async throws -> Totals {
+    /// What the user's virtual hosts hold, and the user's own clients.
+    private func totals(of visitor: Visitor, in vhosts: [String]) async throws -> Totals {
         let clients = Clients(view: view)
         let connections = try await clients.connections(visitor).count
         let channels = try await clients.channels(visitor).count
         let consumers = try await clients.consumers(visitor).count
-        let queues = try await view.queues { visitor.sees(vhost: $0.vhost, in: $1.topology) }
-        let ready = queues.reduce(0) { $0 + $1.messages_ready }
-        let unacknowledged = queues.reduce(0) { $0 + $1.messages_unacknowledged }
+        let all = try await view.messagesOfVirtualHosts()
+        let held = vhosts.compactMap { all[Bytes($0)] }.reduce(HeldMessages(), +)
         return try await view.look { broker in
             let topology = broker.topology
-            let vhosts = topology.virtualHosts.map(\.name).filter { visitor.sees(vhost: $0, in: topology) }
             return Totals(
                 cluster_name: broker.clusterName,
                 default_queue_type: broker.loop?.defaultQueueType(in: "/").rawValue ?? "",
                 object_totals: Objects(
                     channels: channels, connections: connections, consumers: consumers,
-                    exchanges: vhosts.reduce(0) { $0 + topology.exchanges(vhost: $1).count }, queues: queues.count),
-                queue_totals: Messages(
-                    messages: ready + unacknowledged, messages_ready: ready,
-                    messages_unacknowledged: unacknowledged),
-                message_stats: JSON(
-                    summing: ([.null] + queues.map { $0.message_stats ?? .null }).map(RatedCount.ofQueue)))
+                    exchanges: vhosts.reduce(0) { $0 + topology.exchanges(vhost: $1).count },
+                    queues: vhosts.reduce(0) { $0 + topology.queues(vhost: $1).count }),
+                queue_totals: held.lengths, message_stats: held.messageStatistics, cluster_tags: topology.clusterTags)
         }
     }
 
     private func totals() async throws -> Totals {
         let nodes = try await view.askAll(TotalsQuestion())
         let orphans = try await view.messagesWithoutLeader().map(\.held)
-        let ready = (nodes.map(\.messagesReady) + orphans.map(\.ready)).reduce(0, +)
-        let unacknowledged = (nodes.map(\.messagesUnacknowledged) + orphans.map(\.unacknowledged)).reduce(0, +)
+        let held = (nodes.map(\.held) + orphans).reduce(HeldMessages(), +)
         let own = managementListeners
         return try await view.look { broker in
             let topology = broker.topology
@@ -113,13 +107,33 @@ struct Overview {
                     consumers: nodes.reduce(0) { $0 + $1.consumers },
                     exchanges: topology.virtualHosts.reduce(0) { $0 + topology.exchanges(vhost: $1.name).count },
                     queues: topology.queues.count),
-                queue_totals: Messages(
-                    messages: ready + unacknowledged, messages_ready: ready,
-                    messages_unacknowledged: unacknowledged),
-                message_stats: JSON(summing: nodes.map(\.messages)), churn_rates: JSON(summing: nodes.map(\.churn)),
+                queue_totals: held.lengths, message_stats: JSON(summing: nodes.flatMap(\.messages)),
+                churn_rates: JSON(summing: nodes.flatMap(\.churn)),
                 node: node,
                 listeners: nodes.flatMap(\.listeners) + own.map { ListenerView(node, $0.protocolName, $0.address) },
-                contexts: topology.nodes.compactMap { ContextView($0) })
+                contexts: topology.nodes.compactMap { ContextView($0) }, cluster_tags: topology.clusterTags)
+        }
+    }
+}
+
+extension Topology {
+    /// RabbitMQ keeps them in a global parameter.
+    fileprivate var clusterTags: JSON {
+        guard case .table(let tags)? = parameter("cluster_tags")?.value else { return [:] }
+        return JSON(tags)
+    }
+}
+
+extension ExchangeType {
+    fileprivate var summary: String {
+        switch self {
+        case .direct, .fanout, .topic, .headers: "AMQP \(rawValue) exchange, as per the AMQP specification"
+        case .consistentHash: "Routes each key to one queue, by weights, and moves few keys when bindings change"
+        case .modulusHash: "Routes each key to one queue by its hash"
+        case .random: "Routes each message to one queue at random"
+        case .localRandom: "Routes each message to one queue of the publisher's node at random"
+        case .delayedMessage: "Routes as another type, and delays messages by their header x-delay"
+        case .recentHistory: "Routes to all queues, and gives a new binding the last messages"
         }
     }
 }
@@ -159,33 +173,6 @@ struct ListenerView: Codable, Sendable {
     }
 }
 
-/// A count with what it grows by in a second.
-struct RatedCount: Codable, Sendable {
-    var name: String
-    var count: UInt64
-    var rate: Double
-
-    /// What a queue's `message_stats` say; zeros where they say nothing.
-    static func ofQueue(_ statistics: JSON) -> [RatedCount] {
-        ["publish", "deliver_get", "redeliver", "ack"].map { name in
-            let count = UInt64(clamping: statistics[name]?.integer ?? 0)
-            return RatedCount(name: name, count: count, rate: statistics[name + "_details"]?.rate ?? 0)
-        }
-    }
-}
-
-extension JSON {
-    /// The same counts of several nodes.
-    fileprivate init(summing nodes: [[RatedCount]]) {
-        var sums: [String: (count: UInt64, rate: Double)] = [:]
-        for count in nodes.joined() {
-            sums[count.name, default: (0, 0)].count += count.count
-            sums[count.name, default: (0, 0)].rate += count.rate
-        }
-        self.init(statistics: sums.map { ($0.key, $0.value.count, $0.value.rate) })
-    }
-}
-
 /// What a node has of clients, and what they do.
 struct NodeTotals: Codable, Sendable {
     var connections: Int
@@ -194,9 +181,18 @@ struct NodeTotals: Codable, Sendable {
     /// Of the queues that it leads.
     var messagesReady: Int
     var messagesUnacknowledged: Int
+    /// Messages a second by which they grow; nil from an older release.
+    var readyRate: Double?
+    var unacknowledgedRate: Double?
     var messages: [RatedCount]
     var churn: [RatedCount]
     var listeners: [ListenerView]
+
+    var held: HeldMessages {
+        HeldMessages(
+            ready: messagesReady, unacknowledged: messagesUnacknowledged, readyRate: readyRate,
+            unacknowledgedRate: unacknowledgedRate)
+    }
 }
 
 /// Asks a node for its clients.
@@ -205,43 +201,28 @@ struct TotalsQuestion: PeerQuestion {
 
     private struct Part: Sendable {
         var clients: ClientTotals
-        var before: TrafficSample
-        var now: TrafficSample
+        var traffic: TrafficInterval
     }
 
     func answer(_ view: NodeView) async throws -> NodeTotals {
-        let queues = try await view.lookAtQueues { queue, broker -> GroupStatus? in
+        let held = try await view.lookAtQueues { queue, broker -> HeldMessages? in
             let shard = broker.replication.shard
-            return shard.status(of: queue.group).flatMap { $0.leader == shard.node ? $0 : nil }
-        }
+            return shard.status(of: queue.group).flatMap { $0.leader == shard.node ? HeldMessages($0) : nil }
+        }.reduce(HeldMessages(), +)
         return try await view.look(
-            at: { [Part(clients: $0.clientTotals, before: $0.earlierSample, now: $0.sample)] }
+            at: { [Part(clients: $0.clientTotals, traffic: TrafficInterval($0))] }
         ) { broker, parts in
             let clients = parts.map(\.clients).reduce(ClientTotals(), +)
             func count(_ name: String, _ value: (TrafficSample) -> UInt64) -> RatedCount {
-                parts.reduce(into: RatedCount(name: name, count: 0, rate: 0)) { sum, part in
-                    sum.count += value(part.now)
-                    let seconds = Double((part.now.at - part.before.at).nanoseconds) / 1e9
-                    sum.rate += Double(value(part.now) - value(part.before)) / max(1, seconds)
-                }
-            }
-            func delivered(_ name: String, _ value: @escaping (DeliveryTraffic) -> UInt64) -> RatedCount {
-                count(name) { value($0.traffic.quorum) + value($0.traffic.classic) }
+                parts.map(\.traffic).rated(name, value)
             }
             let node = Nodes.name(of: broker.nodeID, in: broker.topology)
             return NodeTotals(
                 connections: clients.connections, channels: clients.channels, consumers: clients.consumers,
-                messagesReady: queues.reduce(0) { $0 + $1.messagesReady },
-                messagesUnacknowledged: queues.reduce(0) { $0 + $1.messagesUnacknowledged },
-                messages: [
-                    count("publish", \.traffic.received), count("confirm", \.traffic.confirmed),
-                    count("return_unroutable", \.traffic.returned), count("drop_unroutable", \.traffic.dropped),
-                    count("drop_circle", \.traffic.circled),
-                    delivered("deliver_get", \.delivered), delivered("deliver", \.toConsumers),
-                    delivered("deliver_no_ack", \.toAutoAckConsumers), delivered("get", \.gets),
-                    delivered("get_no_ack", \.autoAckGets), delivered("get_empty", \.emptyGets),
-                    delivered("redeliver", \.redelivered), delivered("ack", \.acknowledged),
-                ],
+                messagesReady: held.ready, messagesUnacknowledged: held.unacknowledged, readyRate: held.readyRate,
+                unacknowledgedRate: held.unacknowledgedRate,
+                messages: MessageStatistic.ofClients.map { figure in count(figure.name) { figure.count($0.traffic) } }
+                    + [count("drop_circle", \.traffic.circled)],
                 churn: [
                     count("connection_created", \.churn.connectionsOpened),
                     count("connection_closed", \.churn.connectionsClosed),

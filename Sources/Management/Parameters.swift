@@ -49,7 +49,7 @@ struct Parameters {
             switch try component(context) {
             case .operatorPolicy:
                 return try await Policies(view: view, kind: .operator).put(
-                    try Policies.Place(context, .operator), value, context.visitor)
+                    try Policies.Place(context, .operator), value, context)
             case .limits:
                 return try await Limits(view: view).replace(
                     .virtualHost(try context.part("vhost")), by: value, context.visitor)

@@ -31,7 +31,7 @@ struct Policies {
             let place = try Place(context, kind)
             let visitor = context.visitor
             try await view.look { try place.check(visitor, $0) }
-            return try await put(place, try await request.json(context), visitor)
+            return try await put(place, try await request.json(context), context)
         }
         policies.delete(":vhost/:name") { _, context in try await delete(try Place(context, kind), context.visitor) }
     }
@@ -54,7 +54,8 @@ struct Policies {
         }
     }
 
-    func put(_ place: Place, _ body: JSON, _ visitor: Visitor) async throws -> Response {
+    func put(_ place: Place, _ body: JSON, _ context: ManagementContext) async throws -> Response {
+        let visitor = context.visitor
         let record = try PolicyRecord(place, body)
         let isNew = try await view.look { broker in
             try place.check(visitor, broker)
@@ -62,7 +63,7 @@ struct Policies {
         }
         if let problem = record.problem { throw Refusals.validationFailed(problem) }
         try await view.propose { _ in .putPolicy(record) }.check()
-        return .changed(isNew: isNew)
+        return .changed(isNew: isNew, warnings: record.warnings.map { "policy '\(record.name)': \($0)" }, context)
     }
 
     func delete(_ place: Place, _ visitor: Visitor) async throws -> Response {
@@ -106,7 +107,7 @@ extension PolicyRecord {
 /// A policy in RabbitMQ's JSON.
 package struct PolicyView: ResponseEncodable, Sendable {
     private enum CodingKeys: String, CodingKey {
-        case vhost, name, pattern, scope = "apply-to", definition, priority
+        case vhost, name, pattern, scope = "apply-to", definition, priority, warnings
     }
 
     package var vhost: String
@@ -115,6 +116,8 @@ package struct PolicyView: ResponseEncodable, Sendable {
     package var scope: String
     package var definition: JSON
     package var priority: Int64
+    /// The parts that have no effect; left out if there are none.
+    package var warnings: [String]?
 
     package init(_ record: PolicyRecord) {
         vhost = record.vhost
@@ -123,5 +126,7 @@ package struct PolicyView: ResponseEncodable, Sendable {
         scope = record.scope.rawValue
         definition = JSON(record.definition)
         priority = record.priority
+        let warnings = record.warnings
+        self.warnings = warnings.isEmpty ? nil : warnings
     }
 }

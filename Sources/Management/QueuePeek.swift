@@ -12,7 +12,7 @@ struct QueuePeek {
     private static let portions = 2...32
 
     /// - Returns: nil for a queue whose messages can be taken out and put back.
-    /// - Throws: 400 for a wish to reject the messages of one where they cannot.
+    /// - Throws: 400 for a wish to reject the messages of a queue that is declared as `quorum`.
     func messages(
         of name: String, _ wish: MessageWish, limit: Int, _ context: ManagementContext
     ) async throws -> [MessageView]? {
@@ -27,6 +27,7 @@ struct QueuePeek {
                 throw Refusals.accessRefused
             }
             guard wish.mode == .ack_requeue_true else {
+                guard queue.declaredType == .quorum else { return nil }
                 // A rejection counts as a delivery: the message would have to be taken out.
                 throw HTTPError(
                     .badRequest,

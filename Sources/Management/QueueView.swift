@@ -6,95 +6,76 @@ import QuorumQueue
 import Replication
 import Topology
 
-/// What a queue holds and does, in RabbitMQ's JSON: what only nodes with a replica know.
-struct QueueNumbers: Codable, Sendable {
-    var group: UInt64
-    var messages_ready: Int
-    var messages_unacknowledged: Int
-    var messages_delayed: Int
-    var messages_dlx: Int
-    /// Of the log entries that hold messages which the queue still has.
-    var message_bytes: Int
-    var consumers: Int
-    var delivery_limit: Int?
-    var message_stats: JSON
-    /// Messages a second by which they grow; nil from an older release.
-    var ready_rate: Double?
-    var unacknowledged_rate: Double?
-    /// See `JSON.init(_: QueueEndings)`; nil from an older release.
-    var messages_ended: JSON?
-
-    init(_ status: GroupStatus, in shard: Shard) {
-        group = status.group.rawValue
-        messages_ready = status.messagesReady
-        messages_unacknowledged = status.messagesUnacknowledged
-        messages_delayed = status.messagesDelayed
-        messages_dlx = status.messagesDead
-        message_bytes = shard.neededBytes(of: status.group)
-        consumers = status.consumers
-        delivery_limit = status.deliveryLimit
-        let (traffic, rates) = (status.traffic, status.rates)
-        ready_rate = rates.ready
-        unacknowledged_rate = rates.unacknowledged
-        messages_ended = JSON(traffic.endings)
-        message_stats = JSON(statistics: [
-            ("publish", traffic.published, rates.published), ("deliver_get", traffic.delivered, rates.delivered),
-            ("redeliver", traffic.redelivered, rates.redelivered), ("ack", traffic.acknowledged, rates.acknowledged),
-        ])
-    }
-}
-
-extension JSON {
-    /// Counts with what they grow by in a second, as RabbitMQ writes them: `publish` and `publish_details`.
-    init(statistics: [(name: String, count: UInt64, rate: Double)]) {
-        var members: [String: JSON] = [:]
-        for (name, count, rate) in statistics {
-            members[name] = .integer(Int64(clamping: count))
-            members[name + "_details"] = JSON(rate: rate)
-        }
-        self = .object(members)
-    }
-
-    /// What left a queue other than by an acknowledgement: how many expired, were rejected, were beyond the limit or
-    /// failed too often, how many of these are gone for good as nobody takes dead letters, and how many were purged.
-    fileprivate init(_ endings: QueueEndings) {
-        func count(_ reason: DeathReason) -> JSON {
-            .integer(Int64(clamping: endings.dropped[reason] + endings.buried[reason]))
-        }
-        let dropped = DeathReason.allCases.reduce(0) { $0 + endings.dropped[$1] }
-        self = [
-            "expired": count(.expired), "rejected": count(.rejected), "maxlen": count(.maxlen),
-            "delivery_limit": count(.deliveryLimit), "dropped": .integer(Int64(clamping: dropped)),
-            "purged": .integer(Int64(clamping: endings.purged)),
-        ]
-    }
-
-    /// What something grows by in a second, as RabbitMQ writes it.
-    init(rate: Double) { self = ["rate": .number((rate * 10).rounded() / 10)] }
-
-    /// The same read again; 0 where there is none.
-    var rate: Double { self["rate"]?.double ?? 0 }
-}
-
-/// Asks a node for the queues that it leads of these.
-struct QueuesQuestion: PeerQuestion {
-    static let name = "queues"
-
-    var groups: [UInt64]
-
-    func answer(_ view: NodeView) async throws -> [QueueNumbers] {
-        try await view.look { [groups] broker in
-            let shard = broker.replication.shard
-            return groups.compactMap { group in
-                guard let status = shard.status(of: GroupID(group)), status.leader == shard.node else { return nil }
-                return QueueNumbers(status, in: shard)
-            }
-        }
-    }
-}
-
-/// A queue in RabbitMQ's JSON.
+/// A queue in RabbitMQ's JSON: one object with the members of both parts.
+@dynamicMemberLookup
 struct QueueView: ResponseEncodable, Sendable {
+    var summary: QueueSummary
+    var usage = QueueUsage()
+
+    init(_ record: QueueRecord, _ broker: NodeBroker) {
+        summary = QueueSummary(record, broker)
+        if let numbers = QueueNumbers(of: record.group, broker) { show(numbers) }
+    }
+
+    subscript<Value>(dynamicMember member: KeyPath<QueueSummary, Value>) -> Value { summary[keyPath: member] }
+
+    func encode(to encoder: any Encoder) throws {
+        try summary.encode(to: encoder)
+        try usage.encode(to: encoder)
+    }
+
+    /// What its JSON has at a path; quick for what lists are mostly sorted by.
+    func value(at path: [String]) -> JSON {
+        switch path.first {
+        case "vhost": .string(summary.vhost)
+        case "state": .string(summary.state)
+        case "leader": summary.leader.map { .string($0) } ?? .null
+        case "messages": .integer(Int64(summary.messages))
+        case "messages_ready": .integer(Int64(summary.messages_ready))
+        case "messages_unacknowledged": .integer(Int64(summary.messages_unacknowledged))
+        case "message_bytes": .integer(Int64(summary.message_bytes))
+        case "consumers": .integer(Int64(summary.consumers))
+        case "message_stats": (summary.message_stats ?? .null)[path: path.dropFirst()]
+        default: (try? JSON(of: self))?[path: path] ?? .null
+        }
+    }
+
+    mutating func show(_ numbers: QueueNumbers) {
+        summary.show(numbers)
+        usage.show(numbers)
+    }
+}
+
+/// How a queue's messages and consumers are doing, for monitors.
+struct QueueUsage: Encodable, Sendable {
+    var message_bytes_ready = 0
+    var message_bytes_unacknowledged = 0
+    var head_message_timestamp = JSON.null
+    /// Left out while the queue is in use.
+    var idle_since: String?
+    var consumer_capacity = 0.0
+    /// The older name of `consumer_capacity`.
+    var consumer_utilisation = 0.0
+    var single_active_consumer_tag = JSON.null
+    /// The `consumer_id` of that consumer.
+    var single_active_consumer_id: String?
+    var exclusive_consumer_tag = JSON.null
+
+    mutating func show(_ numbers: QueueNumbers) {
+        message_bytes_ready = numbers.message_bytes_ready ?? 0
+        message_bytes_unacknowledged = numbers.message_bytes_unacknowledged ?? 0
+        head_message_timestamp = numbers.head_message_timestamp.map { .integer(Int64(clamping: $0)) } ?? .null
+        idle_since = numbers.idle_since
+        consumer_capacity = numbers.consumer_capacity ?? 0
+        consumer_utilisation = consumer_capacity
+        single_active_consumer_tag = numbers.active_tag.map { .string($0) } ?? .null
+        single_active_consumer_id = numbers.active_id
+        exclusive_consumer_tag = numbers.exclusive_tag.map { .string($0) } ?? .null
+    }
+}
+
+/// What a queue is, where it lives and how much it holds.
+struct QueueSummary: Encodable, Sendable {
     var name: String
     var vhost: String
     var type: String
@@ -124,7 +105,7 @@ struct QueueView: ResponseEncodable, Sendable {
     var consumers = 0
     /// Where one queue is asked for.
     var consumer_details: [ConsumerView]?
-    /// Null for none.
+    /// Without a limit `unlimited` for a quorum queue and null for a classic one; null also if it is not known.
     var delivery_limit = JSON.null
     /// Left out when no node that has it answers.
     var message_stats: JSON?
@@ -154,24 +135,6 @@ struct QueueView: ResponseEncodable, Sendable {
         } else {
             state = leader == nil ? "down" : "running"
         }
-        let shard = broker.replication.shard
-        if let status = shard.status(of: record.group) { show(QueueNumbers(status, in: shard)) }
-    }
-
-    /// What its JSON has at a path; quick for what lists are mostly sorted by.
-    func value(at path: [String]) -> JSON {
-        switch path.first {
-        case "vhost": .string(vhost)
-        case "state": .string(state)
-        case "leader": leader.map { .string($0) } ?? .null
-        case "messages": .integer(Int64(messages))
-        case "messages_ready": .integer(Int64(messages_ready))
-        case "messages_unacknowledged": .integer(Int64(messages_unacknowledged))
-        case "message_bytes": .integer(Int64(message_bytes))
-        case "consumers": .integer(Int64(consumers))
-        case "message_stats": (message_stats ?? .null)[path: path.dropFirst()]
-        default: (try? JSON(of: self))?[path: path] ?? .null
-        }
     }
 
     mutating func show(_ numbers: QueueNumbers) {
@@ -186,7 +149,7 @@ struct QueueView: ResponseEncodable, Sendable {
         messages_dlx = numbers.messages_dlx
         message_bytes = numbers.message_bytes
         consumers = numbers.consumers
-        delivery_limit = numbers.delivery_limit.map { .integer(Int64($0)) } ?? .null
+        delivery_limit = numbers.delivery_limit.map { .integer(Int64($0)) } ?? (type == "quorum" ? "unlimited" : .null)
         message_stats = numbers.message_stats
         messages_ended = numbers.messages_ended
     }
@@ -213,7 +176,10 @@ extension NodeView {
     func describeWithConsumers(_ record: QueueRecord) async throws -> QueueView {
         var queue = try await describe([record])[0]
         let own = ConsumerView.Queue(name: record.name, vhost: record.vhost)
-        queue.consumer_details = try await askAll(ConsumersQuestion(queue: own)).joined().filter { $0.queue == own }
+        queue.summary.consumer_details = try await askAll(ConsumersQuestion(queue: own)).joined().filter {
+            $0.queue == own
+        }
+        .map { $0.marked(active: queue.usage.single_active_consumer_id) }
         return queue
     }
 

@@ -26,7 +26,7 @@ struct Queues {
             let visitor = context.visitor
             return try await view.sampled(.queue, for: request) { _ in
                 var queue = try await view.describeWithConsumers(try await view.queue(context))
-                queue.consumer_details?.removeAll { !visitor.sees($0) }
+                queue.summary.consumer_details?.removeAll { !visitor.sees($0) }
                 return queue
             }
         }
@@ -112,8 +112,7 @@ struct Queues {
     private func declare(_ place: Place, _ body: JSON, _ visitor: Visitor) async throws -> Response {
         let durable = try body.flag("durable") ?? true
         let autoDelete = try body.flag("auto_delete") ?? false
-        let given = body["arguments"] ?? .null
-        guard let arguments = given == .null ? [:] : given.fieldTable else {
+        guard let arguments = (body["arguments"] ?? .null).fieldTable else {
             throw HTTPError(.badRequest, message: "arguments must be an object")
         }
         let isNew = try await view.operate(in: place.vhost, for: visitor) { operations, broker, answer in

@@ -1,5 +1,7 @@
 import Foundation
+import HTTPTypes
 import Hummingbird
+import Logging
 import ManagementFormat
 import NIOCore
 
@@ -20,8 +22,8 @@ extension Request {
         return bytes
     }
 
-    /// The body as JSON; an empty one stands for an object without members. Whole numbers are integers, however they
-    /// are written.
+    /// The body as JSON; an empty one, or an empty list, stands for an object without members. Whole numbers are
+    /// integers, however they are written.
     ///
     /// - Throws: 400 for what is no JSON object, and as `bytes`.
     func json(_ context: ManagementContext) async throws -> JSON { try await exactJSON(context).withWholeNumbers }
@@ -37,6 +39,7 @@ extension Request {
         } catch {
             throw HTTPError(.badRequest, message: "\(problem): \(error)")
         }
+        if value == [] { return [:] }
         guard case .object = value else { throw HTTPError(.badRequest, message: problem) }
         return value
     }
@@ -67,4 +70,17 @@ extension JSON {
 extension Response {
     /// What a change of something by its name is answered with.
     static func changed(isNew: Bool) -> Response { Response(status: isNew ? .created : .noContent) }
+
+    /// The same for a change of which parts have no effect. RabbitMQ's tools expect no body, so the warnings go to the
+    /// log, and the first ones into `Warning` headers.
+    static func changed(isNew: Bool, warnings: [String], _ context: ManagementContext) -> Response {
+        var response = changed(isNew: isNew)
+        for warning in warnings { context.logger.warning("\(warning)", metadata: ["user": "\(context.visitor.name)"]) }
+        guard let name = HTTPField.Name("Warning") else { return response }
+        for warning in warnings.prefix(10) {
+            let text = warning.utf8.prefix(300).map { (32..<127).contains($0) && !"\"\\".utf8.contains($0) ? $0 : 63 }
+            response.headers.append(HTTPField(name: name, value: "299 - \"\(String(decoding: text, as: UTF8.self))\""))
+        }
+        return response
+    }
 }

@@ -1,3 +1,4 @@
+import Foundation
 import Gateway
 import Hummingbird
 package import ManagementFormat
@@ -19,20 +20,15 @@ struct VirtualHosts {
         group.get("whoami") { _, context in
             Myself(name: context.visitor.name, tags: context.visitor.tags, is_internal_user: true)
         }
-        group.get("vhosts") { _, context in
-            let visitor = context.visitor
-            let messages = try await view.messagesOfVirtualHosts()
-            return try await view.look { broker in
-                broker.topology.virtualHosts.filter { visitor.sees(vhost: $0.name, in: broker.topology) }
-                    .map { VirtualHosts.describe($0, messages, broker) }
-            }
+        group.get("vhosts") { request, context in
+            let topology = try await view.look { $0.topology }
+            let records = topology.virtualHosts.filter { context.visitor.sees(vhost: $0.name, in: topology) }
+            return try await view.sampled(.virtualHost, for: request) { _ in try await describe(records) }
         }
-        group.get("vhosts/:vhost") { _, context in
+        group.get("vhosts/:vhost") { request, context in
             let name = try context.part("vhost")
-            let visitor = context.visitor
-            let record = try await view.look { try VirtualHosts.find(name, visitor, $0) }
-            let messages = try await view.messagesOfVirtualHosts()
-            return try await view.look { VirtualHosts.describe(record, messages, $0) }
+            let record = try VirtualHosts.find(name, context.visitor, try await view.look { $0.topology })
+            return try await view.sampled(.virtualHost, for: request) { _ in try await describe([record])[0] }
         }
         group.put("vhosts/:vhost") { request, context in
             let name = try context.part("vhost")
@@ -47,6 +43,7 @@ struct VirtualHosts {
                     basis: .virtualHost(name: name, current),
                     command: .putVirtualHost(try VirtualHostRecord(name, body, current)))
             }.check()
+            if let tags = body["tags"] { try await set(tags: tags, of: name) }
             if let isCopied { try await set(Topology.copiedVirtualHostsParameter, of: name, isCopied) }
             if current == nil {
                 // As in RabbitMQ, who makes a virtual host may use it.
@@ -97,6 +94,18 @@ struct VirtualHosts {
         }
     }
 
+    /// - Parameter given: a list, or a text with commas.
+    private func set(tags given: JSON, of vhost: String) async throws {
+        let words = given.array?.compactMap(\.string) ?? given.string?.split(separator: ",").map(String.init) ?? []
+        let tags = words.map { $0.trimmingCharacters(in: .whitespaces) }.filter { !$0.isEmpty }
+        var members = KeptDefinitions(in: try await view.look { $0.topology }).members(of: vhost)
+        let value: JSON? = tags.isEmpty ? nil : .array(tags.map { .string($0) })
+        guard members["tags"] != value else { return }
+        members["tags"] = value
+        let command = KeptDefinitions.members(members, of: vhost)
+        try await view.propose { _ in command }.check()
+    }
+
     /// Has a parameter that lists virtual hosts name one, or name it no more.
     private func set(_ parameter: String, of vhost: String, _ isOn: Bool) async throws {
         try await view.amend { broker in
@@ -121,21 +130,28 @@ struct VirtualHosts {
         return record
     }
 
-    private static func describe(
-        _ record: VirtualHostRecord, _ messages: [Bytes: HeldMessages], _ broker: NodeBroker
-    ) -> VirtualHostView {
+    private func describe(_ records: [VirtualHostRecord]) async throws -> [JSON] {
+        let messages = try await view.messagesOfVirtualHosts()
+        let kept = KeptDefinitions(in: try await view.look { $0.topology })
+        return try await view.inPortions(records) { record, broker in
+            VirtualHosts.describe(record, tags: kept.members(of: record.name)["tags"]?.array ?? [], broker)
+        }.map { host in
+            let held = messages[Bytes(host.name)] ?? HeldMessages()
+            let zeros = ["recv_oct", "send_oct"].map { RatedCount(name: $0, count: 0, rate: 0) }
+            return try JSON(of: host).adding(held.lengths).adding(JSON(summing: zeros + (held.bytes ?? [])))
+                .adding(["message_stats": held.messageStatistics])
+        }
+    }
+
+    private static func describe(_ record: VirtualHostRecord, tags: [JSON], _ broker: NodeBroker) -> VirtualHostView {
         var view = VirtualHostView(record)
+        view.tags = tags.compactMap(\.string)
         if let type = broker.loop?.defaultQueueType(in: record.name) { view.default_queue_type = type.rawValue }
         view.tracing = broker.topology.lists(record.name, in: Topology.copiedVirtualHostsParameter)
         view.protected_from_deletion = broker.topology.lists(record.name, in: Topology.protectedVirtualHostsParameter)
         for node in broker.topology.nodes {
             view.cluster_state[node.name] = broker.isUp(node.id) ? "running" : "stopped"
         }
-        if let held = messages[Bytes(record.name)] {
-            view.messages_ready = held.ready
-            view.messages_unacknowledged = held.unacknowledged
-        }
-        view.messages = view.messages_ready + view.messages_unacknowledged
         view.metadata = [
             "description": .string(view.description), "tags": .array(view.tags.map { .string($0) }),
             "default_queue_type": .string(view.default_queue_type),
@@ -154,6 +170,13 @@ extension NodeView {
         let topology = try await look { $0.topology }
         _ = try VirtualHosts.find(name, context.visitor, topology)
         return (name, topology)
+    }
+}
+
+extension JSON {
+    fileprivate func adding(_ other: JSON) -> JSON {
+        guard case .object(let members) = self, case .object(let more) = other else { return self }
+        return .object(members.merging(more) { $1 })
     }
 }
 
@@ -183,7 +206,7 @@ extension VirtualHostRecord {
     }
 }
 
-/// A virtual host in RabbitMQ's JSON.
+/// A virtual host in RabbitMQ's JSON, without its statistics.
 package struct VirtualHostView: ResponseEncodable, Sendable {
     package var name: String
     package var description: String
@@ -194,9 +217,6 @@ package struct VirtualHostView: ResponseEncodable, Sendable {
     /// Much of it once more, where RabbitMQ's tools look for it.
     package var metadata: JSON?
     package var cluster_state: [String: String] = [:]
-    package var messages = 0
-    package var messages_ready = 0
-    package var messages_unacknowledged = 0
 
     package init(_ record: VirtualHostRecord) {
         name = record.name

@@ -40,7 +40,9 @@ package struct Sparkline: Sendable {
     }
 
     /// The query for samples of a kind, such as `lengths`.
-    static func query(_ kind: String, step: Int) -> String { "\(kind)_age=\(age)&\(kind)_incr=\(step)" }
+    static func query(_ kind: String, step: Int) -> String {
+        "\(kind)_age=\(age)&\(kind)_incr=\(step)&\(Queries.recordedSamples)=true"
+    }
 
     private static let bars: [Character] = ["▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"]
 

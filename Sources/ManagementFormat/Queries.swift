@@ -6,6 +6,8 @@ package enum Queries {
     package static let current = "current=true"
     /// Whether an import leaves out what cannot be taken.
     package static let skipping = "skip-unsupported"
+    /// With `true`, samples are given only for times that the history has recorded, without zeros before them.
+    package static let recordedSamples = "recorded_samples"
 }
 
 extension String {

@@ -114,6 +114,8 @@ public struct SealConditions: OptionSet, Hashable, Sendable {
     public static let ifUnused = SealConditions(rawValue: 2)
     /// Its dead letters are where they belong. All nodes have to know version 4 of the machine.
     public static let ifBuried = SealConditions(rawValue: 4)
+    /// With `ifEmpty`: messages that consumers hold do not count. All nodes have to know version 5 of the machine.
+    public static let ignoringHeld = SealConditions(rawValue: 8)
 }
 
 /// What is done with all messages of a kind at once; the outcome says with how many (`Outcome.purged`).

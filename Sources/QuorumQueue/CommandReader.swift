@@ -57,7 +57,7 @@ public struct CommandReader {
             return .look(skipped: skipped, count: try reader.readVarint32("messages"))
         case .seal:
             let conditions = try reader.read(UInt8.self)
-            guard conditions < 8 else { throw .invalid("conditions") }
+            guard conditions < 16 else { throw .invalid("conditions") }
             return .seal(SealConditions(rawValue: conditions))
         case .reviveDeadLetters: return .reviveDeadLetters
         case .purgeDeadLetters: return .purgeDeadLetters

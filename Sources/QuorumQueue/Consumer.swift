@@ -17,6 +17,8 @@ struct Consumer: Sendable {
     var isQueued = false
     /// Whether the slot is free.
     var isGone = false
+    /// Messages of `get` that the gateway will settle by itself. It is for statistics, and no part of the state.
+    var autoAckGets: UInt32 = 0
 
     init(id: ConsumerID, options: ConsumerOptions, prefetch: UInt32, isAttached: Bool) {
         self.id = id

@@ -31,6 +31,9 @@ struct FreshRuns: Sendable {
         }
     }
 
+    /// See `StateRuns.averageLengths`.
+    mutating func averageLengths() -> Int { states.averageLengths() }
+
     /// Appends a run of one entry, to the last run if it continues its shape.
     private mutating func join(_ run: Run) {
         if var last = runs.last, last.count == run.count, last.entries < .max,

@@ -16,7 +16,7 @@ public enum DeathReason: UInt8, Hashable, Sendable, CaseIterable {
 struct MessageState: Hashable, Sendable {
     /// Wall time in milliseconds at which it expires.
     var expiry = MessageState.never
-    /// Bytes that count towards a limit of bytes; 0 while the queue has none.
+    /// Bytes that count towards a limit of bytes. It may be a mean for a message that came while the queue had none.
     var length: UInt32 = 0
     /// How often it was given back as failed.
     var deliveryCount: UInt32 = 0
@@ -120,7 +120,34 @@ struct StateRuns: Sendable {
         var count: Int
     }
 
+    /// Beyond this many runs, lengths are averaged over up to `averagedCount` messages and `averagedBytes` bytes. The
+    /// latter bounds the error once a part of those messages has left.
+    private static let exactRuns = 4_096
+    private static let averagedCount = 256
+    private static let averagedBytes = 64 << 10
+
     private var runs = Ring<Run>()
+
+    /// Joins the last runs of a long backlog if they differ in length only, so that its memory does not grow by a run
+    /// for each entry. Runs join like the digits of a binary counter, so each length is rounded only a few times.
+    /// - Returns: by how much the rounding has changed the sum of all lengths.
+    mutating func averageLengths() -> Int {
+        var change = 0
+        while runs.count > StateRuns.exactRuns {
+            let (earlier, later) = (runs[runs.count - 2], runs[runs.count - 1])
+            let count = earlier.count + later.count
+            var state = later.state
+            state.length = earlier.state.length
+            guard state == earlier.state, later.count >= earlier.count, count <= StateRuns.averagedCount else { break }
+            let bytes = earlier.count * Int(earlier.state.length) + later.count * Int(later.state.length)
+            guard bytes <= StateRuns.averagedBytes else { break }
+            state.length = UInt32((Double(bytes) / Double(count)).rounded(.toNearestOrEven))
+            change += count * Int(state.length) - bytes
+            for _ in 0..<2 { runs.popLast() }
+            append(state, count: count, behind: 0)
+        }
+        return change
+    }
 
     /// Adds messages behind `before` others.
     mutating func append(_ state: MessageState, count: Int, behind before: Int) {

@@ -38,6 +38,17 @@ extension QueueMachine {
         return nil
     }
 
+    /// The consumer that `activate` would choose. The choice is made only when there is a message.
+    var nextActiveSlot: Int? {
+        guard rules.singleActiveConsumer else { return nil }
+        if let slot = activeSlot, consumers[slot].unsettled.count > 0 || !isOutranked(slot) { return slot }
+        var waiting = service
+        while let next = waiting.popFirst() {
+            if consumers[Int(next.slot)].isEligible { return Int(next.slot) }
+        }
+        return nil
+    }
+
     private func isOutranked(_ slot: Int) -> Bool {
         if rules.isClassic { return false }
         return service.levels.contains { $0.priority > consumers[slot].options.priority && hasEligible($0) }

@@ -27,8 +27,8 @@ extension QueueMachine {
                 putBack(reason)
                 tidy(slot)
             }
-        case .get:
-            get(at: place, sequence: sequence, into: &effects)
+        case .get(let autoAck):
+            get(autoAck: autoAck, at: place, sequence: sequence, into: &effects)
         case .purge:
             let count = ready.count + delayed.count
             ready.removeAll()
@@ -174,7 +174,12 @@ extension QueueMachine {
         consumers[slot].unsettled.remove(numbers) { _ in }
         let settled = before - consumers[slot].unsettled.count
         unsettledCount -= settled
-        if slot != deadLetterSlot { traffic.acknowledged += UInt64(settled) }
+        if slot != deadLetterSlot {
+            let automatic = min(settled, Int(consumers[slot].autoAckGets))
+            consumers[slot].autoAckGets -= UInt32(automatic)
+            traffic.acknowledged += UInt64(settled)
+            if !consumers[slot].options.autoAck { traffic.manuallyAcknowledged += UInt64(settled - automatic) }
+        }
         tidy(slot)
     }
 
@@ -223,9 +228,18 @@ extension QueueMachine {
         putBack(reason)
     }
 
-    private mutating func get(at place: Int, sequence: UInt64, into effects: inout [QueueEffect]) {
-        if !hasMessage() { return record(.getEmpty, at: place, sequence: sequence, into: &effects) }
+    private mutating func get(autoAck: Bool, at place: Int, sequence: UInt64, into effects: inout [QueueEffect]) {
+        guard hasMessage() else {
+            traffic.emptyGets += 1
+            return record(.getEmpty, at: place, sequence: sequence, into: &effects)
+        }
         let slot = sessions[place].slot(of: 0) ?? addGetter(at: place)
+        if autoAck {
+            traffic.autoAckGets += 1
+            consumers[slot].autoAckGets &+= 1
+        } else {
+            traffic.gets += 1
+        }
         let outcome = Outcome.got(number: consumers[slot].nextNumber, remaining: UInt64(ready.count - 1))
         record(outcome, at: place, sequence: sequence, into: &effects)
         assign(to: slot, limit: 1, into: &effects)

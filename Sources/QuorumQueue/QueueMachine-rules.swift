@@ -15,11 +15,11 @@ extension QueueMachine {
     // MARK: Coming in
 
     /// Takes the last `count` messages of a run, the first of them at `first`; or refuses some of them, where the queue
-    /// is full and does not make room. `last` is the sequence number of the last.
+    /// is full and does not make room.
     /// - Returns: whether it took all.
     @discardableResult
     mutating func enqueue(
-        _ run: EnqueueRun, _ first: Position, count: Int, at place: Int, through last: UInt64,
+        _ run: EnqueueRun, _ first: Position, count: Int, in turn: Turn, at place: Int,
         into effects: inout [QueueEffect]
     ) -> Bool {
         traffic.published += UInt64(count)
@@ -32,7 +32,13 @@ extension QueueMachine {
             state.expiry = after(min(wishes.delay ?? 0, QueueRules.longestTime) + min(lifetime, QueueRules.longestTime))
         }
         if rules.maxLengthBytes != nil {
-            state.length = UInt32(clamping: max(0, run.length - Int(wishes.headLength)))
+            state.length = UInt32(clamping: run.countedLength)
+        } else if version >= 5 {
+            // A limit may be set later. With the entry's mean, messages of similar lengths still form one run.
+            state.length = turn.meanLength ?? UInt32(clamping: run.countedLength)
+        }
+        defer {
+            if version >= 5 && rules.maxLengthBytes == nil { ready.averageLengths(of: rules.rank(of: wishes.priority)) }
         }
         let priority = rules.rank(of: wishes.priority)
         if let delay = wishes.delay, delay > 0 {
@@ -53,7 +59,7 @@ extension QueueMachine {
                 fitting = room(for: state, isDeadLetter: wishes.isDeadLetter)
                 guard fitting > 0 else {
                     rest.state.priority = priority
-                    refuse(rest, wishes, at: place, through: last, into: &effects)
+                    refuse(rest, wishes, at: place, through: turn.sequence - 1, into: &effects)
                     return false
                 }
             }
@@ -173,4 +179,9 @@ extension QueueMachine {
         let (delay, isHuge) = least.multipliedReportingOverflow(by: UInt64(max(1, state.deliveryCount)))
         return min(isHuge ? .max : delay, rules.delayedRetryMax ?? least)
     }
+}
+
+extension EnqueueRun {
+    /// The bytes of each message that count towards a limit.
+    var countedLength: Int { max(0, length - Int(wishes.headLength)) }
 }

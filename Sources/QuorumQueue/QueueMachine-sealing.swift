@@ -6,7 +6,8 @@ extension QueueMachine {
     mutating func seal(_ conditions: SealConditions) -> Outcome {
         let isFull = conditions.contains(.ifEmpty)
         let letters = conditions.contains(.ifBuried) ? leavingLetters : 0
-        let (waiting, others) = isFull ? (ready.count, otherCount) : (0, letters)
+        let unready = conditions.contains(.ignoringHeld) ? unheldCount : otherCount
+        let (waiting, others) = isFull ? (ready.count, unready) : (0, letters)
         let users = conditions.contains(.ifUnused) ? attachedConsumers : 0
         guard waiting + others + users == 0 else {
             return .inUse(ready: UInt64(waiting), others: UInt64(others), consumers: UInt64(users))
@@ -17,6 +18,9 @@ extension QueueMachine {
 
     /// Dead letters that are to be published elsewhere and are not there yet.
     public var leavingLetters: Int { rules.hasDeadLetterExchange ? deadLetters.count + messagesBeingBuried : 0 }
+
+    /// Delayed messages and dead letters.
+    private var unheldCount: Int { delayed.count + deadLetters.count + messagesBeingBuried }
 
     /// Messages that wait for something else than a consumer, or that one has. What was given away with automatic
     /// acknowledgement is on its way out, and would end with the queue; it does not count before version 4.

@@ -31,11 +31,11 @@ extension QueueMachine.Turn {
         case .enqueue(let run):
             let first = Position(index: machine.appliedIndex, ordinal: ordinal + run.count - accepted)
             guard let id = run.wishes.publishingID else {
-                machine.enqueue(run, first, count: accepted, at: place, through: sequence - 1, into: &effects)
+                machine.enqueue(run, first, count: accepted, in: self, at: place, into: &effects)
                 break
             }
             guard !machine.publishers.know(id) else { break }
-            if machine.enqueue(run, first, count: accepted, at: place, through: sequence - 1, into: &effects) {
+            if machine.enqueue(run, first, count: accepted, in: self, at: place, into: &effects) {
                 machine.publishers.taken(id, at: machine.appliedIndex, version: machine.version)
             } else {
                 machine.publishers.refused(id, at: machine.appliedIndex, version: machine.version)

@@ -85,6 +85,8 @@ public struct QueueMachine: Sendable {
         var sequence: UInt64
         /// Whether the rest is to be ignored.
         var isRefused = false
+        /// The mean length of the bodies in the entry; nil unless they are similar.
+        var meanLength: UInt32?
     }
 
     /// The state of a queue that was just created.
@@ -140,6 +142,7 @@ public struct QueueMachine: Sendable {
         var turn: Turn?
         var ordinal = 0
         var bodies = 0
+        let meanLength = bodiesLength == 0 ? nil : QueueMachine.meanLength(in: headers)
         while true {
             let command: Command
             do {
@@ -151,6 +154,7 @@ public struct QueueMachine: Sendable {
             }
             if case .session(let id, let first, let lowWater) = command {
                 turn = begin(id, first: first, lowWater: lowWater)
+                turn?.meanLength = meanLength
             } else if command.isLeaders {
                 turn = nil
                 apply(leaders: command, into: &effects)
@@ -167,6 +171,20 @@ public struct QueueMachine: Sendable {
                 if turn?.apply(command, ordinal: firstOrdinal, to: &self, into: &effects) == nil { ignoredCount += 1 }
             }
         }
+    }
+
+    /// The mean length of the bodies that an entry enqueues, rounded; nil if one is more than twice as long as
+    /// another. Short messages must not be charged for a long one that has left the queue.
+    private static func meanLength(in headers: UnsafeRawBufferPointer) -> UInt32? {
+        var reader = CommandReader(headers)
+        var (bytes, count, shortest, longest) = (0, 0, Int.max, 0)
+        while count < EntryHeader.commandLimit, let command = try? reader.next() {
+            guard case .enqueue(let run) = command else { continue }
+            bytes += run.count * run.countedLength
+            count += run.count
+            (shortest, longest) = (min(shortest, run.countedLength), max(longest, run.countedLength))
+        }
+        return count == 0 || longest > 2 * shortest ? nil : UInt32(clamping: (bytes + count / 2) / count)
     }
 
     private mutating func begin(_ id: SessionID, first: UInt64, lowWater: UInt64) -> Turn {
@@ -224,6 +242,7 @@ public struct QueueMachine: Sendable {
         unsettledCount += Int(run.count)
         if slot != deadLetterSlot {
             traffic.delivered += UInt64(run.count)
+            if consumers[slot].options.autoAck { traffic.toAutoAckConsumers += UInt64(run.count) }
             if messages.state.redelivered { traffic.redelivered += UInt64(run.count) }
         }
         effects.append(.deliver(consumers[slot].delivery(of: run)))

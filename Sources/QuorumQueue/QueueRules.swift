@@ -41,7 +41,7 @@ public struct QueueRules: Hashable, Sendable {
     public var messageTTL: UInt64?
     /// Most messages that wait, dead letters included.
     public var maxLength: UInt64?
-    /// Most bytes of bodies that wait. Messages that came before there was a limit do not count.
+    /// Most bytes of bodies that wait. Before version 5, messages that came before the limit do not count.
     public var maxLengthBytes: UInt64?
     /// What happens beyond these limits.
     public var overflow = OverflowRule.dropHead

@@ -47,6 +47,15 @@ struct ReadySet: Sendable {
         others[level(of: priority)].fresh.append(first, count: count, state: state)
     }
 
+    /// Bounds the memory that the lengths of a priority's newest messages take; see `StateRuns.averageLengths`.
+    mutating func averageLengths(of priority: UInt8) {
+        if priority == ReadySet.usualPriority {
+            bytes &+= usual.averageLengths()
+        } else if let place = others.firstIndex(where: { $0.priority == priority }) {
+            bytes &+= others[place].fresh.averageLengths()
+        }
+    }
+
     /// The place of a priority's level, made if need be.
     private mutating func level(of priority: UInt8) -> Int {
         var at = 0

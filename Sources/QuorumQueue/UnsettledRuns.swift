@@ -42,6 +42,9 @@ struct UnsettledRuns: Sendable {
     /// The lowest delivery number.
     var first: UInt64? { runs[head...].first { $0.count > 0 }?.number }
 
+    /// The message with that number.
+    var firstPosition: Position? { runs[head...].first { $0.count > 0 }?.messages.first }
+
     /// Adds messages with higher numbers than any before.
     mutating func append(_ run: UnsettledRun) {
         count += Int(run.count)

@@ -31,6 +31,7 @@ final class HostedQueue: HostedMachine {
     var machine: QueueMachine
     /// Messages so far, sampled while there are some.
     var samples = TrafficSamples()
+    var head = QueueHead()
     /// What a backup reads.
     var image: QueueImage?
     /// When somebody was called for its dead letters; nil when somebody has come.
@@ -44,6 +45,9 @@ final class HostedQueue: HostedMachine {
     var refersToNothing: Bool { inPlace(&machine) { $0.isEmpty } }
     var nextTimeout: WallTime? { inPlace(&machine) { $0.nextTimeout } }
 
+    /// Messages wait although there are consumers.
+    var isBacklogged: Bool { inPlace(&machine) { $0.consumerCount > 0 && $0.messagesReady > 0 } }
+
     var sample: QueueSample {
         QueueSample(
             traffic: machine.traffic, ready: machine.messagesReady, unacknowledged: machine.messagesUnacknowledged)
@@ -52,7 +56,9 @@ final class HostedQueue: HostedMachine {
     func apply(_ entry: Entry, of replica: Replica, in shard: Shard) {
         shard.effects.removeAll(keepingCapacity: true)
         // What a start applies happened before.
-        if entry.header.kind == .commands && !replica.isCatchingUp { samples.noteActivity(at: shard.now, sample) }
+        if entry.header.kind == .commands && !replica.isCatchingUp {
+            samples.noteActivity(at: shard.now, isBacklogged: isBacklogged, sample)
+        }
         machine.apply(entry, into: &shard.effects)
         shard.performEffects(replica, self)
         if lastTable != nil && refersToNothing { lastTable = nil }

@@ -197,6 +197,8 @@ enum ReadPurpose: Hashable {
     case verification
     /// Messages of an image.
     case image
+    /// The oldest message, for statistics.
+    case head
 }
 
 /// Entries read from disk.

@@ -50,6 +50,12 @@ struct QueueLease {
         guard isAutoDelete || expiry != nil || isSealed else { return nil }
     }
 
+    /// A change of policies is no use of the queue. Only a new expiry starts from now.
+    mutating func continueUse(of former: QueueLease) {
+        if expiry == former.expiry { lastUse = former.lastUse }
+        (hadConsumers, lettersSince) = (former.hadConsumers, former.lettersSince)
+    }
+
     /// Whoever declares an auto-delete queue again waits for its end, and takes it for there after two seconds: dead
     /// letters may keep it for less.
     static let letterPatience = Interval.seconds(1)
@@ -68,9 +74,13 @@ extension Shard {
     func renewLease(_ replica: Replica) {
         guard replica.isServing, let record = topology.queue(group: replica.group) else { return }
         let isSealing = replica.leadership?.lease?.end == .sealing && !(replica.queue?.machine.isSealed ?? false)
-        replica.leadership?.lease = QueueLease(
+        var lease = QueueLease(
             of: record, topology.effectiveArguments(of: record), isSealed: replica.queue?.machine.isSealed ?? false,
             now: now)
+        if let former = replica.leadership?.lease { lease?.continueUse(of: former) }
+        // Their leaving is a use, too.
+        if replica.queue?.machine.consumerCount ?? 0 > 0 { lease?.hadConsumers = true }
+        replica.leadership?.lease = lease
         guard isSealing, replica.leadership?.lease != nil else { return considerEnd(replica) }
         replica.leadership?.lease?.end = .sealing
         lookAgain(at: replica, at: now + configuration.topologyTimeout)

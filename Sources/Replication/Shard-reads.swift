@@ -81,6 +81,7 @@ extension Shard {
         if pending.purpose == .verification { return verified(result) }
         guard let replica = replicas[pending.group] else { return }
         if pending.purpose == .image { return imageRead(id, result, replica) }
+        if pending.purpose == .head { return replica.queue?.head.finishReading(try? result.get().first) ?? () }
         if case .snapshot(let node, let after) = pending.purpose {
             return snapshotPartRead(id, result, replica, to: node, after: after)
         }
@@ -99,7 +100,7 @@ extension Shard {
             case .follower(let node):
                 replica.leadership?.waitingAppends[node] = nil
                 peers.catchUps[node]?.release(replica.group)
-            case .snapshot, .repair, .verification, .image: break
+            case .snapshot, .repair, .verification, .image, .head: break
             }
             if case .damaged(let location) = failure { noteDamage(replica, location) }
             if !hasMoved { output.events.append(.readFailed(pending.group, "\(failure)")) }
@@ -114,7 +115,7 @@ extension Shard {
         switch pending.purpose {
         case .apply, .delivery: enqueue(replica)
         case .follower(let node): sendWaitingAppends(replica, to: node)
-        case .snapshot, .repair, .verification, .image: break
+        case .snapshot, .repair, .verification, .image, .head: break
         }
     }
 

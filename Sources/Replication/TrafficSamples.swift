@@ -3,32 +3,27 @@ package import QuorumQueue
 
 /// Messages a second that came and went in a queue, over the last five to ten seconds.
 package struct QueueRates: Hashable, Sendable {
-    /// See `QueueTraffic`.
-    package var published = 0.0
-    /// See `QueueTraffic`.
-    package var delivered = 0.0
-    /// See `QueueTraffic`.
-    package var redelivered = 0.0
-    /// See `QueueTraffic`.
-    package var acknowledged = 0.0
-    /// By how much the queue's messages that nobody holds became more, or fewer.
-    package var ready = 0.0
-    /// The same of those that consumers hold.
-    package var unacknowledged = 0.0
+    private var earlier = QueueSample()
+    private var later = QueueSample()
+    private var time = Interval.seconds(1)
 
     /// Nothing moves.
     package init() {}
 
-    init(from earlier: QueueSample, to sample: QueueSample, within time: Interval) {
-        func rate(_ count: (QueueSample) -> Int64) -> Double {
-            Double(count(sample) &- count(earlier)) * 1e9 / Double(time.nanoseconds)
-        }
-        published = rate { Int64(bitPattern: $0.traffic.published) }
-        delivered = rate { Int64(bitPattern: $0.traffic.delivered) }
-        redelivered = rate { Int64(bitPattern: $0.traffic.redelivered) }
-        acknowledged = rate { Int64(bitPattern: $0.traffic.acknowledged) }
-        ready = rate { Int64($0.ready) }
-        unacknowledged = rate { Int64($0.unacknowledged) }
+    init(from earlier: QueueSample, to later: QueueSample, within time: Interval) {
+        (self.earlier, self.later, self.time) = (earlier, later, time)
+    }
+
+    /// The rate of one of the counts.
+    package func of(_ count: (QueueTraffic) -> UInt64) -> Double { rate { Int64(bitPattern: count($0.traffic)) } }
+
+    /// By how much the number of ready messages grew.
+    package var ready: Double { rate { Int64($0.ready) } }
+    /// By how much the number of messages that consumers hold grew.
+    package var unacknowledged: Double { rate { Int64($0.unacknowledged) } }
+
+    private func rate(_ count: (QueueSample) -> Int64) -> Double {
+        Double(count(later) &- count(earlier)) * 1e9 / Double(time.nanoseconds)
     }
 }
 
@@ -53,10 +48,24 @@ package struct TrafficSamples {
     private var newer = (queue: QueueSample(), at: Instant.zero)
     private(set) var lastActivity = Instant.zero
 
+    /// As of the last activity; see `capacity(at:isBacklogged:)`.
+    private var capacity = 1.0
+
     package init() {}
 
-    /// Something happens in the queue. When it is time for a sample, `queue` says what there was before.
-    package mutating func noteActivity(at now: Instant, _ queue: @autoclosure () -> QueueSample) {
+    /// The recent share of time in which consumers could take a new message at once.
+    ///
+    /// - Parameter isBacklogged: messages have waited for busy consumers since the last activity.
+    func capacity(at now: Instant, isBacklogged: Bool) -> Double {
+        let weight = min(1, Double((now - lastActivity).nanoseconds) / Double(TrafficSamples.interval.nanoseconds))
+        return capacity + ((isBacklogged ? 0 : 1) - capacity) * weight
+    }
+
+    /// Something happens in the queue. The other arguments describe it as it was before.
+    package mutating func noteActivity(
+        at now: Instant, isBacklogged: Bool = false, _ queue: @autoclosure () -> QueueSample
+    ) {
+        capacity = capacity(at: now, isBacklogged: isBacklogged)
         let wasAtRest = isAtRest(at: now)
         lastActivity = now
         guard wasAtRest || now - newer.at >= TrafficSamples.interval else { return }
@@ -68,7 +77,7 @@ package struct TrafficSamples {
     /// What it had had when it last came out of its rest, or five to ten seconds ago if it has been busy for longer.
     var earlier: QueueSample { older.queue }
 
-    private func isAtRest(at now: Instant) -> Bool { now - lastActivity >= TrafficSamples.interval }
+    func isAtRest(at now: Instant) -> Bool { now - lastActivity >= TrafficSamples.interval }
 
     /// - Parameter queue: what it has now.
     package func rates(at now: Instant, _ queue: QueueSample) -> QueueRates {

@@ -155,6 +155,7 @@ extension QueueModel {
     mutating func seal(_ command: Command) {
         isSealed = true
         guard case .seal(let conditions) = command else { return }
+        sealConditions = conditions
         if conditions.contains(.ifEmpty), let message = oldestNeeded {
             fail("conditional deletions", "it is deleted for being empty, with message \(message.stamp.message)")
         }

@@ -93,6 +93,7 @@ struct QueueModel {
     var active = ActiveConsumer()
     /// The queue is being deleted, and takes nothing any more.
     var isSealed = false
+    var sealConditions: SealConditions = []
     /// Who takes dead letters.
     var deadLetterConsumer: ConsumerID?
     /// Whether messages can have been dropped in the middle of the entry at hand, before others left.
@@ -325,8 +326,9 @@ struct QueueModel {
     /// version 4 of the machine.
     var oldestNeeded: Message? {
         live.sorted { $0.key < $1.key }.map(\.value).first { message in
-            guard version < 4, case .held(let consumer, _) = message.place else { return true }
-            return !(consumers[consumer]?.isAutoAck ?? false)
+            guard case .held(let consumer, _) = message.place else { return true }
+            if sealConditions.contains(.ignoringHeld) { return message.death != nil }
+            return version >= 4 || !(consumers[consumer]?.isAutoAck ?? false)
         }
     }
 

@@ -34,7 +34,7 @@ extension Topology {
 
     /// The policy of this kind that applies to a queue.
     package func policy(_ kind: PolicyKind, of queue: QueueRecord) -> PolicyRecord? {
-        policies(queue.vhost)?.policy(kind, of: queue)
+        policies(queue.vhost)?.policy(kind, of: queue, includesClassic: isEnabled(.untypedQueuePolicies))
     }
 
     /// The policy of this kind that applies to an exchange.

@@ -70,6 +70,10 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
     case queueRules5 = "queue_rules_5"
     /// A gateway can ask a queue's leader to pause the deliveries to a consumer.
     case pausedDeliveries = "paused_deliveries"
+    /// Policies for classic queues apply to queues that were declared without a type.
+    case untypedQueuePolicies = "classic_policies_for_untyped_queues"
+    /// Nodes report the traffic of each virtual host to the history.
+    case virtualHostHistory = "virtual_host_history"
 
     /// From which level on it is there.
     package var level: FeatureLevel {
@@ -83,7 +87,9 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
         case .localRandomExchanges, .recentHistoryExchanges: FeatureLevel(known: 8)
         case .queueTypes: FeatureLevel(known: 9)
         case .conditionalChanges, .queueRules4: FeatureLevel(known: 10)
-        case .partialPartitions, .storeHistories, .queueRules5, .pausedDeliveries: FeatureLevel(known: 11)
+        case .partialPartitions, .storeHistories, .queueRules5, .pausedDeliveries, .untypedQueuePolicies,
+            .virtualHostHistory:
+            FeatureLevel(known: 11)
         }
     }
 
@@ -106,7 +112,9 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
         case .storeHistories: "Nodes that went on with a restored data directory never merge with its former peers"
         case .queueTypes: "New queues follow the rules of their type, classic or quorum"
         case .queueRules4: "Dead letters leave before their queue does, and what a full queue buries goes there once"
-        case .queueRules5: "Full queues that dead-letter to each other do not block each other"
+        case .queueRules5: "Queues count the bytes of their backlog, and full ones that dead-letter to each other go on"
+        case .untypedQueuePolicies: "Policies for classic queues apply to queues that were declared without a type"
+        case .virtualHostHistory: "The history has the traffic of each virtual host"
         case .pausedDeliveries: "Messages for a client that does not read stay with their queue's leader"
         case .conditionalChanges: "Changes to the same thing through several nodes at once add up"
         }

@@ -82,6 +82,9 @@ package struct PermissionPattern: Hashable, Sendable {
     /// Combines the text.
     package func hash(into hasher: inout Hasher) { hasher.combine(text) }
 
+    /// Whether the text did not compile, so that the pattern matches nothing.
+    var isBroken: Bool { if case .nothing = program { true } else { false } }
+
     /// Whether `text` is a pattern.
     package static func isValid(_ text: String) -> Bool { text.isEmpty || CompiledPattern(text) != nil }
 

@@ -150,6 +150,13 @@ extension PolicySetting {
         "dead-letter-strategy", "delivery-limit", "initial-cluster-size", "max-age", "max-in-memory-bytes",
         "max-in-memory-length", "stream-max-segment-size-bytes", "target-group-size",
     ]
+    static let foreignToAllQueues = foreignToQuorumQueues.intersection(foreignToClassicQueues)
+
+    /// Settings that are accepted because RabbitMQ has them, and that change nothing here.
+    static let ineffective: Set<String> = [
+        "initial-cluster-size", "max-age", "max-in-memory-bytes", "max-in-memory-length", "queue-leader-locator",
+        "queue-mode", "queue-version", "stream-filter-size-bytes", "stream-max-segment-size-bytes", "target-group-size",
+    ]
 }
 
 extension TopologyValue {

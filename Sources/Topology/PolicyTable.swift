@@ -26,6 +26,8 @@ struct PolicyTable: Sendable {
     var count: Int { rows.count }
     var records: [PolicyRecord] { rows.map(\.record) }
 
+    var brokenRecords: [PolicyRecord] { rows.filter(\.pattern.isBroken).map(\.record) }
+
     func find(_ kind: PolicyKind, _ name: String) -> PolicyRecord? {
         rows.first { $0.isNamed(kind, name) }?.record
     }
@@ -43,12 +45,22 @@ struct PolicyTable: Sendable {
     }
 
     /// The one policy of its kind that applies to a queue.
-    func policy(_ kind: PolicyKind, of queue: QueueRecord) -> PolicyRecord? {
+    ///
+    /// - Parameter includesClassic: a quorum queue that was declared without a type also takes policies for classic
+    ///   queues, since it would be one in RabbitMQ.
+    func policy(_ kind: PolicyKind, of queue: QueueRecord, includesClassic: Bool) -> PolicyRecord? {
         guard !queue.isHistory else { return nil }
+        func first(_ isMeant: (PolicyRecord) -> Bool) -> PolicyRecord? {
+            rows.first { $0.record.kind == kind && isMeant($0.record) && $0.pattern.matches(queue.name) }?.record
+        }
         let type = queue.type
-        return rows.first { row in
-            row.record.kind == kind && type.isMeant(by: row.record) && row.pattern.matches(queue.name)
-        }?.record
+        guard includesClassic, type == .quorum, queue.declaredType == nil else { return first(type.isMeant) }
+        let best = first(\.appliesToUntypedQueues)
+        // With one policy for each type, the operator has said what a quorum queue is to do.
+        guard let best, !type.isMeant(by: best), let own = first(type.isMeant), own.scope == .quorumQueues else {
+            return best
+        }
+        return own
     }
 
     /// The one policy of its kind that applies to an exchange.
@@ -57,6 +69,13 @@ struct PolicyTable: Sendable {
             row.record.kind == kind && (row.record.scope == .all || row.record.scope == .exchanges)
                 && row.pattern.matches(name)
         }?.record
+    }
+}
+
+extension PolicyRecord {
+    fileprivate var appliesToUntypedQueues: Bool {
+        guard scope == .all || scope == .queues else { return QueueType.allCases.contains { $0.isMeant(by: self) } }
+        return !definition.fields.contains { PolicySetting.foreignToAllQueues.contains($0.name) }
     }
 }
 

@@ -18,6 +18,9 @@ extension QueueRecord {
         }
     }
 
+    /// The type that the declaration names. Restrictions of a type apply only to a queue whose owner asked for it.
+    package var declaredType: QueueType? { arguments["x-queue-type"] == nil ? nil : type }
+
     /// Whether clients find what they know of RabbitMQ's classic queues. Durable queues from before
     /// `ClusterFeature.queueTypes` go on as quorum queues, whatever their type.
     package var hasClassicRules: Bool { isTransient || followsType && type == .classic }

@@ -13,8 +13,8 @@ package struct TopicPermissions: Hashable, Sendable {
     package let write: String
     /// With what may be bound, as it was set.
     package let read: String
-    private let writePattern: PermissionPattern
-    private let readPattern: PermissionPattern
+    let writePattern: PermissionPattern
+    let readPattern: PermissionPattern
 
     /// Compiles the patterns, in which `{username}` and `{vhost}` stand for the names.
     package init(user: String, vhost: String, exchange: String, write: String, read: String) {

@@ -60,6 +60,8 @@ struct PolicyCommand: AsyncParsableCommand {
                     "pattern": .string(pattern), "definition": definition.json, "priority": .integer(priority),
                     "apply-to": .string(applyTo),
                 ])
+            let stored = try await client.get([kind.part, vhost.name, name])
+            for warning in stored["warnings"]?.array ?? [] { complain(warning.text) }
             return true
         }
     }

@@ -104,7 +104,7 @@ import Testing
         try channel.writeInbound(ByteBuffer(bytes: conversation(publishes: 1, size: 10)))
         _ = try output()
         #expect(cluster[1].broker.connectionSnapshots().map(\.state) == ["running"])
-        #expect(cluster[1].broker.channelSnapshots().map(\.published) == [1])
+        #expect(cluster[1].broker.channelSnapshots().map(\.traffic.received) == [1])
         try channel.close().wait()
         channel.embeddedEventLoop.run()
         #expect(cluster[1].broker.connectionSnapshots().isEmpty)

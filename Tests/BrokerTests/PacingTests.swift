@@ -160,7 +160,7 @@ import Topology
             }
         }
         #expect(writer.withUnsafeBytes { client.connection.receive($0) } == writer.count)
-        #expect(cluster[1].broker.channelSnapshots().allSatisfy { $0.published < 5_000 })
+        #expect(cluster[1].broker.channelSnapshots().allSatisfy { $0.traffic.received < 5_000 })
         if thenDisconnects { client.disconnect() }
         cluster.run()
         let reader = TestClient.open(cluster)

@@ -13,6 +13,13 @@ import Testing
         #expect(times("600", "600", known: 99_995...100_005) == [])
     }
 
+    @Test func theWholeRangeEndsAtTheNextMultipleForLengths() throws {
+        let range = try #require(SampleRange(age: "1200", increment: "600"))
+        #expect(range.times(endingAt: 6_001, roundsUp: true) == [5_400, 6_000, 6_600])
+        #expect(range.times(endingAt: 6_000, roundsUp: true) == [4_800, 5_400, 6_000])
+        #expect(range.times(endingAt: 6_599, roundsUp: false) == [4_800, 5_400, 6_000])
+    }
+
     @Test func tooManyAreThinnedOut() throws {
         let all = try #require(times("\(Int.max)", "1"))
         #expect(all.count == 500 && all[499] - all[0] > 86_000)

@@ -26,7 +26,7 @@ import Topology
         view.cluster_state["warren-1@h"] = "running"
         try expect(
             view, #""cluster_state":{"warren-1@h":"running"}"#, #""default_queue_type":"quorum""#,
-            #""description":"ours""#, #""messages":0"#, #""messages_ready":0"#, #""messages_unacknowledged":0"#,
+            #""description":"ours""#,
             #""name":"/""#, #""protected_from_deletion":false"#, #""tags":[]"#, #""tracing":false"#)
     }
 
@@ -133,29 +133,38 @@ import Topology
             #""peer_host":"10.0.0.1""#, #""peer_port":4"#, #""port":5672"#, #""protocol":"AMQP 0-9-1""#,
             #""recv_oct":7"#, #""send_oct":9"#, #""ssl":false"#, #""state":"running""#, #""timeout":60"#,
             #""type":"network""#, #""user":"guest""#,
-            #""user_provided_name":"mine""#, #""vhost":"/""#)
+            #""user_provided_name":"mine""#, #""user_who_performed_action":"guest""#, #""vhost":"/""#)
     }
 
     @Test func channelsAndConsumers() throws {
         var channel = ChannelSnapshot(
             connection: 1, connectionName: "c", number: 3, user: "guest", vhost: "/", isConfirming: true, prefetch: 10,
-            consumers: 1, unacknowledged: 4, unconfirmed: 5, published: 6, delivered: 7)
+            consumers: 1, unacknowledged: 4, unconfirmed: 5)
+        channel.traffic.received = 6
+        channel.traffic.quorum.toConsumers = 4
+        channel.traffic.classic.gets = 3
+        channel.uncommitted = (messages: 2, acknowledgements: 1)
+        channel.state = "flow"
         (channel.peerHost, channel.peerPort) = ("10.0.0.1", 4)
         try expect(
-            ChannelView(channel, node: "n"), #""confirm":true"#,
+            ChannelView(channel, node: "n"), #""acks_uncommitted":1"#, #""confirm":true"#,
             #""connection_details":{"name":"c","peer_host":"10.0.0.1","peer_port":4}"#,
-            #""consumer_count":1"#, #""message_stats":{"deliver_get":7,"publish":6}"#,
-            #""messages_unacknowledged":4"#, #""messages_unconfirmed":5"#, #""name":"c (3)""#, #""node":"n""#,
-            #""number":3"#, #""prefetch_count":10"#, #""state":"running""#, #""transactional":false"#,
-            #""user":"guest""#, #""vhost":"/""#)
+            #""consumer_count":1"#,
+            #""message_stats":{"ack":0,"confirm":0,"deliver":4,"deliver_get":7,"deliver_no_ack":0,"drop_unroutable":0,"#
+                + #""get":3,"get_empty":0,"get_no_ack":0,"publish":6,"redeliver":0,"return_unroutable":0}"#,
+            #""messages_unacknowledged":4"#, #""messages_uncommitted":2"#, #""messages_unconfirmed":5"#,
+            #""name":"c (3)""#, #""node":"n""#,
+            #""number":3"#, #""prefetch_count":10"#, #""state":"flow""#, #""transactional":true"#,
+            #""user":"guest""#, #""user_who_performed_action":"guest""#, #""vhost":"/""#)
         var consumer = ConsumerSnapshot(
             connectionName: "c", channel: 3, tag: "t", queue: "q", vhost: "/", user: "guest", ackRequired: true,
             isExclusive: false, prefetch: 10)
         (consumer.peerHost, consumer.peerPort) = ("10.0.0.1", 4)
         consumer.arguments = ["x-priority": .int32(5)]
+        consumer.isBlocked = true
         try expect(
             ConsumerView(consumer, node: "n"), #""ack_rate":0"#, #""ack_required":true"#, #""active":true"#,
-            #""activity_status":"up""#, #""arguments":{"x-priority":5}"#,
+            #""activity_status":"blocked""#, #""arguments":{"x-priority":5}"#,
             #""channel_details":{"connection_name":"c","name":"c (3)","node":"n","number":3,"#
                 + #""peer_host":"10.0.0.1","peer_port":4,"user":"guest"}"#,
             #""consumer_tag":"t""#, #""consumer_timeout":0"#, #""exclusive":false"#,
@@ -292,7 +301,8 @@ import Topology
             node, #""client_address":"c""#, #""cluster_leader":false"#, #""disk_free":7"#, #""disk_free_alarm":true"#,
             #""disk_free_limit":8"#, plugins, #""management_address":"m""#, #""mem_alarm":false"#,
             #""mem_calculation_strategy":"rss""#, #""mem_limit":6"#, #""mem_used":5"#, #""name":"a""#,
-            #""partitions":[]"#, #""peer_address":"p""#, #""rates_mode":"basic""#, #""running":true"#,
+            #""partitions":[]"#, #""peer_address":"p""#, #""rates_mode":"basic""#,
+            #""running":true"#,
             #""type":"disc""#)
     }
 

@@ -115,7 +115,8 @@ struct CommandStream {
         default:
             // Behind a seal nothing happens any more.
             if version >= 2, random.oneIn(40) {
-                return .seal(SealConditions(rawValue: UInt8(1 + random.next(below: version >= 4 ? 7 : 3))))
+                return .seal(
+                    SealConditions(rawValue: UInt8(1 + random.next(below: version >= 5 ? 15 : version >= 4 ? 7 : 3))))
             }
             if version >= 2, random.oneIn(3) {
                 return random.oneIn(2)

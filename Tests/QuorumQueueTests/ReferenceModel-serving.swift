@@ -185,7 +185,11 @@ extension ReferenceModel {
                     ConsumerID(session: id, number: $0.key)
                 }
             })
-        let needed = messages.count { version >= 4 || $0.holder.map { !given.contains($0) } ?? true }
+        let needed = messages.count { message in
+            guard let holder = message.holder else { return true }
+            if conditions.contains(.ignoringHeld) { return message.history.death != nil }
+            return version >= 4 || !given.contains(holder)
+        }
         let letters = rules.hasDeadLetterExchange ? messages.count { $0.history.death != nil } : 0
         let (ready, others) =
             conditions.contains(.ifEmpty)

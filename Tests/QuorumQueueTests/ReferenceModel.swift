@@ -58,10 +58,18 @@ struct ReferenceModel {
     var effects: [QueueEffect] = []
     /// Messages by holder, counted along: counting them anew would make the model useless for long streams.
     var holds: [ConsumerID: Int] = [:]
+    /// Of the bodies in the present entry, if they are similar.
+    var meanLength: Int?
 
     mutating func apply(index: LogIndex, _ commands: [Command]) -> [QueueEffect] {
         effects = []
         now = index.rawValue
+        let lengths = commands.flatMap { command -> [Int] in
+            guard case .enqueue(let run) = command else { return [] }
+            return Array(repeating: max(0, run.length - Int(run.wishes.headLength)), count: run.count)
+        }
+        let areSimilar = lengths.max() ?? 0 <= 2 * (lengths.min() ?? 0)
+        meanLength = areSimilar ? lengths.reduce(lengths.count / 2, +) / max(1, lengths.count) : nil
         for at in messages.indices where messages[at].due.map({ $0 <= now }) ?? false {
             messages[at].due = nil
             messages[at].isReturned = true
@@ -288,6 +296,7 @@ struct ReferenceModel {
         if let lifetime = [rules.messageTTL, run.wishes.expiration].compactMap({ $0 }).min() {
             message.expiry = now + (run.wishes.delay ?? 0) + lifetime
         }
+        if version >= 5 { message.length = meanLength ?? max(0, run.length - Int(run.wishes.headLength)) }
         if rules.maxLengthBytes != nil { message.length = max(0, run.length - Int(run.wishes.headLength)) }
         if let delay = run.wishes.delay, delay > 0 {
             message.due = now + delay

@@ -19,7 +19,7 @@ import Testing
             samples.noteActivity(at: last, queue(UInt64(tenth - 1) * 20))
         }
         let rates = samples.rates(at: last, queue(6_000))
-        #expect(abs(rates.published - 200) < 5 && abs(rates.ready - 20) < 1 && rates.unacknowledged == 0)
+        #expect(abs(rates.of(\.published) - 200) < 5 && abs(rates.ready - 20) < 1 && rates.unacknowledged == 0)
         // Some seconds without anything, and nothing moves.
         #expect(samples.rates(at: last + .seconds(6), queue(6_000)) == QueueRates())
     }
@@ -30,6 +30,6 @@ import Testing
         samples.noteActivity(at: start, queue(0))
         let later = start + .seconds(3_600)
         samples.noteActivity(at: later, queue(1))
-        #expect(samples.rates(at: later + .seconds(2), queue(101)).published == 50)
+        #expect(samples.rates(at: later + .seconds(2), queue(101)).of(\.published) == 50)
     }
 }

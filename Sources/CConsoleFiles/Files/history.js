@@ -65,7 +65,7 @@ export function charts(source, plans, about = {}) {
     const query = [...new Set(plans.map(plan => plan.samples))]
       .map(name => `${name}_age=${range.age + range.step}&${name}_incr=${range.step}`).join("&")
     const [subject, marks] = await Promise.all([
-      find(`${source}?${query}`),
+      find(`${source}?${query}&recorded_samples=true`),
       // Charts are of use without them.
       get("warren/marks?" + new URLSearchParams({ age: `${range.age}`, ...about })).catch(() => []),
     ])

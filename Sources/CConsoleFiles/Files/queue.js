@@ -75,7 +75,8 @@ const rules = queue => facts(
   ["Policy", policyLink(queue.vhost, queue.policy) ?? "none"],
   ["Operator policy", policyLink(queue.vhost, queue.operator_policy, "operator.")],
   ["Effective policy", settings(queue.effective_policy_definition)], ["Arguments", settings(queue.arguments) ?? "none"],
-  ["Delivery limit", queue.delivery_limit ?? (queue.leader ? "none" : "not known")],
+  ["Delivery limit", typeof queue.delivery_limit === "number" ? queue.delivery_limit
+    : queue.leader ? "none" : "not known"],
   ["Lasts", queue.exclusive ? "as long as its connection" : queue.auto_delete && "until its last consumer leaves"])
 
 /** @param {string} own @param {() => void} onMove */

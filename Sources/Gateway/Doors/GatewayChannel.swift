@@ -91,7 +91,9 @@ package final class GatewayChannel {
         // The client was working on these.
         settleHeld(.giveBack(.failed))
         hasEnded = true
+        let traffic = traffic
         broker.statistics.endedTraffic += traffic
+        broker.noteEnded(in: access.vhost) { $0.messages += traffic }
         door = nil
         replyName = nil
         publisher.end()

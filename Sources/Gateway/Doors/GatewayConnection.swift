@@ -156,6 +156,13 @@ package final class GatewayConnection {
     /// The client is gone: closes, and lets go of the door. Idempotent.
     package func disconnected() {
         close()
+        if door != nil {
+            let last = snapshot
+            broker.noteEnded(in: vhost) { traffic in
+                traffic.receivedBytes += last.receivedBytes
+                traffic.sentBytes += last.sentBytes
+            }
+        }
         door = nil
         broker.forget(self)
     }

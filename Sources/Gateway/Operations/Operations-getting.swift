@@ -46,7 +46,7 @@ extension Operations {
         }
         withQueue(name, .read, answer) { record, ifGone throws(Refusal) in
             guard let channel else { throw .invalid("messages are taken on a channel") }
-            guard channel.connection.isOperators || record.hasClassicRules || !broker.isOrdered(record) else {
+            guard channel.connection.isOperators || record.declaredType != .quorum || !broker.isOrdered(record) else {
                 throw .locked(
                     "cannot obtain access to locked \(TopologyResource.queue(record.name, vhost: vhost)). basic.get "
                         + "operations are not supported by quorum queues with single active consumer")

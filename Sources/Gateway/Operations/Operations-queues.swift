@@ -45,6 +45,11 @@ extension Operations {
 
     private func deleteSealed(_ record: QueueRecord, _ conditions: SealConditions, _ answer: @escaping Answer<UInt64?>)
     {
+        var conditions = conditions
+        // In RabbitMQ only ready messages keep a classic queue, and clients delete queues that they have not drained.
+        if conditions.contains(.ifEmpty), record.declaredType != .quorum, topology.isEnabled(.queueRules5) {
+            conditions.insert(.ignoringHeld)
+        }
         broker.seal(record, conditions, while: isAwaited) { outcome in
             guard isAwaited() else { return }
             switch outcome {

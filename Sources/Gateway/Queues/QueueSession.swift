@@ -121,6 +121,9 @@ package final class QueueSession: QueueUser {
         wait(for: handle.client.setPrefetch(id, consumer: consumer, prefetch)) { _ in heard() }
     }
 
+    /// How the queue knows a consumer of this session.
+    package func name(of consumer: UInt32) -> ConsumerID { ConsumerID(session: id, number: consumer) }
+
     /// Whether every node understands `setPaused`.
     package var canPause: Bool { channel.access.topology.isEnabled(.pausedDeliveries) }
 

@@ -69,7 +69,7 @@ struct Definitions {
             throw HTTPError(.badRequest, message: "\(refused)\(advice)")
         }
         // RabbitMQ's tools expect no content; who names the parameter knows this API.
-        guard skips != nil else { return .changed(isNew: false) }
+        guard skips != nil else { return .changed(isNew: false, warnings: report.kept, context) }
         return try context.responseEncoder.encode(report, from: request, context: context)
     }
 }

@@ -43,7 +43,7 @@ extension DefinitionsReader {
         }
         let effective = record.definition.fields.map { ($0.name, $0.value) }
         record.definition = TopologyArguments(effective + settings.filter { strange.contains($0.name) })
-        for name in strange where !DefinitionsReader.mirroring.contains(name) { note(name) }
+        for warning in record.warnings { warn(warning) }
         return [.put(.putPolicy(record))]
     }
 
@@ -133,13 +133,9 @@ extension DefinitionsReader {
     }
 
     private func arguments(_ item: JSON) throws -> FieldTable {
-        switch item["arguments"] {
-        case nil, .null?, []?: return FieldTable()
-        case let value?:
-            guard let table = value.fieldTable else {
-                throw HTTPError(.badRequest, message: "'arguments' has to be an object")
-            }
-            return table
+        guard let table = (item["arguments"] ?? .null).fieldTable else {
+            throw HTTPError(.badRequest, message: "'arguments' has to be an object")
         }
+        return table
     }
 }

@@ -93,7 +93,9 @@ struct DefinitionsReader {
     mutating func refuse(_ error: any Error) { refusals.append(DefinitionsRefusal(title, error)) }
 
     /// Notes that something of the item that is being read has no effect.
-    mutating func note(_ what: String) { kept.append("\(title): \(what) has no effect here") }
+    mutating func note(_ what: String) { warn("\(what) has no effect here") }
+
+    mutating func warn(_ sentence: String) { kept.append("\(title): \(sentence)") }
 
     /// The virtual host that an item belongs to.
     func host(_ item: JSON) throws -> String {

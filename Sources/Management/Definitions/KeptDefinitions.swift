@@ -5,7 +5,7 @@ package import Topology
 
 /// What came with definitions and has no effect here, such as shovels and federation upstreams: it is kept for the next
 /// export. The metadata have it as global parameters that nobody else sees.
-package struct KeptDefinitions {
+package struct KeptDefinitions: Sendable {
     private enum Kind: String {
         /// A parameter of a component that is not there.
         case parameter

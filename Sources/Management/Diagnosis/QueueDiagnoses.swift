@@ -111,7 +111,8 @@ extension QueueFacts {
         rates = Rates(
             published: statistics["publish_details"]?.rate ?? 0,
             delivered: statistics["deliver_get_details"]?.rate ?? 0,
-            redelivered: statistics["redeliver_details"]?.rate ?? 0, acknowledged: statistics["ack_details"]?.rate ?? 0,
+            redelivered: statistics["redeliver_details"]?.rate ?? 0,
+            acknowledged: (statistics["settle_details"] ?? statistics["ack_details"])?.rate ?? 0,
             ready: queue.messages_ready_details.rate)
         for figure in SampledFigure.Owner.queue.figures where figure.group == "messages_ended" {
             endings[figure.measures[0]] = UInt64(clamping: queue.messages_ended?[figure.name]?.integer ?? 0)

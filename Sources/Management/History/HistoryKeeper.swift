@@ -68,6 +68,8 @@ actor HistoryKeeper {
             case .queue(let group): topology.isDeleted(group)
             case .connection(let name): connections[name] == nil
             case .node(let node): reading.isMetadataCurrent && topology.node(node) == nil
+            case .virtualHost(let name):
+                reading.isMetadataCurrent && topology.virtualHost(String(decoding: name)) == nil
             case .exchange(let vhost, let name):
                 reading.isMetadataCurrent
                     && topology.exchange(String(decoding: name), vhost: String(decoding: vhost)) == nil

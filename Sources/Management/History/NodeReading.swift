@@ -10,6 +10,7 @@ struct NodeReading: Sendable {
     /// What one event loop has.
     struct Clients: Sendable {
         var traffic: MessageTraffic
+        var virtualHosts: [Bytes: VirtualHostTraffic]
         var exchanges: [ExchangeTally]
         var connections: [ConnectionBytes]
     }
@@ -40,7 +41,8 @@ extension NodeView {
         var (reading, groups) = try await look(at: { loop in
             [
                 NodeReading.Clients(
-                    traffic: loop.traffic, exchanges: loop.takeExchangeTallies(), connections: loop.connectionBytes())
+                    traffic: loop.traffic, virtualHosts: loop.trafficByVirtualHost,
+                    exchanges: loop.takeExchangeTallies(), connections: loop.connectionBytes())
             ]
         }) { broker, loops in
             let shard = broker.replication.shard

@@ -11,6 +11,7 @@ struct Reporter: Sendable {
     private(set) var lastReading = Instant.zero
     private(set) var lastEvent: UInt64 = 0
     private var traffic = MessageTraffic()
+    private var virtualHosts: [Bytes: VirtualHostTraffic] = [:]
     private var bytesWritten: UInt64 = 0
     /// Also of queues that others lead: whoever leads one next goes on where they have ended.
     private var queues: [GroupID: QueueTraffic] = [:]
@@ -36,6 +37,7 @@ struct Reporter: Sendable {
             if let mark = Mark(record.event, of: reading.node, at: seconds(record.at)) { shared.marks.append(mark) }
         }
         shared.entries = [clusterEntry(reading, elections: elections.values.reduce(0, +)), nodeEntry(reading)]
+        shared.entries += virtualHostEntries(reading)
         for activity in reading.queues {
             if let entry = entry(activity, elections: elections[activity.group] ?? 0) { shared.entries.append(entry) }
         }
@@ -58,15 +60,24 @@ struct Reporter: Sendable {
     private mutating func clusterEntry(_ reading: NodeReading, elections: UInt64) -> Report.Entry {
         let (before, now) = (traffic, reading.loops.reduce(into: MessageTraffic()) { $0 += $1.traffic })
         traffic = now
-        func more(_ count: (MessageTraffic) -> UInt64) -> UInt64 { count(now).beyond(count(before)) }
-        return Report.Entry(
-            .cluster,
-            Readings([
-                .published: more(\.received), .confirmed: more(\.confirmed), .returned: more(\.returned),
-                .dropped: more(\.dropped), .delivered: more { $0.quorum.delivered + $0.classic.delivered },
-                .acknowledged: more { $0.quorum.acknowledged + $0.classic.acknowledged },
-                .redelivered: more { $0.quorum.redelivered + $0.classic.redelivered }, .elections: elections,
-            ]))
+        var readings = Readings(now, since: before)
+        readings[.elections] = elections
+        return Report.Entry(.cluster, readings)
+    }
+
+    private mutating func virtualHostEntries(_ reading: NodeReading) -> [Report.Entry] {
+        let before = virtualHosts
+        virtualHosts = [:]
+        for (name, traffic) in reading.loops.flatMap(\.virtualHosts) { virtualHosts[name, default: .init()] += traffic }
+        guard reading.topology.isEnabled(.virtualHostHistory) else { return [] }
+        return virtualHosts.compactMap { name, now in
+            let earlier = before[name] ?? VirtualHostTraffic()
+            guard now != earlier else { return nil }
+            var readings = Readings(now.messages, since: earlier.messages)
+            readings[.bytesReceived] = now.receivedBytes.beyond(earlier.receivedBytes)
+            readings[.bytesSent] = now.sentBytes.beyond(earlier.sentBytes)
+            return Report.Entry(.virtualHost(name), readings)
+        }
     }
 
     private mutating func nodeEntry(_ reading: NodeReading) -> Report.Entry {
@@ -88,15 +99,14 @@ struct Reporter: Sendable {
         guard queue.role != .follower else { return nil }
         func more(_ count: (QueueTraffic) -> UInt64) -> UInt64 { count(queue.traffic).beyond(count(before)) }
         func ended(_ reason: DeathReason) -> UInt64 { more { $0.endings.dropped[reason] + $0.endings.buried[reason] } }
-        return Report.Entry(
-            .queue(queue.group),
-            Readings([
-                .ready: UInt64(clamping: queue.ready), .unacknowledged: UInt64(clamping: queue.unacknowledged),
-                .consumers: UInt64(clamping: queue.consumers), .published: more(\.published),
-                .delivered: more(\.delivered), .acknowledged: more(\.acknowledged), .redelivered: more(\.redelivered),
-                .expired: ended(.expired), .rejected: ended(.rejected), .beyondLimit: ended(.maxlen),
-                .failedTooOften: ended(.deliveryLimit), .purged: more(\.endings.purged), .elections: elections,
-            ]))
+        var readings = Readings([
+            .ready: UInt64(clamping: queue.ready), .unacknowledged: UInt64(clamping: queue.unacknowledged),
+            .consumers: UInt64(clamping: queue.consumers), .acknowledged: more(\.acknowledged),
+            .expired: ended(.expired), .rejected: ended(.rejected), .beyondLimit: ended(.maxlen),
+            .failedTooOften: ended(.deliveryLimit), .purged: more(\.endings.purged), .elections: elections,
+        ])
+        for statistic in MessageStatistic.ofQueues { readings[statistic.measure] = more(statistic.count) }
+        return Report.Entry(.queue(queue.group), readings)
     }
 
     private mutating func connectionEntries(_ reading: NodeReading) -> [Report.Entry] {
@@ -125,6 +135,15 @@ struct Reporter: Sendable {
         let cleared = before.filter { topology.policy($0.kind, $0.name, vhost: $0.vhost) == nil }
         return now.subtracting(before).map { Mark(.policySet, at: time, vhost: $0.vhost, name: $0.name) }
             + cleared.map { Mark(.policyCleared, at: time, vhost: $0.vhost, name: $0.name) }
+    }
+}
+
+extension Readings {
+    fileprivate init(_ now: MessageTraffic, since before: MessageTraffic) {
+        self.init()
+        for statistic in MessageStatistic.ofClients {
+            self[statistic.measure] = statistic.count(now).beyond(statistic.count(before))
+        }
     }
 }
 

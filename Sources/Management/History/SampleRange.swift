@@ -21,10 +21,19 @@ package struct SampleRange: Hashable, Sendable {
     /// Multiples of the increment within `known`, ascending, up to the last one there; every second or third of them,
     /// and so on, where there would be more than `limit` behind the first.
     package func times(within known: ClosedRange<Int>, limit: Int = mostSamples) -> [Int] {
-        let step = step * max(1, (age / step + limit - 1) / limit)
+        let step = step(limit: limit)
         let last = known.upperBound / step * step
         return stride(from: last, through: max(last - age, known.lowerBound), by: -step).reversed()
     }
+
+    /// The times of the whole range as RabbitMQ has them, whether or not anything is known of them.
+    ///
+    /// - Parameter roundsUp: the last one is the next multiple of the increment, not the one that has passed.
+    package func times(endingAt now: Int, roundsUp: Bool, limit: Int = mostSamples) -> [Int] {
+        times(within: 0...now + (roundsUp ? step(limit: limit) - 1 : 0), limit: limit)
+    }
+
+    private func step(limit: Int) -> Int { step * max(1, (age / step + limit - 1) / limit) }
 }
 
 extension JSON {

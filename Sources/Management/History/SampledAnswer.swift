@@ -3,6 +3,7 @@ import History
 import Hummingbird
 import ManagementFormat
 import Primitives
+import Replication
 import Topology
 
 /// An object or a list of them, with the samples that its request asks for, if any.
@@ -27,9 +28,12 @@ extension NodeView {
     /// Of one answer; a long list gets fewer for each figure.
     private static let mostSamples = 100_000
 
-    /// - Parameter make: gets what the request wants of a list, and may apply it; see `QueriedAnswer`.
+    /// - Parameters:
+    ///   - vhosts: the part of the cluster that the answer is about; nil for all of it.
+    ///   - make: gets what the request wants of a list, and may apply it; see `QueriedAnswer`.
     func sampled<Value: Encodable & Sendable>(
-        _ owner: SampledFigure.Owner, for request: Request, _ make: (ListQuery) async throws -> Value
+        _ owner: SampledFigure.Owner, for request: Request, vhosts: [String]? = nil,
+        _ make: (ListQuery) async throws -> Value
     ) async throws -> SampledAnswer<Value> {
         var query = try ListQuery(request)
         let (parameters, columns) = (request.query, query.columns)
@@ -47,34 +51,56 @@ extension NodeView {
         var answer = try JSON(of: value)
         if (value as? any QueriedAnswer)?.isFinal != true, let all = answer.array { answer = try query.apply(all) }
         let page = query.page == nil ? nil : answer["items"]?.array
-        let items = try await add(wanted, to: page ?? answer.array ?? [answer], of: owner)
+        let plain = page ?? answer.array ?? [answer]
+        let isPadded = owner != .node && parameters[Queries.recordedSamples[...]] != "true"
+        let items = try await add(wanted, to: plain, of: owner, vhosts: vhosts, isPadded: isPadded)
             .map { $0.narrowed(to: columns) }
         if page != nil { return .sampled(answer.setting("items", to: .array(items))) }
         return .sampled(answer.array == nil ? items[0] : .array(items))
     }
 
+    /// - Parameter isPadded: all times of the range get a sample, with 0 where nothing is known, as in RabbitMQ.
     private func add(
-        _ wanted: [(SampledFigure, SampleRange)], to items: [JSON], of owner: SampledFigure.Owner
+        _ wanted: [(SampledFigure, SampleRange)], to items: [JSON], of owner: SampledFigure.Owner, vhosts: [String]?,
+        isPadded: Bool
     ) async throws -> [JSON] {
         let history = await keeper.history
-        guard let known = history.times, !items.isEmpty else { return items }
+        guard isPadded || history.times != nil, !items.isEmpty else { return items }
+        let now = try await look { Int(clamping: $0.commonMilliseconds(at: .now, WallClock()) / 1_000) }
+        let known = history.times ?? now...now
         let limit = min(max(NodeView.mostSamples / (items.count * wanted.count), 1), SampleRange.mostSamples)
-        return zip(items, try await series(of: items, owner, in: history)).map { item, found in
-            guard let found else { return item }
-            let points = found.series.points
-            let first = min(max(known.lowerBound, found.began - ClusterHistory.interval), known.upperBound)
+        return zip(items, try await sources(of: items, owner, vhosts: vhosts, in: history)).map { item, source in
+            guard let source else { return item }
+            let first = min(max(known.lowerBound, source.began - ClusterHistory.interval), known.upperBound)
+            let own = source.series.map(\.points)
+            let queues = wanted.contains { $0.0.family == .lengths } ? source.queues?.map(\.points) : nil
             return wanted.reduce(item) { item, wish in
-                var times = wish.1.times(within: first...known.upperBound, limit: limit)
-                if owner == .node { times = points.covered(times, slack: ClusterHistory.interval) }
-                return wish.0.add(to: item, points, at: times)
+                let (figure, range) = wish
+                let isLength = figure.family == .lengths
+                var times =
+                    isPadded
+                    ? range.times(endingAt: isLength ? now : known.upperBound, roundsUp: isLength, limit: limit)
+                    : range.times(within: first...known.upperBound, limit: limit)
+                if owner == .node { times = own[0].covered(times, slack: ClusterHistory.interval) }
+                return figure.add(
+                    to: item, isLength ? queues ?? own : own, at: times, endsWithPresent: isPadded && isLength)
             }
         }
     }
 
-    /// For each item its series and when it came into being, in seconds since 1970; nil for one that is gone.
-    private func series(
-        of items: [JSON], _ owner: SampledFigure.Owner, in history: ClusterHistory
-    ) async throws -> [(series: Series, began: Int)?] {
+    /// The series whose sums are the samples of one item.
+    private struct Source {
+        var series: [Series]
+        /// Where the lengths come from instead, for virtual hosts.
+        var queues: [Series]?
+        /// When the item came into being, in seconds since 1970.
+        var began = 0
+    }
+
+    /// Nil for an item that is gone.
+    private func sources(
+        of items: [JSON], _ owner: SampledFigure.Owner, vhosts: [String]?, in history: ClusterHistory
+    ) async throws -> [Source?] {
         let topology = try await look { $0.topology }
         var connections: [String: Extract] = [:]
         if owner == .connection {
@@ -82,19 +108,28 @@ extension NodeView {
                 connections[answer.node] = try? Extract(decoding: Bytes([UInt8](answer.extract)))
             }
         }
+        func source(of vhosts: [String]) -> Source {
+            Source(
+                series: vhosts.map { history[.virtualHost(Bytes($0))] },
+                queues: vhosts.flatMap { topology.queues(vhost: $0) }.map { history[.queue($0.group)] })
+        }
         return items.map { item in
             let (name, vhost) = (item["name"]?.string ?? "", item["vhost"]?.string ?? "")
             switch owner {
-            case .cluster: return (history[.cluster], 0)
-            case .exchange: return (history[.exchange(vhost: Bytes(vhost), name: Bytes(name))], 0)
-            case .node: return item["id"]?.integer.map { (history[.node(NodeID(rawValue: UInt16(clamping: $0)))], 0) }
+            case .cluster: return vhosts.map(source) ?? Source(series: [history[.cluster]])
+            case .virtualHost: return source(of: [name])
+            case .exchange: return Source(series: [history[.exchange(vhost: Bytes(vhost), name: Bytes(name))]])
+            case .node:
+                return item["id"]?.integer.map { Source(series: [history[.node(NodeID(UInt16(clamping: $0)))]]) }
             case .queue:
                 return topology.queue(name, vhost: vhost).map {
-                    (history[.queue($0.group)], Int(clamping: $0.createdAt.milliseconds / 1_000))
+                    Source(series: [history[.queue($0.group)]], began: Int(clamping: $0.createdAt.milliseconds / 1_000))
                 }
             case .connection:
                 return connections[item["node"]?.string ?? ""].map {
-                    ($0.series[.connection(name)] ?? Series(), Int(item["connected_at"]?.integer ?? 0) / 1_000)
+                    Source(
+                        series: [$0.series[.connection(name)] ?? Series()],
+                        began: Int(item["connected_at"]?.integer ?? 0) / 1_000)
                 }
             }
         }
@@ -108,10 +143,15 @@ extension SampledFigure {
         return columns.isEmpty || columns.contains { path.starts(with: $0) || $0.starts(with: path) }
     }
 
-    fileprivate func add(to item: JSON, _ points: [Point], at times: [Int]) -> JSON {
+    fileprivate func add(to item: JSON, _ series: [[Point]], at times: [Int], endsWithPresent: Bool) -> JSON {
         var values = [UInt64](repeating: 0, count: times.count)
-        for measure in measures { values = zip(values, points.values(of: measure, at: times)).map(+) }
+        for points in series where !points.isEmpty {
+            for measure in measures { values = zip(values, points.values(of: measure, at: times)).map(&+) }
+        }
         var members = group.map { item[$0] ?? [:] } ?? item
+        if endsWithPresent, let present = members[name]?.integer, let last = values.indices.last {
+            values[last] = UInt64(clamping: present)
+        }
         let details = JSON(samples: zip(times, values).map { ($0, $1) }, rate: members[name + "_details"]?["rate"])
         members = members.setting(name + "_details", to: details)
         // A level that is missing is that of a node that is down.

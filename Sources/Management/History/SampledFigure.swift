@@ -12,7 +12,7 @@ struct SampledFigure: Sendable {
 
     /// What an answer is about.
     enum Owner: Sendable {
-        case cluster, queue, exchange, node, connection
+        case cluster, virtualHost, queue, exchange, node, connection
     }
 
     var family: Family
@@ -34,17 +34,18 @@ extension SampledFigure.Owner {
             "messages": [.ready, .unacknowledged], "messages_ready": [.ready],
             "messages_unacknowledged": [.unacknowledged],
         ]
-        let traffic = some(
-            .messageRates, in: "message_stats",
-            ["publish": [.published], "deliver_get": [.delivered], "ack": [.acknowledged], "redeliver": [.redelivered]])
+        func traffic<Traffic>(_ statistics: [MessageStatistic<Traffic>]) -> [SampledFigure] {
+            statistics.map {
+                SampledFigure(family: .messageRates, group: "message_stats", name: $0.name, measures: [$0.measure])
+            }
+        }
+        let bytes = some(.dataRates, ["recv_oct": [.bytesReceived], "send_oct": [.bytesSent]])
         switch self {
-        case .cluster:
-            return some(.lengths, in: "queue_totals", lengths) + traffic
-                + some(
-                    .messageRates, in: "message_stats",
-                    ["confirm": [.confirmed], "drop_unroutable": [.dropped], "return_unroutable": [.returned]])
+        case .cluster: return some(.lengths, in: "queue_totals", lengths) + traffic(MessageStatistic.ofClients)
+        case .virtualHost: return some(.lengths, lengths) + traffic(MessageStatistic.ofClients) + bytes
         case .queue:
-            return some(.lengths, lengths) + some(.lengths, ["consumers": [.consumers]]) + traffic
+            return some(.lengths, lengths) + some(.lengths, ["consumers": [.consumers]])
+                + traffic(MessageStatistic.ofQueues)
                 + some(
                     .messageRates, in: "messages_ended",
                     [
@@ -62,7 +63,7 @@ extension SampledFigure.Owner {
                     "mem_used": [.memoryUsed], "disk_free": [.diskFree], "fd_used": [.descriptors],
                     "sockets_used": [.sockets], "io_write_bytes": [.bytesWritten],
                 ])
-        case .connection: return some(.dataRates, ["recv_oct": [.bytesReceived], "send_oct": [.bytesSent]])
+        case .connection: return bytes
         }
     }
 }

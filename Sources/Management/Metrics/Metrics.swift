@@ -39,6 +39,10 @@ struct Metrics {
         metrics.family(.gauge, "rabbitmq_channels", "Channels currently open", Double(node.clients.channels))
         metrics.family(.gauge, "rabbitmq_consumers", "Consumers currently connected", Double(node.clients.consumers))
         metrics.family(.gauge, "rabbitmq_queues", "Queues available", Double(queues.filter(\.isLeader).count))
+        metrics.family(
+            .gauge, "warren_queues_without_fault_tolerance",
+            "Replicated queues led here that would lose their majority if one more member failed",
+            Double(queues.count { $0.isLeader && $0.isCritical }))
         metrics.traffic(node)
         metrics.endings(node)
         metrics.times(node)
@@ -55,6 +59,7 @@ struct Metrics {
         metrics.family(
             .gauge, "rabbitmq_raft_max_commit_latency_seconds", "Longest time taken for a log entry to be committed",
             slowest)
+        metrics.family(.gauge, "rabbitmq_" + QueueMetric.commitLatency.name, QueueMetric.commitLatency.help, slowest)
         return Metrics.answer(metrics)
     }
 

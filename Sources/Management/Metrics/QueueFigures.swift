@@ -1,4 +1,5 @@
 import Gateway
+import Primitives
 import Replication
 import Topology
 
@@ -10,10 +11,12 @@ struct QueueFigures: Sendable {
     /// Only the leader exports what all replicas have: sums over the nodes would count it three times.
     let isLeader: Bool
     let status: GroupStatus
-    /// Of the log entries that hold messages which the queue still has; only the leader looks, and only if asked.
-    let messageBytes: Int
+    /// Only the leader looks, and only if asked.
+    let details: QueueDetails?
+    /// It has several members, and would lose its majority if one more failed.
+    let isCritical: Bool
 
-    /// Whether the bytes of messages are summed up, which takes a look at each entry of the log.
+    /// Whether the bytes of messages are summed up, which takes a look at what each consumer holds.
     enum MessageSizes { case summed, leftOut }
 }
 
@@ -27,7 +30,9 @@ extension NodeView {
             return QueueFigures(
                 name: queue.name, vhost: queue.vhost, isTransient: queue.isTransient,
                 isLeader: isLeader, status: status,
-                messageBytes: isLeader && sizes == .summed ? shard.neededBytes(of: queue.group) : 0)
+                details: isLeader && sizes == .summed ? shard.details(of: queue.group, readsHead: false) : nil,
+                isCritical: status.members.count > 1
+                    && status.members.count(where: broker.isUp) <= status.members.count / 2 + 1)
         }
     }
 }

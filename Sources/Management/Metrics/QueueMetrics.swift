@@ -40,7 +40,15 @@ struct QueueMetric {
 
     /// RabbitMQ's families `queue_metrics` and `queue_delivery_metrics`, as far as there is such a thing here.
     static let details = [
-        leaders(.gauge, "queue_messages_bytes", "Size in bytes of the messages of a queue", \.messageBytes),
+        leaders(.gauge, "queue_messages_bytes", "Size in bytes of the messages of a queue") {
+            $0.details?.messageBytes ?? 0
+        },
+        leaders(.gauge, "queue_messages_ready_bytes", "Size in bytes of ready messages") {
+            $0.details?.contents.readyBytes ?? 0
+        },
+        leaders(.gauge, "queue_messages_unacked_bytes", "Size in bytes of unacknowledged messages") {
+            $0.details?.contents.unacknowledgedBytes ?? 0
+        },
         leaders(.gauge, "queue_messages_delayed", "Messages that wait for their time", \.status.messagesDelayed),
         leaders(
             .gauge, "queue_messages_dlx", "Messages that wait to be dead-lettered, or are parked", \.status.messagesDead
@@ -55,7 +63,7 @@ struct QueueMetric {
             Int(clamping: $0.status.traffic.redelivered)
         },
         leaders(.counter, "queue_messages_acked_total", "Messages acknowledged by consumers") {
-            Int(clamping: $0.status.traffic.acknowledged)
+            Int(clamping: $0.status.traffic.manuallyAcknowledged)
         },
     ]
 

@@ -123,6 +123,10 @@ found["features"] = {flag["name"]: flag["state"] for flag in call("GET", "featur
 kept = [
     "type", "durable", "auto_delete", "exclusive", "arguments", "policy", "operator_policy",
     "effective_policy_definition", "delivery_limit", "messages", "messages_ready", "messages_delayed", "messages_dlx"]
+for queue in queues:
+    # Earlier releases wrote null for it.
+    if queue["delivery_limit"] == "unlimited":
+        queue["delivery_limit"] = None
 found["queues"] = {
     f"{queue['vhost']} {queue['name']}":
         {**{key: queue[key] for key in kept}, "members": sorted(queue["members"])} for queue in queues}

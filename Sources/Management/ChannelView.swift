@@ -1,0 +1,57 @@
+package import Gateway
+import Hummingbird
+
+/// A channel in RabbitMQ's JSON.
+package struct ChannelView: ResponseCodable, Sendable {
+    package struct Connection: Codable, Hashable, Sendable {
+        package var name: String
+        /// The client's address; nil from an older release.
+        package var peer_host: String?
+        package var peer_port: Int?
+    }
+
+    package var name: String
+    package var number: Int
+    package var node: String
+    package var user: String
+    package var vhost: String
+    package var state: String
+    package var confirm: Bool
+    package var transactional: Bool
+    /// What its transaction holds back; nil from an older release.
+    package var messages_uncommitted: Int?
+    package var acks_uncommitted: Int?
+    /// The user once more; nil from an older release.
+    package var user_who_performed_action: String?
+    /// Where one channel is asked for.
+    package var consumer_details: [ConsumerView]?
+    package var prefetch_count: Int
+    package var consumer_count: Int
+    package var messages_unacknowledged: Int
+    package var messages_unconfirmed: Int
+    /// Messages since the channel was opened.
+    package var message_stats: [String: UInt64]
+    package var connection_details: Connection
+
+    package init(_ snapshot: ChannelSnapshot, node: String) {
+        name = "\(snapshot.connectionName) (\(snapshot.number))"
+        number = Int(snapshot.number)
+        self.node = node
+        user = snapshot.user
+        vhost = snapshot.vhost
+        confirm = snapshot.isConfirming
+        prefetch_count = Int(snapshot.prefetch)
+        consumer_count = snapshot.consumers
+        messages_unacknowledged = snapshot.unacknowledged
+        messages_unconfirmed = snapshot.unconfirmed
+        state = snapshot.state
+        transactional = snapshot.uncommitted != nil
+        messages_uncommitted = snapshot.uncommitted?.messages ?? 0
+        acks_uncommitted = snapshot.uncommitted?.acknowledgements ?? 0
+        user_who_performed_action = snapshot.user
+        message_stats = Dictionary(
+            uniqueKeysWithValues: MessageStatistic.ofClients.map { ($0.name, $0.count(snapshot.traffic)) })
+        connection_details = Connection(
+            name: snapshot.connectionName, peer_host: snapshot.peerHost, peer_port: snapshot.peerPort)
+    }
+}

@@ -1,0 +1,107 @@
+package import NIOCore
+package import NIOHTTP1
+import Primitives
+
+/// The rules of HTTP/1 for a connection that the framework leaves out: when it ends (RFC 9112, section 9),
+/// `Expect: 100-continue` (RFC 9110, section 10.1.1), and an idle timeout that spares a slow download.
+package final class HTTPConnectionRules: ChannelDuplexHandler {
+    package typealias InboundIn = HTTPServerRequestPart
+    package typealias InboundOut = HTTPServerRequestPart
+    package typealias OutboundIn = HTTPServerResponsePart
+    package typealias OutboundOut = HTTPServerResponsePart
+
+    /// A response is written in pieces of this size, and each piece that the socket takes counts as activity.
+    private static let pieceSize = 64 << 10
+
+    private struct Exchange {
+        var isLast: Bool
+        var awaitsContinue: Bool
+    }
+
+    private let idleLimit: TimeAmount
+    /// Requests whose responses are not complete, oldest first.
+    private var exchanges = Ring<Exchange>()
+    private var isReadingRequest = false
+    /// Pieces that the socket has not taken.
+    private var unwritten = 0
+    private var lastActivity = NIODeadline.distantPast
+    private var timer: Scheduled<Void>?
+
+    package init(idleLimit: TimeAmount) { self.idleLimit = idleLimit }
+
+    package func handlerAdded(context: ChannelHandlerContext) {
+        lastActivity = context.eventLoop.now
+        watch(context)
+    }
+
+    package func handlerRemoved(context: ChannelHandlerContext) { timer.take()?.cancel() }
+
+    private func watch(_ context: ChannelHandlerContext) {
+        timer = context.eventLoop.assumeIsolated().scheduleTask(deadline: lastActivity + idleLimit) {
+            // While a response is being worked out, it is not the client that is idle.
+            if !self.exchanges.isEmpty && !self.isReadingRequest && self.unwritten == 0 {
+                self.lastActivity = context.eventLoop.now
+            }
+            guard context.eventLoop.now >= self.lastActivity + self.idleLimit else { return self.watch(context) }
+            context.close(promise: nil)
+        }
+    }
+
+    package func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        lastActivity = context.eventLoop.now
+        switch Self.unwrapInboundIn(data) {
+        case .head(var head):
+            // The parser stops behind a request that offers an upgrade, even if the offer is ignored.
+            let offersUpgrade = head.headers.contains(name: "upgrade") || head.method == .CONNECT
+            let isLast = offersUpgrade || head.version == .http1_0 || !head.isKeepAlive
+            // The framework knows only this spelling.
+            if isLast { head.headers.replaceOrAdd(name: "connection", value: "close") }
+            let expects = head.headers[canonicalForm: "expect"].contains { $0.lowercased() == "100-continue" }
+            exchanges.append(Exchange(isLast: isLast, awaitsContinue: expects && head.version != .http1_0))
+            isReadingRequest = true
+            sendContinueIfDue(context)
+            context.fireChannelRead(Self.wrapInboundOut(.head(head)))
+        case .body: context.fireChannelRead(data)
+        case .end:
+            isReadingRequest = false
+            context.fireChannelRead(data)
+        }
+    }
+
+    private func sendContinueIfDue(_ context: ChannelHandlerContext) {
+        guard exchanges.first?.awaitsContinue == true else { return }
+        exchanges[0].awaitsContinue = false
+        let head = HTTPResponseHead(version: .http1_1, status: .continue)
+        context.writeAndFlush(Self.wrapOutboundOut(.head(head)), promise: nil)
+    }
+
+    package func write(context: ChannelHandlerContext, data: NIOAny, promise: EventLoopPromise<Void>?) {
+        lastActivity = context.eventLoop.now
+        switch Self.unwrapOutboundIn(data) {
+        case .head(var head):
+            if exchanges.first?.isLast == true { head.headers.replaceOrAdd(name: "Connection", value: "close") }
+            context.write(Self.wrapOutboundOut(.head(head)), promise: promise)
+        case .body(.byteBuffer(var rest)):
+            while rest.readableBytes > Self.pieceSize, let piece = rest.readSlice(length: Self.pieceSize) {
+                write(piece, context)
+            }
+            write(rest, context).cascade(to: promise)
+        case .body: context.write(data, promise: promise)
+        case .end:
+            exchanges.popFirst()
+            context.write(data, promise: promise)
+            sendContinueIfDue(context)
+        }
+    }
+
+    @discardableResult
+    private func write(_ piece: ByteBuffer, _ context: ChannelHandlerContext) -> EventLoopFuture<Void> {
+        unwritten += 1
+        let (written, loop) = (context.write(Self.wrapOutboundOut(.body(.byteBuffer(piece)))), context.eventLoop)
+        written.assumeIsolated().whenComplete { _ in
+            self.unwritten -= 1
+            self.lastActivity = loop.now
+        }
+        return written
+    }
+}

@@ -1,0 +1,101 @@
+import Gateway
+import History
+import ManagementFormat
+import Primitives
+import QuorumQueue
+
+/// A member of `message_stats`: its name in RabbitMQ, its measure in the history, and where it is counted.
+struct MessageStatistic<Traffic>: Sendable {
+    let name: String
+    let measure: Measure
+    let count: @Sendable (Traffic) -> UInt64
+
+    fileprivate init(_ name: String, _ measure: Measure, _ count: @escaping @Sendable (Traffic) -> UInt64) {
+        (self.name, self.measure, self.count) = (name, measure, count)
+    }
+}
+
+extension MessageStatistic<QueueTraffic> {
+    static let ofQueues: [Self] = [
+        Self("publish", .published) { $0.published }, Self("deliver_get", .delivered) { $0.delivered },
+        Self("deliver", .toConsumers) { $0.toConsumers },
+        Self("deliver_no_ack", .toAutoAckConsumers) { $0.toAutoAckConsumers }, Self("get", .gets) { $0.gets },
+        Self("get_no_ack", .autoAckGets) { $0.autoAckGets }, Self("get_empty", .emptyGets) { $0.emptyGets },
+        Self("redeliver", .redelivered) { $0.redelivered },
+        Self("ack", .manuallyAcknowledged) { $0.manuallyAcknowledged },
+    ]
+}
+
+extension MessageStatistic<MessageTraffic> {
+    /// Of a channel, a virtual host or the cluster.
+    static let ofClients: [Self] = [
+        Self("publish", .published) { $0.received }, Self("confirm", .confirmed) { $0.confirmed },
+        Self("return_unroutable", .returned) { $0.returned }, Self("drop_unroutable", .dropped) { $0.dropped },
+        deliveries("deliver_get", .delivered) { $0.delivered }, deliveries("deliver", .toConsumers) { $0.toConsumers },
+        deliveries("deliver_no_ack", .toAutoAckConsumers) { $0.toAutoAckConsumers },
+        deliveries("get", .gets) { $0.gets },
+        deliveries("get_no_ack", .autoAckGets) { $0.autoAckGets }, deliveries("get_empty", .emptyGets) { $0.emptyGets },
+        deliveries("redeliver", .redelivered) { $0.redelivered }, deliveries("ack", .acknowledged) { $0.acknowledged },
+    ]
+
+    private static func deliveries(
+        _ name: String, _ measure: Measure, _ count: @escaping @Sendable (DeliveryTraffic) -> UInt64
+    ) -> Self {
+        Self(name, measure) { count($0.quorum) + count($0.classic) }
+    }
+}
+
+/// A count with what it grows by in a second.
+struct RatedCount: Codable, Sendable {
+    var name: String
+    var count: UInt64
+    var rate: Double
+}
+
+/// What an event loop has counted until now, and until a few seconds ago.
+struct TrafficInterval: Sendable {
+    var before: TrafficSample
+    var now: TrafficSample
+
+    init(_ loop: BrokerLoop) { (before, now) = (loop.earlierSample, loop.sample) }
+}
+
+extension [TrafficInterval] {
+    /// One count over all event loops.
+    func rated(_ name: String, _ value: (TrafficSample) -> UInt64) -> RatedCount {
+        reduce(into: RatedCount(name: name, count: 0, rate: 0)) { sum, part in
+            let (before, now) = (value(part.before), value(part.now))
+            let seconds = Double((part.now.at - part.before.at).nanoseconds) / 1e9
+            sum.count += now
+            sum.rate += Double(now - Swift.min(now, before)) / Swift.max(1, seconds)
+        }
+    }
+}
+
+extension JSON {
+    /// Counts with what they grow by in a second, as RabbitMQ writes them: `publish` and `publish_details`.
+    init(statistics: [(name: String, count: UInt64, rate: Double)]) {
+        var members: [String: JSON] = [:]
+        for (name, count, rate) in statistics {
+            members[name] = .integer(Int64(clamping: count))
+            members[name + "_details"] = JSON(rate: rate)
+        }
+        self = .object(members)
+    }
+
+    /// The same with the counts of equal names added up.
+    init(summing counts: some Sequence<RatedCount>) {
+        var sums: [String: (count: UInt64, rate: Double)] = [:]
+        for count in counts {
+            sums[count.name, default: (0, 0)].count += count.count
+            sums[count.name, default: (0, 0)].rate += count.rate
+        }
+        self.init(statistics: sums.map { ($0.key, $0.value.count, $0.value.rate) })
+    }
+
+    /// What something grows by in a second, as RabbitMQ writes it.
+    init(rate: Double) { self = ["rate": .number((rate * 10).rounded() / 10)] }
+
+    /// The same read again; 0 where there is none.
+    var rate: Double { self["rate"]?.double ?? 0 }
+}

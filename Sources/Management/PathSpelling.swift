@@ -1,0 +1,36 @@
+import HTTPTypes
+import Hummingbird
+
+/// Respells the paths of RabbitMQ's API that the router would misread. It drops empty segments, and it never tries
+/// `queues/:vhost` once `queues/quorum` has matched.
+struct PathSpelling: HTTPResponder {
+    let next: RouterResponder<ManagementContext>
+
+    func respond(to request: Request, context: ManagementContext) async throws -> Response {
+        var parts = request.uri.path.split(separator: "/", omittingEmptySubsequences: false)
+        guard parts.count > 3, parts[1] == "api", PathSpelling.respell(&parts[2...]) else {
+            return try await next.respond(to: request, context: context)
+        }
+        var head = request.head
+        head.path = parts.joined(separator: "/") + (request.uri.query.map { "?" + $0 } ?? "")
+        return try await next.respond(to: Request(head: head, body: request.body), context: context)
+    }
+
+    /// - Returns: whether anything has changed.
+    private static func respell(_ segments: inout ArraySlice<Substring>) -> Bool {
+        let (parts, start) = (Array(segments), segments.startIndex)
+        switch parts[0] {
+        case "exchanges" where parts.count > 3 && parts[2].isEmpty: segments[start + 2] = "amq.default"
+        case "bindings" where parts.count > 4 && parts[3].isEmpty: segments[start + 3] = "amq.default"
+        // An escaped letter keeps the name from matching the literal segment.
+        case "queues" where parts[1] == "quorum" && !isMembership(parts.filter { !$0.isEmpty }):
+            segments[start + 1] = "%71uorum"
+        default: return false
+        }
+        return true
+    }
+
+    private static func isMembership(_ parts: [Substring]) -> Bool {
+        parts.count == 6 || parts.count == 5 && ["status", "transfer"].contains(parts[4])
+    }
+}

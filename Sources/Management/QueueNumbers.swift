@@ -1,0 +1,107 @@
+import AMQP
+import Foundation
+import Gateway
+import ManagementFormat
+import Primitives
+import QuorumQueue
+import Replication
+
+/// What a queue holds and does, in RabbitMQ's JSON: what only nodes with a replica know. Optional members may be
+/// missing in the answer of an older release.
+struct QueueNumbers: Codable, Sendable {
+    var group: UInt64
+    var messages_ready: Int
+    var messages_unacknowledged: Int
+    var messages_delayed: Int
+    var messages_dlx: Int
+    var message_bytes: Int
+    var message_bytes_ready: Int?
+    var message_bytes_unacknowledged: Int?
+    var consumers: Int
+    var consumer_capacity: Double?
+    /// The tag and the id of the single active consumer.
+    var active_tag: String?
+    var active_id: String?
+    var exclusive_tag: String?
+    var delivery_limit: Int?
+    var head_message_timestamp: UInt64?
+    var idle_since: String?
+    var message_stats: JSON
+    /// Messages a second by which they grow.
+    var ready_rate: Double?
+    var unacknowledged_rate: Double?
+    /// See `JSON.init(_: QueueEndings)`.
+    var messages_ended: JSON?
+
+    /// Nil without a replica here.
+    init?(of group: GroupID, _ broker: NodeBroker) {
+        let shard = broker.replication.shard
+        guard let status = shard.status(of: group), let details = shard.details(of: group) else { return nil }
+        if details.isReading { broker.replication.setNeedsFlush() }
+        self.group = group.rawValue
+        messages_ready = status.messagesReady
+        messages_unacknowledged = status.messagesUnacknowledged
+        messages_delayed = status.messagesDelayed
+        messages_dlx = status.messagesDead
+        message_bytes = details.messageBytes
+        message_bytes_ready = details.contents.readyBytes
+        message_bytes_unacknowledged = details.contents.unacknowledgedBytes
+        consumers = status.consumers
+        consumer_capacity = (details.consumerCapacity * 1_000).rounded() / 1_000
+        active_tag = details.contents.active?.tag
+        active_id = details.contents.active?.id.text
+        exclusive_tag = details.contents.exclusiveTag
+        delivery_limit = status.deliveryLimit
+        head_message_timestamp = details.head?.withUnsafeBytes { head in
+            (try? BasicProperties(decoding: Envelope(head).properties))?.timestamp
+        }
+        idle_since = details.idleSince.map { moment in
+            let milliseconds = broker.commonMilliseconds(at: max(moment, broker.replication.startedAt), WallClock())
+            let date = Date(timeIntervalSince1970: Double(milliseconds) / 1_000)
+            return date.formatted(Date.ISO8601FormatStyle(includingFractionalSeconds: true)).dropLast() + "+00:00"
+        }
+        let (traffic, rates) = (status.traffic, status.rates)
+        ready_rate = rates.ready
+        unacknowledged_rate = rates.unacknowledged
+        messages_ended = JSON(traffic.endings)
+        message_stats = JSON(
+            statistics: MessageStatistic.ofQueues.map { ($0.name, $0.count(traffic), rates.of($0.count)) }
+                + [("settle", traffic.acknowledged, rates.of(\.acknowledged))])
+    }
+}
+
+extension ConsumerID {
+    /// The same text on all nodes.
+    var text: String { "\(session)/\(number)" }
+}
+
+extension JSON {
+    /// What left a queue other than by an acknowledgement: how many expired, were rejected, were beyond the limit or
+    /// failed too often, how many of these are gone for good as nobody takes dead letters, and how many were purged.
+    fileprivate init(_ endings: QueueEndings) {
+        func count(_ reason: DeathReason) -> JSON {
+            .integer(Int64(clamping: endings.dropped[reason] + endings.buried[reason]))
+        }
+        let dropped = DeathReason.allCases.reduce(0) { $0 + endings.dropped[$1] }
+        self = [
+            "expired": count(.expired), "rejected": count(.rejected), "maxlen": count(.maxlen),
+            "delivery_limit": count(.deliveryLimit), "dropped": .integer(Int64(clamping: dropped)),
+            "purged": .integer(Int64(clamping: endings.purged)),
+        ]
+    }
+}
+
+/// Asks a node for the queues that it leads of these.
+struct QueuesQuestion: PeerQuestion {
+    static let name = "queues"
+
+    var groups: [UInt64]
+
+    func answer(_ view: NodeView) async throws -> [QueueNumbers] {
+        try await view.inPortions(groups) { group, broker -> QueueNumbers? in
+            let shard = broker.replication.shard
+            return shard.status(of: GroupID(group))?.leader == shard.node
+                ? QueueNumbers(of: GroupID(group), broker) : nil
+        }.compactMap(\.self)
+    }
+}

@@ -1,0 +1,32 @@
+import Primitives
+
+/// What monitors want to know about a queue's messages and consumers, besides their numbers.
+public struct QueueContents: Sendable {
+    /// Bytes of the bodies of ready messages.
+    public var readyBytes: Int
+    /// Bytes of the bodies of messages that consumers hold.
+    public var unacknowledgedBytes = 0
+    /// The oldest of the messages that are next in the queue or at a consumer.
+    public var head: MessageID?
+    /// The consumer that is served, or will be with the next message, if only one is served at a time.
+    public var active: (id: ConsumerID, tag: String)?
+    /// The tag of the consumer that has exclusive use.
+    public var exclusiveTag: String?
+}
+
+extension QueueMachine {
+    /// Costs time in proportion to the consumers and the runs that they hold.
+    public var contents: QueueContents {
+        var contents = QueueContents(readyBytes: ready.bytes)
+        var heads = [ready.returned.first?.first]
+        ready.forEachLevel { heads.append($1.first) }
+        for consumer in consumers where !consumer.options.takesDeadLetters {
+            heads.append(consumer.unsettled.firstPosition)
+            consumer.unsettled.forEach { contents.unacknowledgedBytes += $0.messages.bytes }
+        }
+        contents.head = heads.compactMap(\.self).min().map { MessageID(index: $0.index, ordinal: UInt16($0.ordinal)) }
+        contents.active = nextActiveSlot.map { (consumers[$0].id, consumers[$0].options.tag) }
+        contents.exclusiveTag = exclusiveSlot.map { consumers[$0].options.tag }
+        return contents
+    }
+}

@@ -1,0 +1,67 @@
+import LogStore
+package import Primitives
+package import QuorumQueue
+
+/// What monitors are told about a queue besides its `GroupStatus`.
+package struct QueueDetails: Sendable {
+    package var contents: QueueContents
+    /// Bytes of the bodies of ready and unacknowledged messages.
+    package var messageBytes: Int
+    /// The recent share of time in which consumers could take a new message at once; 0 without consumers.
+    package var consumerCapacity: Double
+    /// When the queue was last used, if that was some seconds ago; zero if it was before this node started.
+    package var idleSince: Instant?
+    /// The oldest message without its body. While it is read from the disk, it is the former one.
+    package var head: Bytes?
+    /// The head has to be read, which begins with the next flush.
+    package var isReading: Bool
+}
+
+/// The part before the body of a queue's oldest message. It is read only when a monitor asks for it.
+struct QueueHead {
+    private(set) var bytes: Bytes?
+    fileprivate var message: MessageID?
+    /// The message that is being read from the disk.
+    fileprivate var awaited: MessageID?
+
+    fileprivate mutating func take(_ id: MessageID, from entry: Entry) {
+        message = id
+        bytes = MessageTable(entry)[Int(id.ordinal)].map { location in
+            let end = location.offset + min(location.length, Int(location.wishes.headLength))
+            return entry.bodies[location.offset..<end].withUnsafeBytes { Bytes(copying: $0) }
+        }
+    }
+
+    /// - Parameter entry: nil if the read failed.
+    mutating func finishReading(_ entry: Entry?) {
+        if let awaited, let entry, entry.index == awaited.index { take(awaited, from: entry) }
+        awaited = nil
+    }
+}
+
+extension Shard {
+    /// Nil without a replica of that queue.
+    package func details(of group: GroupID, readsHead: Bool = true) -> QueueDetails? {
+        guard let replica = replicas[group], let queue = replica.queue else { return nil }
+        let (contents, version, consumers) = inPlace(&queue.machine) { ($0.contents, $0.version, $0.consumerCount) }
+        if readsHead { updateHead(of: replica, queue, to: contents.head) }
+        // Earlier versions of the machine do not record lengths.
+        let bytes = version >= 5 ? contents.readyBytes + contents.unacknowledgedBytes : neededBytes(of: group)
+        return QueueDetails(
+            contents: contents, messageBytes: bytes,
+            consumerCapacity: consumers == 0 ? 0 : queue.samples.capacity(at: now, isBacklogged: queue.isBacklogged),
+            idleSince: queue.samples.isAtRest(at: now) ? queue.samples.lastActivity : nil, head: queue.head.bytes,
+            isReading: queue.head.awaited != nil)
+    }
+
+    private func updateHead(of replica: Replica, _ queue: HostedQueue, to id: MessageID?) {
+        guard let id else { return queue.head = QueueHead() }
+        guard id != queue.head.message, queue.head.awaited == nil else { return }
+        if let entry = replica.entry(at: id.index, for: .delivery) {
+            queue.head.take(id, from: entry)
+        } else if let location = replica.locations[id.index] {
+            queue.head.awaited = id
+            request([location], of: replica.group, for: .head)
+        }
+    }
+}

@@ -1,0 +1,34 @@
+extension PolicyRecord {
+    /// The parts of the policy that have no effect, as one sentence each.
+    package var warnings: [String] {
+        var warnings: [String] = []
+        if !PermissionPattern.isValid(pattern) {
+            warnings.append("the pattern does not compile on this node, so the policy applies to nothing")
+        }
+        if scope == .streams { return warnings + ["there are no streams, so the policy applies to nothing"] }
+        return warnings + definition.fields.compactMap { warning(about: $0.name) }
+    }
+
+    private func warning(about key: String) -> String? {
+        let isUnused = PolicySetting.ineffective.contains(key) || PolicySetting.named(key) == nil
+        if let queues = queuesExcluded(by: key) {
+            return "\(key) " + (isUnused ? "has no effect here, and " : "") + "keeps the whole policy from \(queues)"
+        }
+        if isUnused { return "\(key) has no effect here" }
+        let isForExchanges = key == "alternate-exchange"
+        guard scope != .all, isForExchanges != (scope == .exchanges) else { return nil }
+        return "\(key) has no effect on \(scope == .exchanges ? "exchanges" : "queues")"
+    }
+
+    /// As in RabbitMQ, a policy does not apply at all to a queue whose type lacks one of its keys. That a key for
+    /// quorum queues leaves classic queues out is worth a warning only if the policy is meant for these.
+    private func queuesExcluded(by key: String) -> String? {
+        guard scope != .exchanges else { return nil }
+        if PolicySetting.foreignToAllQueues.contains(key) { return "applying to any queue" }
+        if scope == .classicQueues {
+            return PolicySetting.foreignToClassicQueues.contains(key) ? "applying to any queue" : nil
+        }
+        guard PolicySetting.foreignToQuorumQueues.contains(key) else { return nil }
+        return scope == .quorumQueues ? "applying to any queue" : "applying to queues that are declared as quorum"
+    }
+}

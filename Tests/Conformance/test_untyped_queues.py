@@ -1,0 +1,185 @@
+"""Queues that are declared without a type: RabbitMQ makes classic queues of them, and their owners expect that."""
+import pytest
+from broker import Consumer, differs, get, outcome, path, refused, take, wait_for, x
+
+NOT_QUORUM = pytest.mark.parametrize(
+    "options", [{"durable": True}, {"durable": True, "auto_delete": True}, {"durable": True, "kind": "classic"}],
+    ids=["untyped", "auto-delete", "classic"])
+
+
+@pytest.fixture
+def declare(broker, fresh):
+    def declare_queue(durable=True, auto_delete=False, kind=None, **arguments):
+        name = fresh("queue")
+        arguments = x(**arguments, **({"queue_type": kind} if kind else {}))
+        broker.stage.queue_declare(name, durable=durable, auto_delete=auto_delete, arguments=arguments)
+        return name
+
+    return declare_queue
+
+
+@pytest.fixture
+def policy(http, fresh):
+    made = []
+
+    def set_policy(queue, definition, scope="queues", priority=0):
+        made.append(path("policies", "/", fresh("queue")))
+        http.put(made[-1], {"pattern": f"^{queue}$", "definition": definition, "apply-to": scope, "priority": priority})
+        return made[-1]
+
+    yield set_policy
+    for address in made:
+        http.request("DELETE", address)
+
+
+@NOT_QUORUM
+def test_get_works_with_a_single_active_consumer(channel, http, declare, publish, options):
+    name = declare(single_active_consumer=True, **options)
+    publish(name, b"m")
+    body = {"count": 1, "ackmode": "reject_requeue_true", "encoding": "auto"}
+    assert len(http.do("POST", path("queues", "/", name, "get"), body)) == 1
+    assert get(channel, name).body == b"m"
+
+
+@differs("an exclusive consumer is taken beside x-single-active-consumer", rabbitmq=403, warren="ok")
+@pytest.mark.parametrize("auto_delete", [False, True])
+def test_an_exclusive_consumer_with_a_single_active_one(channel, declare, auto_delete, expected):
+    name = declare(auto_delete=auto_delete, single_active_consumer=True)
+    assert outcome(channel.basic_consume, name, lambda *_: None, exclusive=True) == expected
+
+
+@NOT_QUORUM
+def test_unacknowledged_messages_do_not_keep_a_queue_from_being_empty(channel, broker, declare, publish, options):
+    name = declare(**options)
+    publish(name, b"1", b"2")
+    get(channel, name)
+    with refused(406, "not empty"):
+        broker.stage.queue_delete(name, if_empty=True)
+    get(channel, name)
+    channel.queue_delete(name, if_empty=True)
+    assert not broker.has(name)
+
+
+@differs("a message can be delayed by a header", rabbitmq="ok", warren=406)
+def test_a_delayed_message_keeps_a_queue_from_being_empty(channel, declare, publish, expected):
+    name = declare()
+    publish(name, b"m", headers={"x-delay": 600_000})
+    channel.basic_get(name)
+    assert outcome(channel.queue_delete, name, if_empty=True) == expected
+
+
+@pytest.mark.parametrize("scope, more", [("queues", {"queue-mode": "lazy"}), ("all", {"queue-mode": "lazy"}),
+                                         ("classic_queues", {})])
+def test_a_policy_for_classic_queues_applies(channel, declare, publish, policy, scope, more):
+    name, failed = declare(), declare()
+    policy(name, {"dead-letter-exchange": "", "dead-letter-routing-key": failed, **more}, scope)
+    publish(name, b"m")
+    channel.basic_reject(get(channel, name).tag, requeue=False)
+    assert get(channel, failed).body == b"m"
+
+
+@differs("a policy for quorum queues wins over one for classic queues", rabbitmq=1, warren=2)
+@pytest.mark.parametrize("scope, more", [("classic_queues", {}), ("queues", {"queue-mode": "lazy"})])
+def test_with_a_policy_for_each_type(broker, declare, publish, policy, expected, scope, more):
+    name = declare()
+    policy(name, {"max-length": 1, **more}, scope, priority=1)
+    policy(name, {"max-length": 2}, "quorum_queues")
+    publish(name, b"1", b"2", b"3")
+    wait_for(lambda: broker.count(name) == expected)
+
+
+@pytest.mark.parametrize("end", ["cancel", "channel", "connection", "get"])
+def test_orderly_ends_do_not_use_up_a_delivery_limit(connect, declare, publish, end):
+    name = declare()
+    publish(name, b"m")
+    for _ in range(23):
+        channel = connect().channel()
+        if end == "get":
+            get(channel, name)
+        else:
+            consumer = Consumer(channel, name)
+            consumer.wait(1)
+        if end == "cancel":
+            channel.basic_cancel(consumer.tag)
+        # pika's own close would cancel the consumers and close the channels first.
+        channel.connection._impl._channels.clear() if end == "connection" else channel.close()
+        channel.connection.close()
+
+
+@differs("a classic queue takes a quorum queue's arguments", rabbitmq=0, warren=1)
+def test_orderly_ends_count_towards_a_limit_that_was_set(broker, connect, declare, publish, policy, expected):
+    name, failed = declare(), declare()
+    policy(name, {"delivery-limit": 1, "dead-letter-exchange": "", "dead-letter-routing-key": failed})
+    publish(name, b"m")
+    for _ in range(2):
+        with connect().channel() as channel:
+            Consumer(channel, name).wait(1)
+    wait_for(lambda: broker.count(failed) == expected)
+
+
+@NOT_QUORUM
+def test_without_a_prefetch_count_there_is_no_limit(channel, declare, options):
+    name = declare(**options)
+    consumer = Consumer(channel, name)
+    for _ in range(5_500):
+        channel.basic_publish("", name, b"")
+    consumer.wait(5_500)
+
+
+@pytest.mark.parametrize("overflow", ["drop-head", "reject-publish"])
+def test_a_byte_limit_counts_the_backlog(channel, broker, declare, publish, policy, overflow):
+    name = declare()
+    publish(name, *(bytes([number]) * (500 + 1_000 * (number % 2)) for number in range(30)))
+    policy(name, {"max-length-bytes": 10_000, "overflow": overflow})
+    if overflow == "drop-head":
+        wait_for(lambda: broker.count(name) == 10)
+        assert take(channel, name, 1)[0].body[0] == 20
+    else:
+        broker.routes(name)
+        with pytest.raises(Exception, match="NACKed"):
+            publish(name, b"more", b"more")
+
+
+def test_short_messages_are_not_charged_for_a_long_one_that_has_left(channel, broker, declare, publish, policy):
+    name = declare()
+    channel.tx_select()
+    for body in [bytes(100_000)] + [bytes(10)] * 100:
+        channel.basic_publish("", name, body)
+    channel.tx_commit()
+    take(channel, name, 1)
+    policy(name, {"max-length-bytes": 10_000})
+    publish(name, b"last")
+    assert broker.count(name) == 101
+
+
+def test_a_prefetch_count_can_be_lifted(channel, broker, declare):
+    if not broker.is_warren:
+        pytest.skip("in RabbitMQ a new prefetch count applies to later consumers only")
+    name = declare()
+    channel.basic_qos(prefetch_count=3_000)
+    consumer = Consumer(channel, name)
+    for _ in range(3_100):
+        channel.basic_publish("", name, b"")
+    consumer.wait(3_000)
+    channel.basic_qos(prefetch_count=0, global_qos=True)
+    consumer.wait(3_100)
+
+
+def test_policies_of_others_do_not_keep_an_unused_queue(http, declare, policy):
+    name = declare(expires=1_500)
+
+    def is_gone():
+        http.do("DELETE", policy("other", {"max-length": 1}))
+        return http.request("GET", path("queues", "/", name))[0] == 404
+
+    wait_for(is_gone, 10)
+
+
+@differs("a policy says which of its keys have no effect", rabbitmq=False, warren=True)
+@pytest.mark.parametrize("scope, definition", [
+    ("queues", {"queue-mode": "lazy"}), ("queues", {"max-age": "1h"}), ("queues", {"alternate-exchange": "other"}),
+    ("exchanges", {"max-length": 1}), ("classic_queues", {"delivery-limit": 1})])
+def test_a_key_without_an_effect_is_named(http, name, policy, scope, definition, expected):
+    warnings = http.get(policy(name, definition, scope)).get("warnings", [])
+    assert any(next(iter(definition)) in warning for warning in warnings) == expected
+    assert "warnings" not in http.get(policy(name, {"max-length": 1, "delivery-limit": 1}))
