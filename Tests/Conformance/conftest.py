@@ -28,6 +28,7 @@ def pytest_addoption(parser):
                     help="where the broker's nodes take AMQP connections")
     group.addoption("--http", default=f"127.0.0.1:{15672 + OFFSET}", help="its management API; empty for none")
     group.addoption("--table", help="file to write the outcome of every case to")
+    group.addoption("--record", action="store_true", help="record RabbitMQ's answers for test_management_answers.py")
 
 
 def pytest_configure(config):
