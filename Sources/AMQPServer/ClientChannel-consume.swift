@@ -142,7 +142,7 @@ extension ClientChannel {
         freeSlots.append(source.slot)
     }
 
-    /// A source whose queue is gone: the client hears of it if it wants to.
+    /// Ends a source whose queue was deleted, and notifies a client that supports `basic.cancel`.
     func sourceGone(_ source: DeliverySource) {
         guard !hasEnded else { return }
         let wasActive = source.state == .active
@@ -153,12 +153,15 @@ extension ClientChannel {
             consumers[source.tag] = nil
             gateway.announce("consumer.deleted", source.snapshot)
         }
-        if wasActive && connection.capabilities.consumerCancelNotify {
-            send(.basicCancel(BasicCancel(consumerTag: source.tag, noWait: true)))
-        }
+        if wasActive { notifyCancel(source.tag) }
         if source.outstanding == 0 { free(source) }
-        // Another consumer has come in its place before the client heard of it.
+        // An exclusive consumer displaced this one before the client got its consume-ok.
         attached?(.failure(exclusiveUse(of: source.queue)))
+    }
+
+    func notifyCancel(_ tag: String) {
+        guard connection.capabilities.consumerCancelNotify else { return }
+        if deferredCancels?.append(tag) == nil { send(.basicCancel(BasicCancel(consumerTag: tag, noWait: true))) }
     }
 
     // MARK: Consuming

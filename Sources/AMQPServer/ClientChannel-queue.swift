@@ -72,11 +72,13 @@ extension ClientChannel {
     func queueDelete(_ delete: QueueDelete) throws(AMQPError) {
         let name = try expand(delete.queue, method: QueueDelete.id)
         let conditions = SealConditions(ifEmpty: delete.ifEmpty, ifUnused: delete.ifUnused)
+        deferredCancels = []
         ask(QueueDelete.id) {
             $0.deleteQueue(name, conditions, $1)
         } reply: { [self] ready in
-            // As RabbitMQ: what is not there is as good as deleted.
+            // As in RabbitMQ, deleting a queue that does not exist succeeds.
             if !delete.noWait { send(.queueDeleteOk(QueueDeleteOk(messageCount: UInt32(clamping: ready ?? 0)))) }
+            for tag in deferredCancels.take() ?? [] { notifyCancel(tag) }
         }
     }
 }

@@ -67,6 +67,9 @@ final class ClientChannel {
     private var holdsReading = false
     /// Ends the `basic.cancel` under way, whether or not the queue has answered.
     var endCancel: (() -> Void)?
+    /// Tags of consumers that ended during this channel's own `queue.delete`; nil at other times. They are announced
+    /// after `delete-ok`, because py-amqp fails a call that is answered with `basic.cancel`.
+    var deferredCancels: [String]?
 
     private static let cancelPatience = Interval.seconds(1)
 

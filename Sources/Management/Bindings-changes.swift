@@ -13,7 +13,7 @@ struct BindingChanges {
         let pair = group.group("bindings/:vhost/e/:source/:kind/:destination")
         pair.get { _, context in
             let ends = try Ends(context)
-            let topology = try await view.virtualHost(context).topology
+            let topology = try await view.virtualHostFilter(context).topology
             return ends.bindings(topology)
         }
         pair.get(":key") { _, context in

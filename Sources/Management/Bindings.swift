@@ -5,7 +5,7 @@ import Primitives
 package import Topology
 
 /// `/api/bindings`, and the bindings of one queue or exchange. As in RabbitMQ these lists are filters: they are empty
-/// where the queue or exchange does not exist.
+/// where the queue, the exchange or its virtual host does not exist.
 struct Bindings {
     let view: NodeView
 
@@ -21,7 +21,7 @@ struct Bindings {
             return Bindings.all(in: vhost, topology)
         }
         group.get("queues/:vhost/:name/bindings") { _, context in
-            let (vhost, topology) = try await view.virtualHost(context)
+            let (vhost, topology) = try await view.virtualHostFilter(context)
             let name = try context.part("name")
             guard let queue = topology.queue(name, vhost: vhost) else { return [BindingView]() }
             return [BindingView(implicit: queue)]
@@ -32,14 +32,14 @@ struct Bindings {
 
     private func addExchangeRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("exchanges/:vhost/:name/bindings/source") { _, context in
-            let (vhost, topology) = try await view.virtualHost(context)
+            let (vhost, topology) = try await view.virtualHostFilter(context)
             let name = Exchanges.name(try context.part("name"))
             return name.isEmpty
                 ? topology.queues(vhost: vhost).map { BindingView(implicit: $0) }
                 : topology.bindings(source: name, vhost: vhost).map { BindingView($0) }
         }
         group.get("exchanges/:vhost/:name/bindings/destination") { _, context in
-            let (vhost, topology) = try await view.virtualHost(context)
+            let (vhost, topology) = try await view.virtualHostFilter(context)
             let name = Exchanges.name(try context.part("name"))
             return topology.bindings(destination: .exchange(name), vhost: vhost).map { BindingView($0) }
         }
@@ -98,8 +98,8 @@ package struct BindingView: ResponseEncodable, Sendable {
 }
 
 extension [BindingView] {
-    /// The place of the binding that a `properties_key` names. Tools send it escaped once or twice, or send the
-    /// routing key itself.
+    /// The index of the binding that a `properties_key` names. Tools escape the key or put it into the path as it is,
+    /// or send the routing key itself.
     func place(ofKey key: String) -> Int? {
         if let place = firstIndex(where: { $0.properties_key.hasSameBytes(as: key) }) { return place }
         func parts(_ key: String) -> [Bytes] {
@@ -109,6 +109,7 @@ extension [BindingView] {
         }
         let wanted = parts(key)
         return firstIndex { parts($0.properties_key) == wanted }
+            ?? firstIndex { $0.properties_key.unescaped.hasSameBytes(as: key) }
             ?? firstIndex { $0.arguments == [:] && $0.routing_key.hasSameBytes(as: key) }
     }
 }

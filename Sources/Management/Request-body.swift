@@ -75,12 +75,18 @@ extension Response {
     /// log, and the first ones into `Warning` headers.
     static func changed(isNew: Bool, warnings: [String], _ context: ManagementContext) -> Response {
         var response = changed(isNew: isNew)
-        for warning in warnings { context.logger.warning("\(warning)", metadata: ["user": "\(context.visitor.name)"]) }
+        context.log(warnings: warnings)
         guard let name = HTTPField.Name("Warning") else { return response }
         for warning in warnings.prefix(10) {
             let text = warning.utf8.prefix(300).map { (32..<127).contains($0) && !"\"\\".utf8.contains($0) ? $0 : 63 }
             response.headers.append(HTTPField(name: name, value: "299 - \"\(String(decoding: text, as: UTF8.self))\""))
         }
         return response
+    }
+}
+
+extension ManagementContext {
+    func log(warnings: [String]) {
+        for warning in warnings { logger.warning("\(warning)", metadata: ["user": "\(visitor.name)"]) }
     }
 }

@@ -171,6 +171,14 @@ extension NodeView {
         _ = try VirtualHosts.find(name, context.visitor, topology)
         return (name, topology)
     }
+
+    /// The same for a list that is empty, and not an error, if the virtual host does not exist.
+    func virtualHostFilter(_ context: ManagementContext) async throws -> (name: String, topology: Topology) {
+        let name = try context.part("vhost")
+        let topology = try await look { $0.topology }
+        guard context.visitor.sees(vhost: name, in: topology) else { throw Refusals.accessRefused }
+        return (name, topology)
+    }
 }
 
 extension JSON {

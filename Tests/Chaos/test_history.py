@@ -9,8 +9,8 @@ RANGES = "&".join(f"{name}_age=600&{name}_incr=5" for name in ("lengths", "msg_r
 
 
 def samples(node, path, *members):
-    """Of one figure, by their times; the newest first."""
-    found = ask(f"{path}?{RANGES}", node)
+    """The recorded samples of one figure by their times, newest first."""
+    found = ask(f"{path}?{RANGES}&recorded_samples=true", node)
     for member in members:
         found = found.get(member, {})
     return {one["timestamp"]: one["sample"] for one in found.get("samples", [])}

@@ -63,7 +63,7 @@ def test_rights_count_when_the_whole_request_is_there(api, name):
 
 
 @pytest.mark.parametrize("body", [
-    b'{"a":' + b"[" * 500 + b"]" * 500 + b"}", b'{"count": 1', b"[]",
+    b'{"a":' + b"[" * 500 + b"]" * 500 + b"}", b'{"count": 1', b"[1]",
 ], ids=["deep", "cut", "list"])
 def test_a_body_that_is_not_expected(api, name, body):
     with socket.create_connection(("127.0.0.1", http_port(1)), timeout=10) as client:

@@ -89,7 +89,7 @@ def test_all_that_cannot_be_taken_is_named_and_left_out_on_request(api):
     assert api.ask("GET", "vhosts/shop")[0] == 404
 
     status, report = api.ask("POST", "definitions?skip-unsupported=true", document)
-    assert status == 200 and report["kept"] == []
+    assert status == 200 and [line.partition(":")[0] for line in report["kept"]] == ["policy 'week' in vhost 'shop'"]
     assert all(line.startswith(start) for line, start in zip(report["skipped"], REFUSED, strict=False))
     assert [line.partition(": ")[2] for line in report["skipped"][4:]] == [
         "there is no queue 'log' in vhost 'shop'", "there is no exchange 'selected' in vhost 'shop'"]
@@ -120,8 +120,8 @@ def test_the_command_line_names_what_has_no_effect_and_what_is_left_out(api):
     assert api.delete("vhosts/shop") == 204
     assert warren(str(FILES / "3.13.json")).returncode == 1
     done = warren(str(FILES / "3.13.json"), "--skip-unsupported")
-    lines = done.stderr.decode().splitlines()
-    assert done.returncode == 0 and len(lines) == 6
+    warning, *lines = done.stderr.decode().splitlines()
+    assert done.returncode == 0 and "there are no streams" in warning and len(lines) == 6
     assert all(line.startswith("warren: left out: ") for line in lines)
 
 

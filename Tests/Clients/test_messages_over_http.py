@@ -54,7 +54,7 @@ def test_a_message_is_published_and_looked_at(api, connect, queue):
 
 def test_a_look_does_not_break_an_order(api, name):
     path = f"queues/%2F/{name}"
-    assert api.put(path, {"durable": True, "arguments": {"x-single-active-consumer": True}}) == 201
+    assert api.put(path, {"arguments": {"x-queue-type": "quorum", "x-single-active-consumer": True}}) == 201
     publish(api, name, "1")
     status, refusal = api.ask("POST", path + "/get", {**LOOK, "ackmode": "reject_requeue_true"})
     assert status == 400 and "ack_requeue_true" in refusal["reason"]

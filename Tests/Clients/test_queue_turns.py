@@ -89,9 +89,9 @@ def test_a_queue_with_messages_set_aside_is_not_empty(connect, name):
     connection.channel().queue_delete(name)
 
 
-def test_a_queue_whose_last_message_is_worked_on_is_not_empty(connect, name):
+def test_a_quorum_queue_whose_last_message_is_worked_on_is_not_empty(connect, name):
     channel = confirming(connect(1))
-    channel.queue_declare(name, durable=True)
+    channel.queue_declare(name, durable=True, arguments={"x-queue-type": "quorum"})
     worker = connect(2).channel()
     jobs = []
     worker.basic_consume(name, lambda *delivery: jobs.append(delivery))
@@ -106,9 +106,9 @@ def test_a_queue_whose_last_message_is_worked_on_is_not_empty(connect, name):
     other.channel().queue_delete(name, if_unused=True)
 
 
-def test_a_queue_whose_last_message_was_asked_for_is_not_empty(connect, name):
+def test_a_quorum_queue_whose_last_message_was_asked_for_is_not_empty(connect, name):
     channel = confirming(connect(1))
-    channel.queue_declare(name, durable=True)
+    channel.queue_declare(name, durable=True, arguments={"x-queue-type": "quorum"})
     channel.basic_publish("", name, b"x", PERSISTENT)
     worker = connect(2).channel()
     tag = worker.basic_get(name)[0].delivery_tag
@@ -156,7 +156,7 @@ def test_a_confirmed_message_saves_its_queue(connect, name):
 
 def test_looking_leaves_the_order_of_a_single_active_consumer(connect, management, name):
     channel = confirming(connect(1))
-    channel.queue_declare(name, durable=True, arguments={"x-single-active-consumer": True})
+    channel.queue_declare(name, durable=True, arguments={"x-queue-type": "quorum", "x-single-active-consumer": True})
     worker = connect(2).channel()
     got = []
     worker.basic_qos(prefetch_count=1)

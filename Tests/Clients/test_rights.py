@@ -78,7 +78,8 @@ def test_dead_letters_go_where_their_owner_may_write(ann):
 def test_who_may_not_read_a_queue_is_not_told_of_its_kind(ann):
     operators, path = User("guest", "guest"), f"queues/%2F/x{ann.name}"
     wish = {"count": 1, "ackmode": "reject_requeue_true", "encoding": "auto"}
-    assert operators.ask("PUT", path, {"arguments": {"x-single-active-consumer": True}})[0] == 201
+    arguments = {"x-queue-type": "quorum", "x-single-active-consumer": True}
+    assert operators.ask("PUT", path, {"arguments": arguments})[0] == 201
     assert operators.ask("POST", path + "/get", wish)[0] == 400
     assert ann.ask("POST", path + "/get", wish)[0] == 401
     assert operators.ask("DELETE", path)[0] == 204

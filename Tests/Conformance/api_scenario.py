@@ -139,6 +139,7 @@ class Scenario:
             queues/HOST?columns=name,messages queues/HOST?disable_stats=true
             queues/HOST?disable_stats=true&enable_queue_totals=true queues/quorum/HOST/backlog.quorum/status
             bindings/HOST bindings/gone bindings/HOST/e/events/q/empty bindings/HOST/e/events/e/ODD
+            bindings/gone/e/gone/q/gone exchanges/gone/gone/bindings/destination
             bindings/HOST/e/events/q/gone bindings/HOST/e/gone/q/empty bindings/HOST/e/gone/e/gone
             bindings/HOST/e/amq.default/q/empty bindings/HOST/e/events/q/empty/%23 bindings/HOST/e/events/q/empty/%2523
             bindings/HOST/e/events/q/empty/invoice.%2A bindings/HOST/e/events/q/empty/invoice.*

@@ -5,7 +5,7 @@ import pytest
 
 from broker import Consumer, bodies, closing, differs, get, is_empty, outcome, refused, take, wait_for, x
 from raw import Client
-from wire import method, short
+from wire import long, method, short
 
 
 def numbers(count, start=0):
@@ -289,6 +289,16 @@ def test_deleting_the_queue_cancels_its_consumers(channel, queue, broker):
     consumer = Consumer(channel, name)
     broker.remove(queue=name)
     wait_for(lambda: consumer.cancelled, connection=channel.connection)
+
+
+def test_a_channel_that_deletes_its_consumer_s_queue_is_answered_before_the_cancel(broker, queue):
+    """py-amqp raises an error from queue_delete() if basic.cancel arrives first."""
+    name = queue()
+    capabilities = short(b"capabilities") + b"F" + long(short(b"consumer_cancel_notify") + b"t\x01")
+    client = Client(broker).open(properties=capabilities).open_channel()
+    tag = client.consume(name)
+    client.call(50, 40, struct.pack(">H", 0) + short(name.encode()) + b"\0")
+    assert client.expect(60, 30).startswith(short(tag.encode()))
 
 
 def test_a_client_that_cannot_be_told_of_a_cancelled_consumer_is_not(broker, queue):

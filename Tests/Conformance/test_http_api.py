@@ -30,6 +30,17 @@ def test_columns_are_left_out_of_answers_and_not_of_refusals(http, name):
     assert (status, answer) == (404, {"error": "Object Not Found", "reason": "Not Found"})
 
 
+@pytest.mark.parametrize("key", ["#", "a.*", "a b", "a b/c%~", "a+b", "ü"])
+def test_a_binding_is_deleted_by_its_properties_key_as_it_is(broker, http, queue, exchange, key):
+    """Ansible appends the key to the path without escaping it."""
+    if key in ("a b/c%~", "a+b") and not broker.is_warren:
+        pytest.skip("RabbitMQ does not find these bindings")
+    between = path("bindings", "/", "e", exchange("topic"), "q", queue())
+    http.do("POST", between, {"routing_key": key})
+    http.request("DELETE", f"{between}/{http.get(between)[0]['properties_key']}")
+    assert http.get(between) == []
+
+
 def test_bindings_have_names_of_their_own(http, queue, exchange, channel):
     there, source = queue(), exchange("topic")
     bindings = path("bindings", "/", "e", source, "q", there)

@@ -68,8 +68,9 @@ struct Definitions {
             let advice = refused.refusals.count > 1 ? ". With \(cure) everything else is taken" : ""
             throw HTTPError(.badRequest, message: "\(refused)\(advice)")
         }
-        // RabbitMQ's tools expect no content; who names the parameter knows this API.
+        // RabbitMQ's tools expect no body. A client that sends the parameter knows Warren's API and gets the report.
         guard skips != nil else { return .changed(isNew: false, warnings: report.kept, context) }
+        context.log(warnings: report.kept)
         return try context.responseEncoder.encode(report, from: request, context: context)
     }
 }
