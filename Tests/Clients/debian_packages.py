@@ -16,4 +16,5 @@ def program(name, package, factory):
     if not got or not packages:
         pytest.skip(f"{name} is neither installed nor to be had from a package")
     subprocess.run(["dpkg-deb", "-x", packages[0], place], check=True)
-    return next(found for found in place.rglob(name) if found.is_file())
+    # A package may have an init script and settings of the same name under /etc.
+    return next(found for found in (place / "usr").rglob(name) if found.is_file() and found.parent.name.endswith("bin"))
