@@ -1,4 +1,4 @@
-# Builds Warren and an image of it without the toolchain:
+# Builds Warren, and an image that does not contain the toolchain:
 #   docker build -t warren -f Cluster/packaging/Dockerfile .
 #   docker run -p 5672:5672 -p 15672:15672 -v warren:/var/lib/warren warren
 FROM swift:6.2-bookworm AS build
@@ -16,8 +16,8 @@ COPY --from=build /warren/LICENCES /usr/share/doc/warren/copyright
 COPY Cluster/packaging/container.conf /etc/warren/warren.conf
 USER 999:999
 VOLUME /var/lib/warren
-# AMQP, AMQPS, HTTP, the other nodes.
+# AMQP, AMQPS, management HTTP and peer connections.
 EXPOSE 5672 5671 15672 25672
-# The start reads the whole store before it answers. Docker defines only the exit statuses 0 and 1.
+# A starting node reads its whole data directory before it responds. Docker defines only the exit statuses 0 and 1.
 HEALTHCHECK --interval=10s --timeout=5s --start-period=5m --retries=3 CMD warren check alive || exit 1
 CMD ["warren", "server", "--config", "/etc/warren/warren.conf"]

@@ -2,21 +2,21 @@
 #   kubectl create secret generic warren --from-literal=user=admin --from-literal=password="$(openssl rand -hex 16)" \
 #       --from-literal=cluster-secret="$(openssl rand -hex 32)"
 #   kubectl apply -f Cluster/packaging/kubernetes.yaml
-# Clients connect to amqp://warren:5672, the HTTP port is 15672. `image` is what the Dockerfile beside this file makes.
+# Clients connect to amqp://warren:5672; the HTTP port is 15672. Build `image` from the Dockerfile next to this file.
 apiVersion: v1
 kind: ConfigMap
 metadata:
   name: warren
   labels: {app: warren}
 data:
-  # Read as /etc/warren/conf.d/10-settings.conf; any key can stand here. The probes below ask http://127.0.0.1:15672: with
-  # another management port, or HTTPS alone, they need `--node` with its address.
+  # Read as /etc/warren/conf.d/10-settings.conf; any key is allowed. The probes below use http://127.0.0.1:15672. With
+  # another management port, or only HTTPS, pass them that address with `--node`.
   10-settings.conf: |
     cluster_name = warren
     disk_free_limit.absolute = 1GB
     log.console.formatter = json
 ---
-# The nodes find each other by the names that this service gives them, also while they are not ready.
+# The nodes discover each other through the DNS names of this service, even before they are ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -29,7 +29,7 @@ spec:
   ports:
     - {name: peers, port: 25672}
 ---
-# For clients: the nodes that are ready.
+# The service for clients. It routes only to nodes that are ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -41,7 +41,7 @@ spec:
     - {name: amqp, port: 5672}
     - {name: http, port: 15672}
 ---
-# Only nodes speak to nodes. Networks without policies ignore this.
+# Only Warren nodes may connect to the peer port. Network plugins without NetworkPolicy support ignore this.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -61,7 +61,7 @@ spec:
       ports:
         - {port: 25672}
 ---
-# A majority of three is two.
+# Keep a majority, two of the three nodes, running during voluntary disruptions.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -79,9 +79,9 @@ metadata:
   labels: {app: warren}
 spec:
   serviceName: warren-nodes
-  # As many as WARREN_CLUSTER_FORMATION_CLASSIC_CONFIG_NODES_N below.
+  # Must match the number of WARREN_CLUSTER_FORMATION_CLASSIC_CONFIG_NODES_N variables below.
   replicas: 3
-  # A node is ready when a majority is there, so they have to start together.
+  # A node is ready only when a majority is running, so the pods must start in parallel.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {app: warren}
@@ -89,11 +89,11 @@ spec:
     metadata:
       labels: {app: warren}
     spec:
-      # Variables of services, such as WARREN_PORT, would stand among those of settings.
+      # Service variables such as WARREN_PORT would mix with the variables that configure Warren.
       enableServiceLinks: false
-      # A pod that is to end waits for as long as the others need it (preStop below): when another one has just got an
-      # empty disk, until everything is copied. Allow for the time that a full disk takes. Pods that all end at once
-      # would wait for each other; to have it done: kubectl delete pod -l app=warren --grace-period=60
+      # A terminating pod waits until it can stop without the loss of a quorum (see preStop below). If another pod has a
+      # new, empty disk, that lasts until all data is copied, so allow enough time to copy a full disk. Pods that all
+      # terminate at once wait for each other. To stop them all: kubectl delete pod -l app=warren --grace-period=60
       terminationGracePeriodSeconds: 3600
       securityContext:
         runAsNonRoot: true
@@ -115,8 +115,8 @@ spec:
           env:
             - name: NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
-            # Pod warren-0 is node 1, and so on. The name also stands in the pod's own /etc/hosts, so that a node can
-            # listen at it before the cluster's DNS knows it.
+            # Pod warren-0 is node 1, and so on. The name is also in the pod's own /etc/hosts, so a node can
+            # listen on it before the cluster's DNS has a record for it.
             - name: WARREN_NODE_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: WARREN_CLUSTER_FORMATION_CLASSIC_CONFIG_NODES_1
@@ -127,7 +127,7 @@ spec:
               value: warren-2@warren-2.warren-nodes.$(NAMESPACE).svc.cluster.local
             - name: WARREN_CLUSTER_SECRET
               valueFrom: {secretKeyRef: {name: warren, key: cluster-secret}}
-            # The policy above keeps others away from the nodes' port. Where the network itself is not trusted, give
+            # The NetworkPolicy above protects the peer port. If the network itself is not trusted, give
             # the nodes certificates (cluster.ssl_options) instead.
             - name: WARREN_CLUSTER_ALLOW_UNENCRYPTED
               value: "true"
@@ -139,8 +139,8 @@ spec:
             - {name: amqp, containerPort: 5672}
             - {name: http, containerPort: 15672}
             - {name: peers, containerPort: 25672}
-          # A node reads its whole store before it answers: up to half an hour. Alive is also one that cannot serve, as
-          # another start would not help it.
+          # A starting node reads its whole data directory before it responds; the probe allows half an hour. A node
+          # that cannot serve clients still counts as alive, because a restart would not help it.
           startupProbe:
             exec: {command: [warren, check, alive]}
             periodSeconds: 5
@@ -151,7 +151,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 10
             failureThreshold: 6
-          # Says no until a node that lost its disk has everything again, so that a rollout does not go on before.
+          # Fails until a node that lost its disk has caught up, so that a rollout waits for it.
           readinessProbe:
             exec: {command: [warren, check, ready]}
             periodSeconds: 5
@@ -159,8 +159,8 @@ spec:
           lifecycle:
             preStop:
               exec:
-                # Waits until no queue would lose its majority, however long that takes, then hands leaderships and
-                # clients over. The user has to be an administrator.
+                # Waits, without a time limit, until no queue would lose its quorum, then moves leaders and clients
+                # to the other nodes. The user must be an administrator.
                 command:
                   - bash
                   - -c

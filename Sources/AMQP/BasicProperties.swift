@@ -85,7 +85,7 @@ public struct BasicProperties: Hashable, Sendable {
         do throws(DecodingFailure) {
             var reader = ByteReader(bytes)
             try self.init(from: &reader)
-            guard reader.isAtEnd else { throw .invalid("octets after the last property") }
+            guard reader.isAtEnd else { throw .invalid("bytes after the last property") }
         } catch {
             throw .syntax(error, in: MethodID(classID: 60, methodID: 0), name: "basic properties")
         }

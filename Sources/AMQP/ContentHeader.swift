@@ -12,7 +12,7 @@ public struct ContentHeader {
     /// - Throws: 501 when it is cut short, 505 for another class than basic.
     @inlinable public init(payload: UnsafeRawBufferPointer) throws(AMQPError) {
         guard payload.count >= 14 else {
-            throw AMQPError(.frameError, "content header of \(payload.count) octets")
+            throw AMQPError(.frameError, "content header of \(payload.count) bytes")
         }
         classID = UInt16(bigEndian: payload.loadUnaligned(as: UInt16.self))
         guard classID == 60 else {

@@ -92,14 +92,14 @@ public struct FrameParser: Hashable, Sendable {
     @usableFromInline static func unknown(_ type: UInt8) -> AMQPError { .frame("frame of unknown type \(type)") }
 
     @usableFromInline func tooLarge(_ size: UInt32) -> AMQPError {
-        .frame("frame of \(UInt64(size) + 8) octets, frame_max is \(maximumFrameSize)")
+        .frame("frame of \(UInt64(size) + 8) bytes, frame_max is \(maximumFrameSize)")
     }
 
     @usableFromInline static func malformed(_ type: FrameType, channel: UInt16, size: UInt32, end: UInt8) -> AMQPError {
         guard end != FrameFormat.endOctet else {
             return size == 0
-                ? .unexpectedFrame("heartbeat on channel \(channel)") : .frame("heartbeat of \(size) octets")
+                ? .unexpectedFrame("heartbeat on channel \(channel)") : .frame("heartbeat of \(size) bytes")
         }
-        return .frame("type \(type.rawValue), \(size) octets: it ends with \(end), not \(FrameFormat.endOctet)")
+        return .frame("type \(type.rawValue), \(size) bytes: it ends with \(end), not \(FrameFormat.endOctet)")
     }
 }

@@ -59,7 +59,7 @@ public struct PropertyScan: Hashable, Sendable {
         if flags.contains(.userID) { userID = try reader.text() }
         if flags.contains(.appID) { _ = try reader.text() }
         if flags.contains(.clusterID) { _ = try reader.text() }
-        guard reader.isAtEnd else { throw .invalid("octets after the last property") }
+        guard reader.isAtEnd else { throw .invalid("bytes after the last property") }
     }
 
     /// Per-message time to live in milliseconds: nil when absent.

@@ -91,7 +91,7 @@ extension AMQPChannel {
         consumersMade += 1
         let tag = options.consumerTag.isEmpty ? "ctag\(number).\(consumersMade)" : options.consumerTag
         // The server would close the whole connection.
-        guard consumer(tag) == nil else { return completion(.failure(.invalid("the consumer tag is taken"))) }
+        guard consumer(tag) == nil else { return completion(.failure(.invalid("the consumer tag is already in use"))) }
         let request = BasicConsume(
             queue: queue, consumerTag: tag, noAck: options.noAck, exclusive: options.exclusive,
             arguments: options.arguments)

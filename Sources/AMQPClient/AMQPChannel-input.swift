@@ -130,7 +130,9 @@ extension AMQPChannel {
 
     private func answer(_ method: Method, _ message: Message?) throws(AMQPError) {
         guard let call = calls.first, call.expected == method.id || call.alternative == method.id else {
-            throw AMQPError(.commandInvalid, "\(method.name) answers no call", method: method.id, scope: .connection)
+            throw AMQPError(
+                .commandInvalid, "unexpected \(method.name): no request is waiting for it", method: method.id,
+                scope: .connection)
         }
         calls.popFirst()
         owner?.declarations.record(call.method)

@@ -99,7 +99,9 @@ extension AMQPChannel {
         guard body.count <= Self.maximumBodySize else { throw .invalid("body of more than 1 GiB") }
         return try await perform { done in
             guard self.isOpen else { return done(.failure(self.ended ?? .closed)) }
-            guard self.confirms != nil else { return done(.failure(.invalid("confirms are not selected"))) }
+            guard self.confirms != nil else {
+                return done(.failure(.invalid("publisher confirms are not enabled on this channel")))
+            }
             let sequence = body.withUnsafeBytes { self.publish(route, body: $0) }
             // Making room for it may have shown that the connection is lost.
             guard sequence > 0 else { return done(.failure(self.ended ?? .interrupted(self.connection.endReason))) }

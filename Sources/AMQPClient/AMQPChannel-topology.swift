@@ -123,7 +123,9 @@ extension AMQPChannel {
 
     /// To a server no name means the queue declared last on the channel, which a new connection does not know.
     func check(queue: String, _ others: String...) throws(ClientError) {
-        guard owner == nil || !queue.isEmpty else { throw .invalid("a channel that recovers needs the queue's name") }
+        guard owner == nil || !queue.isEmpty else {
+            throw .invalid("a recovering channel requires an explicit queue name")
+        }
         for name in others + [queue] { try checkNames(name) }
     }
 }

@@ -6,7 +6,7 @@ extension AMQPChannel {
     ///
     /// - Throws: any `ClientError`; `invalid` on a channel that recovers, where half a transaction could be committed.
     public func txSelect() async throws(ClientError) {
-        guard owner == nil else { throw .invalid("a channel that recovers has no transactions") }
+        guard owner == nil else { throw .invalid("a recovering channel does not support transactions") }
         _ = try await call(.txSelect(TxSelect()), expecting: TxSelectOk.id)
     }
 

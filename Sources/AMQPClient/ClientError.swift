@@ -61,7 +61,7 @@ extension ClientError: CustomStringConvertible {
         case .channelClosed(let reason): "channel closed by the server: \(reason.code) \(reason.text)"
         case .connectionLost(let why): "connection lost: \(why)"
         case .heartbeatMissed: "connection lost: missed heartbeats"
-        case .timedOut(let what): "no answer to \(what)"
+        case .timedOut(let what): "timed out waiting for \(what)"
         case .protocolViolation(let error): "protocol violation: \(error)"
         case .interrupted(let cause): "interrupted: \(cause)"
         case .consumerCancelled: "the server cancelled the consumer"

@@ -18,11 +18,11 @@ extension ClientSettings {
             case "amqps":
                 if let tls { self.tls = tls } else { self.tls = try ClientTLS() }
                 port = 5671
-            default: throw .invalid("an address starts with amqp:// or amqps://")
+            default: throw .invalid("the address must start with amqp:// or amqps://")
             }
             rest = rest[scheme.endIndex...].dropFirst(3)
         }
-        guard tls == nil || self.tls != nil else { throw .invalid("an address with TLS starts with amqps://") }
+        guard tls == nil || self.tls != nil else { throw .invalid("an address with TLS must start with amqps://") }
         if let at = rest.prefix(while: { $0 != "/" }).lastIndex(of: "@") {
             let login = rest[..<at].split(separator: ":", maxSplits: 1, omittingEmptySubsequences: false)
             user = try Self.decoded(login[0])
@@ -60,7 +60,9 @@ extension ClientSettings {
         let name = try Self.decoded(parameter.prefix { $0 != "=" })
         let value = try Self.decoded(parameter.drop { $0 != "=" }.dropFirst())
         func number<Number: FixedWidthInteger>() throws(ClientError) -> Number {
-            guard let number = Number(value) else { throw .invalid("'\(name)' is a number up to \(Number.max)") }
+            guard let number = Number(value) else {
+                throw .invalid("'\(name)' must be a number no greater than \(Number.max)")
+            }
             return number
         }
         switch (name, value.lowercased()) {
@@ -71,7 +73,7 @@ extension ClientSettings {
         case ("frame_max", _): frameMax = try number()
         case ("auth_mechanism", "plain"): break
         // It may be the rest of a password with an unescaped slash.
-        case _ where parameter.contains("@"): throw .invalid("a password's / has to be written as %2F")
+        case _ where parameter.contains("@"): throw .invalid("a / in the password must be written as %2F")
         default: throw .invalid("the query parameter '\(name)' is not supported; TLS is configured with ClientTLS")
         }
     }
@@ -88,7 +90,7 @@ extension ClientSettings {
             if !url.isEmpty { addresses.append(try ClientSettings(url: url, tls: tls)) }
             pieces = pieces.dropFirst(count)
         }
-        guard !addresses.isEmpty else { throw .invalid("no address") }
+        guard !addresses.isEmpty else { throw .invalid("no address was given") }
         return addresses
     }
 
@@ -117,7 +119,7 @@ extension ClientSettings {
             }
             guard let high = units.next(), let low = units.next(),
                 let value = UInt8(String(decoding: [high, low], as: UTF8.self), radix: 16)
-            else { throw .invalid("two hexadecimal digits follow a %") }
+            else { throw .invalid("a % must be followed by two hexadecimal digits") }
             bytes.append(value)
         }
         return String(decoding: bytes, as: UTF8.self)

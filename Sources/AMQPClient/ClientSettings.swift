@@ -53,10 +53,12 @@ public struct ClientSettings: Hashable, Sendable {
     var replyTimeout: TimeAmount? { replyTimeoutMilliseconds > 0 ? .milliseconds(replyTimeoutMilliseconds) : nil }
 
     func check() throws(ClientError) {
-        guard !host.isEmpty else { throw .invalid("no host") }
-        guard (1...65_535).contains(port) else { throw .invalid("a port is a number of 1 to 65535") }
-        guard frameMax >= FrameFormat.minimumMaximumSize else { throw .invalid("frames of less than 8192 octets") }
-        guard connectTimeoutMilliseconds > 0 else { throw .invalid("no time to connect") }
+        guard !host.isEmpty else { throw .invalid("no host was given") }
+        guard (1...65_535).contains(port) else { throw .invalid("the port must be between 1 and 65535") }
+        guard frameMax >= FrameFormat.minimumMaximumSize else {
+            throw .invalid("the maximum frame size must be at least 8192 bytes")
+        }
+        guard connectTimeoutMilliseconds > 0 else { throw .invalid("the connection timeout must be positive") }
         try checkNames(virtualHost)
     }
 }

@@ -25,7 +25,7 @@ struct ContentAssembly {
         let header = try ContentHeader(payload: payload)
         let complete = try progress.header(bodySize: header.bodySize)
         guard header.bodySize <= maximumBodySize else {
-            throw AMQPError(.contentTooLarge, "body of \(header.bodySize) octets", scope: .connection)
+            throw AMQPError(.contentTooLarge, "body of \(header.bodySize) bytes", scope: .connection)
         }
         properties = Bytes(copying: header.properties)
         // The size is the peer's word: what it announces is reserved only up to a bound.

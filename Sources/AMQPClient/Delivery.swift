@@ -87,7 +87,7 @@ struct DeliverArguments {
             redelivered = try reader.read(UInt8.self) & 1 != 0
             exchange = try reader.readShortBytes()
             routingKey = try reader.readShortBytes()
-            guard reader.isAtEnd else { throw .invalid("octets after the last argument") }
+            guard reader.isAtEnd else { throw .invalid("bytes after the last argument") }
         } catch {
             throw .syntax(error, in: BasicDeliver.id, name: BasicDeliver.name)
         }

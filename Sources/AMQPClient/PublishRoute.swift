@@ -25,7 +25,7 @@ public struct PublishRoute: Hashable, Sendable {
         properties: BasicProperties = BasicProperties()
     ) throws(ClientError) {
         try checkNames(exchange)
-        guard routingKeyBytes.count <= 255 else { throw .invalid("name of more than 255 octets") }
+        guard routingKeyBytes.count <= 255 else { throw .invalid("a name is longer than 255 bytes") }
         self.exchange = Bytes(exchange)
         self.routingKey = routingKeyBytes
         self.mandatory = mandatory
@@ -35,5 +35,5 @@ public struct PublishRoute: Hashable, Sendable {
 
 /// Names travel as short strings.
 func checkNames(_ names: String...) throws(ClientError) {
-    for name in names where name.utf8.count > 255 { throw .invalid("name of more than 255 octets") }
+    for name in names where name.utf8.count > 255 { throw .invalid("a name is longer than 255 bytes") }
 }

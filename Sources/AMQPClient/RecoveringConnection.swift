@@ -69,8 +69,8 @@ public final class RecoveringConnection: @unchecked Sendable {
         to addresses: [ClientSettings], retryMilliseconds: ClosedRange<Int64> = 10...2_000,
         on eventLoop: (any EventLoop)? = nil, onEvent: @escaping @Sendable (Event) -> Void = { _ in }
     ) async throws(ClientError) -> RecoveringConnection {
-        guard !addresses.isEmpty else { throw .invalid("no address") }
-        guard retryMilliseconds.lowerBound >= 1 else { throw .invalid("attempts are at least 1 ms apart") }
+        guard !addresses.isEmpty else { throw .invalid("no address was given") }
+        guard retryMilliseconds.lowerBound >= 1 else { throw .invalid("the retry interval must be at least 1 ms") }
         for address in addresses { try address.check() }
         let connection = RecoveringConnection(
             addresses: addresses, retryMilliseconds: retryMilliseconds,
@@ -223,7 +223,7 @@ public final class RecoveringConnection: @unchecked Sendable {
                 self.waiters.append(waiter)
                 guard let limit = self.addresses[self.address].replyTimeout else { return }
                 waiter.timeout = self.eventLoop.scheduleTask(in: limit) {
-                    self.release(waiter, .timedOut("the attempts to connect"))
+                    self.release(waiter, .timedOut("a connection"))
                 }
             }
         } onCancel: {

@@ -220,7 +220,7 @@ extension ClientChannel {
             switch result {
             case .outcome(.consumerRefused(.exclusive)): answer(.failure(exclusiveUse(of: source.queue)))
             case .outcome(.consumerRefused):
-                answer(.failure(.conflict("queue '\(source.queue)' in vhost '\(vhost)' takes no more consumers")))
+                answer(.failure(.conflict("queue '\(source.queue)' in vhost '\(vhost)' accepts no more consumers")))
             case .done, .outcome, .queueGone: ifGone()
             }
         }

@@ -47,7 +47,7 @@ extension ClientChannel {
     /// There is no queue where the reply could wait for somebody else.
     private func tellLostReply(_ reply: Envelope) {
         broker.logger.warning(
-            "a direct reply is dropped: its headers do not fit into a frame of the requester",
+            "dropped a direct reply: its headers exceed the requester's frame_max",
             metadata: [
                 "connection": "\(connection.endpoints.name)", "properties": "\(reply.properties.count) bytes",
                 "frame_max": "\(connection.tuning.frameMax)",

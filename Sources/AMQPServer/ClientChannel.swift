@@ -340,7 +340,8 @@ final class ClientChannel {
         else { return }
         fail(
             AMQPError(
-                .internalError, "the queue has no leader, or it did not answer in time", method: operationMethod,
+                .internalError, "the queue has no leader, or the leader did not respond in time",
+                method: operationMethod,
                 scope: .channel))
     }
 }

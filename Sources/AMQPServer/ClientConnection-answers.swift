@@ -50,7 +50,8 @@ extension ClientConnection {
     func expireAnswers(now: Instant) {
         checkAnswers()
         guard gateway.areUnreadAnswersInTheWay, now - unreadAnswers.lastProgress > UnreadAnswers.timeout else { return }
-        gateway.log("connection closed: the client does not read its returns and other answers", level: .warning)
+        gateway.log(
+            "connection closed: the client is not reading its returned messages and other replies", level: .warning)
         finish()
     }
 }

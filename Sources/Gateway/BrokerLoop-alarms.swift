@@ -85,7 +85,7 @@ extension BrokerLoop {
         if known == nil { reportResources(to: sender) }
         guard known?.alarms ?? [] != resources.alarms else { return }
         logger.warning(
-            "alarms of another node changed",
+            "the resource alarms of another node changed",
             metadata: ["node": "\(sender)", "alarm": "\(resources.alarms.reason ?? "none")"])
         applyAlarms()
     }
@@ -94,7 +94,7 @@ extension BrokerLoop {
     func forgetResources(of lost: NodeID) {
         if isHome { usage.learn(nil, of: lost) }
         guard let known = alarms.peerResources.removeValue(forKey: lost), !known.alarms.isEmpty else { return }
-        logger.warning("alarms of a lost node are dropped", metadata: ["node": "\(lost)"])
+        logger.warning("cleared the resource alarms of an unreachable node", metadata: ["node": "\(lost)"])
         applyAlarms()
     }
 
@@ -136,8 +136,8 @@ extension BrokerLoop {
         guard blocked.reduce(0, { $0 + size($1) }) >= wanted else { return }
         for channel in blocked.sorted(by: { (size($0), $0.serial) > (size($1), $1.serial) }) where wanted > 0 {
             wanted -= size(channel)
-            channel.connection.log("transaction ended to clear the memory alarm", level: .warning)
-            channel.door?.fail(.invalid("the transaction was ended because the node is low on memory"))
+            channel.connection.log("aborted a transaction to clear the memory alarm", level: .warning)
+            channel.door?.fail(.invalid("the transaction was aborted because the node is low on memory"))
         }
     }
 
@@ -145,14 +145,14 @@ extension BrokerLoop {
         let state = alarms.monitor.state
         logger.warning(
             state.alarms.contains(.memory)
-                ? "memory alarm raised: publishers have to wait" : "memory alarm cleared",
+                ? "memory alarm raised: publishers are blocked" : "memory alarm cleared",
             metadata: ["used": "\(state.reading.memoryUsed ?? 0)", "limit": "\(state.limits.memory)"])
     }
 
     private func logDisk() {
         let state = alarms.monitor.state
         logger.warning(
-            state.alarms.contains(.disk) ? "disk alarm raised: publishers have to wait" : "disk alarm cleared",
+            state.alarms.contains(.disk) ? "disk alarm raised: publishers are blocked" : "disk alarm cleared",
             metadata: ["free": "\(state.reading.diskFree ?? 0)", "limit": "\(state.limits.diskFree)"])
     }
 }

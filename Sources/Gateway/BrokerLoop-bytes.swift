@@ -30,6 +30,6 @@ extension BrokerLoop {
     }
 
     private func notText(_ part: String) -> Refusal {
-        .invalid("\(part) is no UTF-8, which nodes of an older release cannot handle: upgrade all first")
+        .invalid("\(part) is not valid UTF-8, which nodes of an older release cannot handle: upgrade all nodes first")
     }
 }

@@ -62,7 +62,7 @@ extension BrokerLoop {
                 while !reader.isAtEnd { take(try GatewayMessage(decoding: &reader), from: sender) }
             }
         } catch {
-            logger.error("a broker's message cannot be read: \(error)", metadata: ["node": "\(sender)"])
+            logger.error("cannot decode a message from another node: \(error)", metadata: ["node": "\(sender)"])
         }
     }
 

@@ -214,7 +214,8 @@ package final class BrokerLoop {
         if isShuttingDown { return nil }
         // Some more than the limit are let in to be told so.
         guard connectionCount.admit(limit: configuration.connectionLimit + BrokerLoop.connectionSpare) else {
-            logger.warning("connection refused: connection limit", metadata: ["connection": "\(endpoints.name)"])
+            logger.warning(
+                "connection refused: connection limit reached", metadata: ["connection": "\(endpoints.name)"])
             return nil
         }
         let connection = GatewayConnection(self, endpoints: endpoints)

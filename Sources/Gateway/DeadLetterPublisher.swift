@@ -239,7 +239,7 @@ final class DeadLetterPublisher {
         guard broker.now >= nextUnreadable else { return }
         nextUnreadable = broker.now + DeadLetterPublisher.circleInterval
         broker.logger.error(
-            "dead letters cannot be read and stay in their queue",
+            "cannot read dead-lettered messages; they stay in their queue",
             metadata: ["queue": "\(queue.name)", "vhost": "\(queue.vhost)"])
     }
 
@@ -247,7 +247,7 @@ final class DeadLetterPublisher {
         guard broker.now >= nextCircle else { return }
         nextCircle = broker.now + DeadLetterPublisher.circleInterval
         broker.logger.warning(
-            "dead letters go round in a circle without anybody who takes them: they are dropped",
+            "dropping messages in a dead-letter cycle that has no consumer",
             metadata: ["queue": "\(queue)", "back_to": "\(target)", "vhost": "\(vhost)"])
     }
 

@@ -25,7 +25,8 @@ package enum Refusal: Error, Hashable, Sendable {
     case unavailable(String)
 
     /// Nobody could change the metadata, or say what they are.
-    package static let noMetadata = unavailable("the cluster's metadata has no leader, or it did not answer in time")
+    package static let noMetadata = unavailable(
+        "the cluster's metadata has no leader, or the leader did not respond in time")
 
     package static func missing(_ resource: TopologyResource) -> Refusal { .notFound("no \(resource)") }
 
@@ -55,8 +56,8 @@ package enum Refusal: Error, Hashable, Sendable {
         case .inUse(let resource): self = .conflict("\(resource) in use")
         case .locked(let resource): self = .exclusive(resource)
         case .invalid(let text): self = .conflict(text)
-        case .stale: self = .unavailable("this node was given up by the cluster")
-        case .unsupported: self = .unavailable("the cluster does not know this operation yet")
+        case .stale: self = .unavailable("the cluster has declared this node down")
+        case .unsupported: self = .unavailable("the cluster does not support this operation yet")
         }
     }
 }

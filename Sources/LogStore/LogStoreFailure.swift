@@ -30,17 +30,17 @@ extension LogStoreFailure: CustomStringConvertible {
     package var description: String {
         switch self {
         case .disk(let failure): "\(failure)"
-        case .identityMissing: "there are segments, but the file 'store', which names the store, is missing"
-        case .identityDamaged: "the file 'store', which names the store, is damaged"
-        case .foreignSegment(let name): "'\(name)' belongs to another store"
+        case .identityMissing: "the directory has log segments, but its identity file 'store' is missing"
+        case .identityDamaged: "the identity file 'store' is damaged"
+        case .foreignSegment(let name): "'\(name)' belongs to another data directory"
         case .unsupportedVersion(let file, let version):
-            "another version of warren, which this one cannot read (\(version)), wrote '\(file)'"
+            "'\(file)' was written by another version of warren, in a format (\(version)) that this version cannot read"
         case .noRoomToSetAside(let needed, let free):
-            "it is an older copy of itself, to be set aside while the node gets everything from the others, and that "
-                + "takes \(needed >> 20) MiB where \(free >> 20) are free: make room, or move the whole directory to "
-                + "another disk and start the node on an empty one"
+            "it was rolled back to an older copy and must be set aside while the node copies all data from the "
+                + "other nodes. That needs \(needed >> 20) MiB, but only \(free >> 20) MiB are free: free some "
+                + "space, or move the whole directory to another disk and start the node with an empty one"
         case .partlyAside(let name):
-            "the node has begun to move its data to '\(name)': move the files in it back, and remove it"
+            "the node has started to move its data to '\(name)': move the files in that directory back, then remove it"
         }
     }
 }

@@ -27,9 +27,9 @@ struct ScanFinding: Sendable {
                 : "no readable headers of frames \(frames.lowerBound) to \(frames.upperBound)"
         case .unreadableHeader(let frame): "no readable header of frame \(frame), which the footer names"
         case .directoryDamaged(let frame): "the directory of frame \(frame) is damaged"
-        case .repeatedDamaged(let frame): "frame \(frame)'s copy of the directory before it is damaged"
+        case .repeatedDamaged(let frame): "frame \(frame)'s copy of the previous frame's directory is damaged"
         case .footerDamaged: "the footer is damaged"
-        case .footerDiffers(let frame): "the footer does not agree with frame \(frame)"
+        case .footerDiffers(let frame): "the footer does not match frame \(frame)"
         }
     }
 }

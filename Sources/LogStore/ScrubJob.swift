@@ -32,7 +32,7 @@ package struct ScrubJob: Sendable {
             return outcome.add("no copy of the header is intact", at: 0)
         }
         guard header.segment == segment, header.storeID == storeID else {
-            return outcome.add("it belongs to another store or place", at: 0)
+            return outcome.add("it belongs to another data directory or log position", at: 0)
         }
         if let offset = head.difference(from: header.encode()) {
             outcome.add("one of the header's copies is damaged", at: offset)

@@ -60,7 +60,8 @@ package struct StoreInspection<D: ReadableDisk>: Sendable {
             result.problems.append(StoreProblem("one of the copies is damaged", offset: offset))
         }
         if identity.hasLostRecords {
-            result.problems.append(StoreProblem("an earlier start found records lost whose identity nobody knows"))
+            result.problems.append(
+                StoreProblem("an earlier start found that records were lost, and could not identify them"))
         }
         result.bytes += bytes.count
         return identity
@@ -72,7 +73,7 @@ package struct StoreInspection<D: ReadableDisk>: Sendable {
             let number = segment.header.segment
             if position < last {
                 result.problems.append(
-                    StoreProblem("no intact footer, although the log goes on behind it", segment: number))
+                    StoreProblem("no intact footer, although the log continues after this segment", segment: number))
             } else if segment.garbageEnd > segment.end {
                 let count = segment.garbageEnd - segment.end
                 result.tornTails.append(
@@ -84,22 +85,22 @@ package struct StoreInspection<D: ReadableDisk>: Sendable {
             let next = identity.retired.existing(from: segment.next)
             guard !numbers.contains(next) else { continue }
             result.problems.append(
-                StoreProblem("missing; the log goes on in it behind segment \(segment.header.segment)", segment: next))
+                StoreProblem("missing; it follows segment \(segment.header.segment) in the log", segment: next))
         }
         for range in identity.retired {
             let next = identity.retired.existing(from: range.next)
             guard !numbers.contains(next) else { continue }
             result.problems.append(
-                StoreProblem("missing; the log goes on in it behind retired segment \(range.last)", segment: next))
+                StoreProblem("missing; it follows retired segment \(range.last) in the log", segment: next))
         }
         if let missing = identity.retired.gap(in: numbers),
             !result.problems.contains(where: { $0.segment == missing })
         {
-            result.problems.append(StoreProblem("missing; the log goes on behind it", segment: missing))
+            result.problems.append(StoreProblem("missing; the log continues after it", segment: missing))
         }
         if identity.lastSegment > numbers.last ?? 0, identity.retired.range(of: identity.lastSegment) == nil {
             result.problems.append(
-                StoreProblem("missing; it was there at the last start", segment: identity.lastSegment))
+                StoreProblem("missing; it existed at the last start", segment: identity.lastSegment))
         }
     }
 
@@ -109,7 +110,7 @@ package struct StoreInspection<D: ReadableDisk>: Sendable {
             let hasIndex = record.kind == .entries || record.index > 0
             let what =
                 record.offset == 0
-                ? "the place of a record of kind \(record.kind) is not known"
+                ? "the location of a record of kind \(record.kind) is unknown"
                 : "the checksum of a record of kind \(record.kind) and \(record.length) bytes does not match"
             return StoreProblem(
                 what, segment: record.segment, offset: record.offset == 0 ? nil : record.offset, group: record.group,
@@ -181,7 +182,9 @@ package struct StoreInspection<D: ReadableDisk>: Sendable {
         let header = try SegmentHeader(decoding: head, file: name)
         guard let header, header.segment == number, header.storeID == identity?.storeID ?? header.storeID else {
             disk.close(file)
-            let what = header == nil ? "no copy of the header is intact" : "it belongs to another store or place"
+            let what =
+                header == nil
+                ? "no copy of the header is intact" : "it belongs to another data directory or log position"
             result.problems.append(StoreProblem(what, segment: number, offset: 0))
             return nil
         }

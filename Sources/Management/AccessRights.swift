@@ -154,7 +154,7 @@ extension JSON {
     func pattern(_ key: String) throws -> String {
         let pattern = try text(of: key)
         guard PermissionPattern.isValid(pattern) else {
-            throw HTTPError(.badRequest, message: "'\(key)' is not a regular expression: \(pattern)")
+            throw HTTPError(.badRequest, message: "'\(key)' is not a valid regular expression: \(pattern)")
         }
         return pattern
     }

@@ -86,7 +86,7 @@ struct BasicAuthentication: RouterMiddleware {
                 guard error == .wrongPassword, !broker.isReady else { throw error }
                 throw HTTPError(
                     .serviceUnavailable,
-                    message: "the node has just started and may not know all users and passwords yet")
+                    message: "the node has just started and may not have all users and passwords yet")
             }
         }
     }

@@ -37,7 +37,7 @@ package struct TrustedOrigins: Sendable {
         else { return }
         throw HTTPError(
             .forbidden,
-            message: "a page of another site may not ask for this; management.trusted_origins names those that may")
+            message: "cross-site request refused; add the page's origin to management.trusted_origins to allow it")
     }
 
     /// Whether a browser says that the request comes from the page of another site.

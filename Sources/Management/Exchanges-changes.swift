@@ -30,10 +30,10 @@ struct ExchangeChanges {
 
     private func declare(_ name: String, _ body: JSON, _ context: ManagementContext) async throws -> Response {
         guard name.utf8.count <= 255 else {
-            throw HTTPError(.badRequest, message: "an exchange's name has at most 255 bytes")
+            throw HTTPError(.badRequest, message: "an exchange name must not be longer than 255 bytes")
         }
         guard let arguments = (body["arguments"] ?? .null).fieldTable else {
-            throw HTTPError(.badRequest, message: "'arguments' has to be an object")
+            throw HTTPError(.badRequest, message: "'arguments' must be an object")
         }
         let wish = ExchangeWish(
             name, type: body["type"] == nil ? ExchangeType.direct.rawValue : try body.name(of: "type"),

@@ -24,7 +24,7 @@ struct FeatureFlags {
                 throw HTTPError(
                     .badRequest,
                     message: broker.replication.shard.obstacle(to: feature)
-                        ?? "all nodes know '\(name)': it begins in a moment"
+                        ?? "all nodes support '\(name)'; it will be enabled shortly"
                 )
             }
             return Response(status: .noContent)
@@ -56,6 +56,6 @@ package struct FeatureFlagView: ResponseEncodable {
     /// Flags of RabbitMQ by which libraries, NServiceBus for one, tell that a broker is new enough for them.
     static let signs = [
         FeatureFlagView(sign: "quorum_queue", "Queues of type quorum"),
-        FeatureFlagView(sign: "stream_queue", "What RabbitMQ has since 3.9, but for streams"),
+        FeatureFlagView(sign: "stream_queue", "The features of RabbitMQ 3.9, except streams"),
     ]
 }

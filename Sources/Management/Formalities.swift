@@ -41,7 +41,10 @@ struct Formalities {
                 _ = try await channel.publish(
                     Bytes("test_message"), to: "", key: queue, properties: BasicProperties().encoded())
                 guard try await channel.ask({ $0.take(from: queue, $1) }) != nil
-                else { throw HTTPError(.serviceUnavailable, message: "a message was lost on its way through a queue") }
+                else {
+                    throw HTTPError(
+                        .serviceUnavailable, message: "the test message was published but not received from its queue")
+                }
                 try await channel.settle(.settle)
                 return Status()
             }

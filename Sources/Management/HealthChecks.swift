@@ -31,7 +31,8 @@ struct HealthChecks {
         for path in ["metadata-store/initialized", "metadata-store/initialized/with-data"] {
             checks.get(RouterPath(path)) { _, _ in
                 try await view.look { broker in
-                    HealthVerdict(broker.topology.isBootstrapped ? nil : "the cluster's metadata is not here yet")
+                    HealthVerdict(
+                        broker.topology.isBootstrapped ? nil : "the node has not received the cluster's metadata yet")
                 }
             }
         }
@@ -47,7 +48,7 @@ struct HealthChecks {
             guard led.status == "ok" else { return HealthVerdict(led.reason) }
             let nodes = try await Nodes(view: view).list(within: HealthChecks.linksPatience)
             let verdict = try await view.look { HealthChecks.quorum($0, nodes, nobody) }
-            return verdict.status == "ok" ? HealthVerdict() : HealthVerdict("queues would lose their majority")
+            return verdict.status == "ok" ? HealthVerdict() : HealthVerdict("queues would lose their quorum")
         }
         checks.get("virtual-hosts") { _, _ in HealthVerdict() }
         checks.get("alarms") { _, _ in
@@ -172,9 +173,9 @@ struct HealthChecks {
         guard !endangered.isEmpty || !queues.isEmpty else { return HealthVerdict() }
         var verdict = HealthVerdict(
             "There are quorum queues that would lose their quorum if the target node is shut down"
-                + (nodes.missingLinks.isEmpty ? "" : " (not linked: \(nodes.missingLinks.joined(separator: ", ")))")
+                + (nodes.missingLinks.isEmpty ? "" : " (not connected: \(nodes.missingLinks.joined(separator: ", ")))")
                 + (nodes.lateNodes.isEmpty ? "" : " (not up to date: \(nodes.lateNodes.joined(separator: ", ")))")
-                + (nodes.silentNodes.isEmpty ? "" : " (no answer: \(nodes.silentNodes.joined(separator: ", ")))"))
+                + (nodes.silentNodes.isEmpty ? "" : " (not responding: \(nodes.silentNodes.joined(separator: ", ")))"))
         verdict.queues = endangered
         return verdict
     }

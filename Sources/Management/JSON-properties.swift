@@ -36,7 +36,7 @@ extension BasicProperties {
         self.init()
         if json == .null || json == .array([]) { return }
         guard case .object(let members) = json else {
-            throw HTTPError(.badRequest, message: "'properties' has to be an object")
+            throw HTTPError(.badRequest, message: "'properties' must be an object")
         }
         for (name, value) in members.sorted(by: { $0.key < $1.key }) { try set(name, value) }
     }
@@ -49,17 +49,17 @@ extension BasicProperties {
 
     private mutating func set(_ name: String, _ value: JSON) throws {
         func refuse(_ wanted: String) -> HTTPError {
-            HTTPError(.badRequest, message: "the property '\(name)' has to be \(wanted)")
+            HTTPError(.badRequest, message: "the property '\(name)' must be \(wanted)")
         }
         if let property = BasicProperties.texts[name] {
-            guard let text = value.string, text.utf8.count <= 255 else { throw refuse("a text of at most 255 bytes") }
+            guard let text = value.string, text.utf8.count <= 255 else { throw refuse("a string of at most 255 bytes") }
             self[keyPath: property] = text
             return
         }
         switch name {
         case "headers":
             guard let table = value.fieldTable, value.hasNames else {
-                throw refuse("an object whose names have at most 255 bytes")
+                throw refuse("an object with keys of at most 255 bytes")
             }
             headers = table
         case "delivery_mode", "priority":
@@ -68,7 +68,7 @@ extension BasicProperties {
         case "timestamp":
             guard let seconds = value.integer.flatMap({ UInt64(exactly: $0) }) else { throw refuse("seconds") }
             timestamp = seconds
-        default: throw HTTPError(.badRequest, message: "there is no property '\(name)'")
+        default: throw HTTPError(.badRequest, message: "unknown property '\(name)'")
         }
     }
 }

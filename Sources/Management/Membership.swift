@@ -30,7 +30,7 @@ struct Membership {
             return try await change(context) { broker, queue in
                 let node = try Membership.node(named: name, broker)
                 guard queue.members.contains(node) else {
-                    throw HTTPError(.badRequest, message: "\(name) is no member of queue '\(queue.name)'")
+                    throw HTTPError(.badRequest, message: "\(name) has no replica of queue '\(queue.name)'")
                 }
                 return (queue.members, node)
             }
@@ -79,7 +79,7 @@ struct Membership {
     static func queue(_ name: String, vhost: String, _ broker: NodeBroker) throws -> QueueRecord {
         guard let queue = broker.topology.queue(name, vhost: vhost) else { throw HTTPError(.notFound) }
         guard !queue.isTransient else {
-            throw HTTPError(.badRequest, message: "queue '\(name)' is no quorum queue: its node alone has it")
+            throw HTTPError(.badRequest, message: "queue '\(name)' is not a quorum queue: it exists on one node only")
         }
         return queue
     }
@@ -97,7 +97,7 @@ struct Membership {
     private static func members(of queue: QueueRecord, without node: NodeID) throws -> Members {
         let members = queue.members.filter { $0 != node }
         guard let first = members.first else {
-            throw HTTPError(.badRequest, message: "queue '\(queue.name)' has no other member")
+            throw HTTPError(.badRequest, message: "queue '\(queue.name)' has no other replica")
         }
         return (members, members.contains(queue.preferredLeader) ? queue.preferredLeader : first)
     }
@@ -193,7 +193,7 @@ struct Membership {
         try visitor.checkAdministrator()
         let strategy = body["strategy"]?.string ?? "all"
         guard strategy == "all" || strategy == "even" else {
-            throw HTTPError(.badRequest, message: "strategy has to be 'all' or 'even'")
+            throw HTTPError(.badRequest, message: "strategy must be 'all' or 'even'")
         }
         let queues = try Membership.pattern("queue_pattern", of: body)
         let vhosts = try Membership.pattern("vhost_pattern", of: body)

@@ -25,7 +25,7 @@ struct MessageMoves {
             let source = try context.part("name")
             let destination = try await request.json(context).name(of: "destination")
             guard destination != source else {
-                throw HTTPError(.badRequest, message: "the messages are in queue '\(source)' already")
+                throw HTTPError(.badRequest, message: "the messages are already in queue '\(source)'")
             }
             return try await move(from: source, to: destination, context)
         }
@@ -72,13 +72,13 @@ struct MessageMoves {
         }
         switch outcome {
         case .stored(refused: 0): return
-        case .stored: throw HTTPError(.badRequest, message: "it is full: queue '\(queue.name)'")
+        case .stored: throw HTTPError(.badRequest, message: "queue '\(queue.name)' is full")
         case .unknown:
             throw HTTPError(
                 .serviceUnavailable,
-                message: "queue '\(queue.name)' did not say whether it has the message; it may be in both")
+                message: "queue '\(queue.name)' did not confirm the message; it may now be in both queues")
         case .alarm(let reason):
-            throw HTTPError(.serviceUnavailable, message: "publishers have to wait: \(reason)")
+            throw HTTPError(.serviceUnavailable, message: "publishers are blocked: \(reason)")
         case .tooLarge(let limit):
             throw HTTPError(.badRequest, message: "a message is larger than max_message_size (\(limit) bytes)")
         }

@@ -57,14 +57,15 @@ struct Messages {
         return try await view.withChannel(to: try context.part("vhost"), context) { channel in
             let isAlarmed = try await view.look { !($0.loop?.alarmedNodes.isEmpty ?? true) }
             if isAlarmed {
-                throw HTTPError(.serviceUnavailable, message: "publishers have to wait: there are alarms in effect")
+                throw HTTPError(
+                    .serviceUnavailable, message: "publishers are blocked: a memory or disk alarm is in effect")
             }
             let fate = try await channel.publish(payload, to: exchange, key: key, properties: properties)
             guard fate != .refused else {
                 throw HTTPError(
                     .badRequest,
-                    message: "a queue refused the message: it is full; or no queue is known for it, and the leader of "
-                        + "the cluster's metadata does not answer")
+                    message: "the message was rejected: either a queue is full, or this node knows no matching "
+                        + "queue and the metadata leader did not respond")
             }
             return Publication(routed: fate == .stored)
         }
@@ -92,7 +93,7 @@ extension JSON {
     func name(of key: String) throws -> String {
         let text = try text(of: key)
         guard text.utf8.count <= 255 else {
-            throw HTTPError(.badRequest, message: "'\(key)' has more than 255 bytes")
+            throw HTTPError(.badRequest, message: "'\(key)' is longer than 255 bytes")
         }
         return text
     }
@@ -132,11 +133,11 @@ package struct MessageWish: Hashable, Sendable {
         let word = try body.text(of: "ackmode")
         guard let mode = Mode(rawValue: word) else {
             let words = Mode.allCases.map(\.rawValue).joined(separator: ", ")
-            throw HTTPError(.badRequest, message: "'ackmode' has to be one of \(words)")
+            throw HTTPError(.badRequest, message: "'ackmode' must be one of \(words)")
         }
         self.mode = mode
         guard let count = try MessageWish.number(body, "count") else {
-            throw HTTPError(.badRequest, message: "'count' has to be a number")
+            throw HTTPError(.badRequest, message: "'count' must be a number")
         }
         self.count = count
         truncate = try MessageWish.number(body, "truncate")
@@ -151,7 +152,7 @@ package struct MessageWish: Hashable, Sendable {
     private static func number(_ body: JSON, _ key: String) throws -> Int? {
         guard let value = body[key], value != .null else { return nil }
         guard let number = value.integer ?? value.string.flatMap({ Int64($0) }), number >= 0 else {
-            throw HTTPError(.badRequest, message: "'\(key)' has to be a number from 0 on")
+            throw HTTPError(.badRequest, message: "'\(key)' must be a number, 0 or greater")
         }
         return Int(clamping: number)
     }

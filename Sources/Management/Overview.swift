@@ -128,12 +128,12 @@ extension ExchangeType {
     fileprivate var summary: String {
         switch self {
         case .direct, .fanout, .topic, .headers: "AMQP \(rawValue) exchange, as per the AMQP specification"
-        case .consistentHash: "Routes each key to one queue, by weights, and moves few keys when bindings change"
+        case .consistentHash: "Routes each key to one queue by weight; few keys move when bindings change"
         case .modulusHash: "Routes each key to one queue by its hash"
         case .random: "Routes each message to one queue at random"
-        case .localRandom: "Routes each message to one queue of the publisher's node at random"
-        case .delayedMessage: "Routes as another type, and delays messages by their header x-delay"
-        case .recentHistory: "Routes to all queues, and gives a new binding the last messages"
+        case .localRandom: "Routes each message to a random queue on the publisher's node"
+        case .delayedMessage: "Routes like another exchange type, after the delay in the x-delay header"
+        case .recentHistory: "Routes to all bound queues, and sends the most recent messages to each new binding"
         }
     }
 }

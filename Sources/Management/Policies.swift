@@ -86,7 +86,7 @@ extension PolicyRecord {
     /// Reads what RabbitMQ's tools send.
     init(_ place: Policies.Place, _ body: JSON) throws {
         guard let definition = body["definition"]?.fieldTable else {
-            throw HTTPError(.badRequest, message: "'definition' has to be an object")
+            throw HTTPError(.badRequest, message: "'definition' must be an object")
         }
         let word = body["apply-to"]?.string ?? PolicyScope.all.rawValue
         guard let scope = PolicyScope(rawValue: word) else {

@@ -31,8 +31,8 @@ struct QueuePeek {
                 // A rejection counts as a delivery: the message would have to be taken out.
                 throw HTTPError(
                     .badRequest,
-                    message: "the single active consumer of queue '\(name)' would get later messages meanwhile: look "
-                        + "with ack_requeue_true")
+                    message: "the single active consumer of queue '\(name)' would receive later messages out "
+                        + "of order; use ackmode ack_requeue_true instead")
             }
             return queue
         }

@@ -17,7 +17,7 @@ struct Recovery {
             return try await view.look { broker in
                 let own = Nodes.name(of: broker.replication.shard.node, in: broker.topology)
                 guard name == own else {
-                    throw HTTPError(.notFound, message: "this is \(own); ask \(name) itself")
+                    throw HTTPError(.notFound, message: "this node is \(own); send the request to \(name) directly")
                 }
                 return NodeRecovery(broker, name: own)
             }

@@ -25,16 +25,17 @@ struct Refusals: RouterMiddleware {
         } catch ProposeFailure.unavailable {
             return try refuse(
                 .serviceUnavailable,
-                "the cluster's metadata has no leader, or it did not answer in time; the change may still happen",
+                "the cluster's metadata has no leader, or the leader did not respond in time; the change may "
+                    + "still take effect",
                 [:],
                 request, context)
         } catch is NodeView.Timeout {
             return try refuse(
-                .serviceUnavailable, "there was no answer in time; what was asked for may still happen", [:], request,
+                .serviceUnavailable, "the request timed out; it may still take effect", [:], request,
                 context)
         } catch let error as NIOTooManyBytesError {
             return try refuse(
-                .contentTooLarge, "the request has more than \(error.maxBytes ?? context.maxUploadSize) bytes", [:],
+                .contentTooLarge, "the request is larger than \(error.maxBytes ?? context.maxUploadSize) bytes", [:],
                 request, context)
         }
     }
@@ -112,7 +113,7 @@ extension Visitor {
     /// - Throws: 401 for who sees no more than his own virtual hosts and connections.
     func checkMonitor() throws {
         guard seesEverything else {
-            throw HTTPError(.unauthorized, message: "Not monitor user: it takes the tag monitoring or administrator")
+            throw HTTPError(.unauthorized, message: "Not monitor user: the monitoring or administrator tag is required")
         }
     }
 

@@ -10,7 +10,7 @@ extension Request {
     ///
     /// - Throws: 413 for what is too long, 401 for a user who has changed since.
     func bytes(
-        _ context: ManagementContext, upTo limit: Int, refusal: String = "the body has more than"
+        _ context: ManagementContext, upTo limit: Int, refusal: String = "the request body is larger than"
     ) async throws -> ByteBuffer {
         let bytes: ByteBuffer
         do {
@@ -32,7 +32,7 @@ extension Request {
     func exactJSON(_ context: ManagementContext) async throws -> JSON {
         let bytes = try await bytes(context, upTo: context.maxUploadSize)
         guard bytes.readableBytes > 0 else { return .object([:]) }
-        let problem = "the body is not the JSON object that is expected here"
+        let problem = "the request body is not a JSON object of the expected form"
         let value: JSON
         do {
             value = try JSONText.value(in: Data(bytes.readableBytesView))
@@ -50,7 +50,7 @@ extension JSON {
     ///
     /// - Throws: 400 when it is not, or is no text.
     func text(of key: String) throws -> String {
-        guard let text = self[key]?.string else { throw HTTPError(.badRequest, message: "'\(key)' has to be a text") }
+        guard let text = self[key]?.string else { throw HTTPError(.badRequest, message: "'\(key)' must be a string") }
         return text
     }
 
@@ -62,7 +62,7 @@ extension JSON {
         case nil, .null?: return nil
         case .bool(let value)?: return value
         case .string(let text)? where Bool(text) != nil: return Bool(text)
-        case _?: throw HTTPError(.badRequest, message: "'\(key)' has to be true or false")
+        case _?: throw HTTPError(.badRequest, message: "'\(key)' must be true or false")
         }
     }
 }

@@ -36,7 +36,7 @@ package struct Unreadiness: Hashable, Sendable {
 extension Unreadiness: CustomStringConvertible {
     /// One sentence: the reason, how far the node is or what to do, and the nodes that it misses.
     package var description: String {
-        let missing = [("not linked with ", unlinked), ("not heard: ", unheard)].filter { !$0.1.isEmpty }
+        let missing = [("not linked with ", unlinked), ("no heartbeats from ", unheard)].filter { !$0.1.isEmpty }
             .map { $0.0 + $0.1.joined(separator: ", ") }
         return reason + (missing.isEmpty ? "" : " (" + missing.joined(separator: "; ") + ")")
     }
@@ -48,18 +48,18 @@ extension Unreadiness: CustomStringConvertible {
     private var reason: String {
         switch obstacle {
         case .metadataBehind: "the node has not caught up with the cluster's metadata"
-        case .noMetadataLeader: "the cluster's metadata has no leader that this node reaches"
-        case .notTakenIn: "the cluster has not taken the node's data directory in yet"
-        case .cutOff: "the node reaches too few others for a majority"
+        case .noMetadataLeader: "the node cannot reach a leader for the cluster's metadata"
+        case .notTakenIn: "the cluster has not admitted the node's data directory yet"
+        case .cutOff: "the node cannot reach a majority of the cluster"
         case .partitioned(let queues):
             "a network partition separates this node from the leaders of \(queues) \(queues == 1 ? "queue" : "queues")"
         case .recordsLost:
-            "the disk has lost records, so that the node never votes again: stop it, delete its data directory and "
-                + "start it"
+            "the node's disk lost records, so the node never votes again: stop it, delete its data "
+                + "directory and start it"
         case .olderCopy:
-            "the node's data directory is an older copy of itself, and it is refilled once the other nodes have a "
-                + "majority without it: start all of them. Only if their data are lost or restored too, see 'warren "
-                + "recover --help'; recovery can lose confirmed messages"
+            "the node's data directory was rolled back to an older copy. It is resynchronized once the other "
+                + "nodes form a majority without it, so start all of them. Only if their data is lost or restored "
+                + "too, see 'warren recover --help'; recovery can lose confirmed messages"
         case .unverifiedCopy(let nodes):
             "the node's data directory is a copy, and \(Unreadiness.list(nodes)) must confirm that it is up to date: "
                 + "start all nodes. If the directory was only moved and that is impossible, "
@@ -68,15 +68,15 @@ extension Unreadiness: CustomStringConvertible {
             "the node's history differs from that of \(Unreadiness.list(nodes)), because a node was restored from an "
                 + "older copy: start all nodes, so that the side with a majority can replace the other"
         case .voteless(let copies):
-            "\(copies) copies here have no vote, as the disk has lost a part of their logs: should this last, stop the "
-                + "node, delete its data directory and start it"
-        case .late(let copies): "\(copies) queues are not up to date here yet"
+            "\(copies) replicas on this node cannot vote, because the disk lost part of their logs: if this "
+                + "persists, stop the node, delete its data directory and start it"
+        case .late(let copies): "\(copies) replicas on this node have not caught up yet"
         case .refilling(let progress):
-            "the node lost its data directory and rejoins: \(progress.whole) of \(progress.queues) queues are whole "
-                + "here again"
+            "the node lost its data directory and is rejoining: \(progress.whole) of \(progress.queues) queues "
+                + "are whole here again"
                 + (progress.orphans.isEmpty
                     ? ""
-                    : "; \(progress.orphans.count) had no copy elsewhere: put the old directory back, or delete them")
+                    : "; \(progress.orphans.count) had no other replica: put the old directory back, or delete them")
         }
     }
 }

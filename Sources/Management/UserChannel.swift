@@ -65,7 +65,8 @@ extension NodeView {
                 throw Refusals.accessRefused
             }
             guard let connection = loop.accept(endpoints) else {
-                throw HTTPError(.serviceUnavailable, message: "the node takes no more connections")
+                throw HTTPError(
+                    .serviceUnavailable, message: "the node is shutting down or has reached its connection limit")
             }
             let visit = try Visit(connection, user: visitor.name, vhost: vhost)
             return NIOLoopBound(visit, eventLoop: broker.replication.eventLoop)

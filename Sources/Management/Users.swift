@@ -76,8 +76,8 @@ extension UserRecord {
             guard let hash, hash.algorithm.rawValue == algorithm else {
                 throw HTTPError(
                     .badRequest,
-                    message: "password_hash is not base64 of a salt and a digest"
-                        + (algorithm.map { " by \($0)" } ?? ""))
+                    message: "password_hash is not a base64-encoded salt and digest"
+                        + (algorithm.map { " for \($0)" } ?? ""))
             }
         case (nil, _): hash = nil
         case (_?, _?): throw HTTPError(.badRequest, message: "both_password_and_password_hash_are_provided")

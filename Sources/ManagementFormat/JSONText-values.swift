@@ -9,7 +9,7 @@ extension JSONText {
         case UInt8(ascii: "\""): return .string(try readString())
         case let byte? where byte.isInNumber && !byte.isLetter: return try readNumber()
         case let byte? where byte.isLetter: return try readWord()
-        default: throw unexpected("a value has to be here")
+        default: throw unexpected("expected a value")
         }
     }
 
@@ -23,7 +23,7 @@ extension JSONText {
         case "true": return .bool(true)
         case "false": return .bool(false)
         case "null": return .null
-        default: throw problem("'\(word.prefix(32))' is no value of JSON", at: start)
+        default: throw problem("'\(word.prefix(32))' is not a JSON value", at: start)
         }
     }
 
@@ -35,7 +35,7 @@ extension JSONText {
         let isPlain = !digits.hasPrefix("0") || digits.dropFirst().first.map { ".eE".contains($0) } ?? true
         if isPlain, let number = Int64(text) { return .integer(number) }
         guard isPlain, let last = text.last, last.isNumber, let number = Double(text), number.isFinite else {
-            throw problem("'\(text.prefix(32))' is no number of JSON", at: start)
+            throw problem("'\(text.prefix(32))' is not a JSON number", at: start)
         }
         return .number(number)
     }
@@ -53,17 +53,17 @@ extension JSONText {
         try readElements(until: UInt8(ascii: "}"), depth: depth) { (text) throws(JSONProblem) in
             let start = text.place
             guard text.next == UInt8(ascii: "\"") else {
-                throw text.unexpected("the name of a member has to be here, in double quotes")
+                throw text.unexpected("expected a field name in double quotes")
             }
             let name = try text.readString()
             try text.skipSpace()
             guard text.skip(UInt8(ascii: ":")) else {
-                throw text.unexpected("a colon has to be behind '\(name.prefix(64))'")
+                throw text.unexpected("expected a colon after '\(name.prefix(64))'")
             }
             try text.skipSpace()
             let value = try text.readValue(depth: depth)
             if let other = members.updateValue(value, forKey: name), other != value {
-                throw text.problem("'\(name.prefix(64))' is here for the second time, with another value", at: start)
+                throw text.problem("duplicate field '\(name.prefix(64))' with a different value", at: start)
             }
         }
         return .object(members)
@@ -74,7 +74,7 @@ extension JSONText {
         until end: UInt8, depth: Int, _ read: (inout JSONText) throws(JSONProblem) -> Void
     ) throws(JSONProblem) {
         guard depth <= JSONText.depthLimit else {
-            throw problem("more than \(JSONText.depthLimit) objects and lists are in each other")
+            throw problem("objects and lists are nested more than \(JSONText.depthLimit) levels deep")
         }
         place += 1
         try skipSpace()
@@ -84,7 +84,7 @@ extension JSONText {
             if skip(UInt8(ascii: ",")) {
                 try skipSpace()
             } else if next != end {
-                throw unexpected("a comma or '\(Character(Unicode.Scalar(end)))' has to be here")
+                throw unexpected("expected a comma or '\(Character(Unicode.Scalar(end)))'")
             }
         }
     }
@@ -100,7 +100,7 @@ extension JSONText {
             switch byte {
             case UInt8(ascii: "\""), UInt8(ascii: "\\"):
                 guard isValid || String(validating: bytes[part..<place], as: UTF8.self) != nil else {
-                    throw problem("this text is not in UTF-8: save the document in it", at: start)
+                    throw problem("this string is not valid UTF-8; save the document as UTF-8", at: start)
                 }
                 let plain = String(decoding: bytes[part..<place], as: UTF8.self)
                 place += 1
@@ -108,11 +108,11 @@ extension JSONText {
                 text += plain
                 text.unicodeScalars.append(try readEscape())
                 part = place
-            case 0..<0x20: throw problem("a line end or control character is in a text, which has to be escaped")
+            case 0..<0x20: throw problem("a line break or control character in a string must be escaped")
             default: place += 1
             }
         }
-        throw problem("this text has no end", at: start)
+        throw problem("unterminated string", at: start)
     }
 
     private mutating func readEscape() throws(JSONProblem) -> Unicode.Scalar {
@@ -137,7 +137,7 @@ extension JSONText {
             }
         default: break
         }
-        throw problem("this escape is none of JSON's", at: start)
+        throw problem("invalid escape sequence", at: start)
     }
 
     /// Four hexadecimal digits.

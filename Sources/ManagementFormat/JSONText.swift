@@ -34,11 +34,11 @@ package struct JSONText {
         try text.skipSpace()
         let fence = text.skipOpeningFence()
         try text.skipSpace()
-        guard text.next != nil else { throw text.problem("there is nothing here") }
+        guard text.next != nil else { throw text.problem("the document is empty") }
         let value = try text.readValue(depth: 0)
         try text.skipSpace()
         if let fence, text.skip(fence) { try text.skipSpace() }
-        guard text.next == nil else { throw text.unexpected("the document ended before this") }
+        guard text.next == nil else { throw text.unexpected("expected the end of the document") }
         return value
     }
 
@@ -48,7 +48,7 @@ package struct JSONText {
         if isBigEndian || start == [0xFF, 0xFE] || start.last == 0 {
             let text = String(data: content, encoding: isBigEndian ? .utf16BigEndian : .utf16LittleEndian)
             guard content.count.isMultiple(of: 2), let text else {
-                throw JSONProblem(line: 1, column: 1, reason: "this is neither UTF-8 nor UTF-16")
+                throw JSONProblem(line: 1, column: 1, reason: "the document is neither UTF-8 nor UTF-16")
             }
             bytes = Array(text.utf8)
         } else {
@@ -89,7 +89,7 @@ package struct JSONText {
                     skipLine()
                 } else if skip("/*") {
                     while !skip("*/") {
-                        guard next != nil else { throw problem("this comment has no end", at: start) }
+                        guard next != nil else { throw problem("unterminated comment", at: start) }
                         place += 1
                     }
                 } else {
@@ -145,9 +145,9 @@ package struct JSONText {
 
     /// Something else should be here.
     func unexpected(_ reason: String) -> JSONProblem {
-        guard next != nil else { return problem("the document ends here: \(reason)") }
+        guard next != nil else { return problem("unexpected end of the document: \(reason)") }
         let character = String(decoding: bytes[place..<min(place + 4, bytes.count)], as: UTF8.self).first ?? " "
-        return problem("'\(character)' is unexpected: \(reason)")
+        return problem("unexpected '\(character)': \(reason)")
     }
 }
 

@@ -43,13 +43,13 @@ package enum LivenessStatus: Hashable, Sendable {
     case suspected(SuspicionReason)
 }
 
-extension LivenessVerdict: CustomStringConvertible {
-    /// For the log.
-    package var description: String {
+extension LivenessVerdict {
+    /// The log message, with nodes called what `name` returns.
+    func message(naming name: (NodeID) -> String) -> String {
         switch self {
-        case .up(let node, _): "\(node) is up"
-        case .suspected(let node, let reason): "\(node) is given up: \(reason)"
-        case .stalled(let time): "this node stood still for \(time.nanoseconds / 1_000_000) ms"
+        case .up(let node, _): "\(name(node)) is reachable"
+        case .suspected(let node, let reason): "\(name(node)) is unreachable: \(reason)"
+        case .stalled(let time): "this node was paused for \(time.nanoseconds / 1_000_000) ms"
         }
     }
 
@@ -67,13 +67,13 @@ extension SuspicionReason: CustomStringConvertible {
     package var description: String {
         func milliseconds(_ time: Interval) -> String { "\(time.nanoseconds / 1_000_000) ms" }
         return switch self {
-        case .neverHeard: "it was not heard yet"
-        case .linkReset: "its process ended, or something cut its connections"
-        case .newIncarnation: "it was started again"
-        case .silence(let time): "nothing was heard of it for \(milliseconds(time))"
-        case .diskStall(let time): "its disk has not answered for \(milliseconds(time))"
-        case .loopStall(let time): "it has stood still for \(milliseconds(time))"
-        case .stopping: "it stops"
+        case .neverHeard: "no heartbeat has been received from it yet"
+        case .linkReset: "its process exited or its connections were reset"
+        case .newIncarnation: "it was restarted"
+        case .silence(let time): "no heartbeat for \(milliseconds(time))"
+        case .diskStall(let time): "its disk has been stalled for \(milliseconds(time))"
+        case .loopStall(let time): "its event loop has been stalled for \(milliseconds(time))"
+        case .stopping: "it is shutting down"
         }
     }
 }

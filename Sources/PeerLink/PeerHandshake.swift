@@ -174,12 +174,14 @@ package struct PeerHandshake: Sendable {
 
     /// Takes a frame of the peer.
     package mutating func receive(_ received: PeerFrame) -> HandshakeStep {
-        if received.isContinued { return refuse(PeerRefusal(.malformed, "a handshake frame in chunks")) }
+        if received.isContinued { return refuse(PeerRefusal(.malformed, "a handshake frame was split into chunks")) }
         guard let frame = authenticator.verify(received) else {
             return refuse(PeerRefusal(.secret, "a \(received.kind) frame is not signed with the cluster's secret"))
         }
         if frame.kind == .refusal {
-            let reason = (try? PeerRefusal(decoding: frame.payload)) ?? PeerRefusal(.malformed, "an unreadable refusal")
+            let reason =
+                (try? PeerRefusal(decoding: frame.payload))
+                ?? PeerRefusal(.malformed, "the peer's refusal cannot be decoded")
             let outcome = HandshakeStep.Outcome.refusedByPeer(trustsRefusal ? reason : reason.ofStranger)
             state = .done
             return HandshakeStep(output: Bytes(), outcome: outcome)
@@ -191,7 +193,7 @@ package struct PeerHandshake: Sendable {
             case (.welcome(let peer), .welcome):
                 state = .done
                 return HandshakeStep(output: Bytes(), outcome: .established(peer, bootstrap: frame.payload))
-            default: throw PeerRefusal(.malformed, "a \(frame.kind) frame out of turn")
+            default: throw PeerRefusal(.malformed, "unexpected \(frame.kind) frame")
             }
         } catch {
             return refuse(error)
@@ -261,21 +263,26 @@ package struct PeerHandshake: Sendable {
         let theirs = hello.protocols
         guard mine.overlaps(theirs) else {
             throw PeerRefusal(
-                .version, "\(parameters.identity.node) speaks protocol \(mine), \(hello.identity.node) \(theirs)")
+                .version,
+                "\(parameters.identity.node) supports protocol versions \(mine), but "
+                    + "\(hello.identity.node) supports \(theirs)")
         }
-        guard hello.kind == parameters.kind else { throw PeerRefusal(.malformed, "hello of another connection kind") }
+        guard hello.kind == parameters.kind else {
+            throw PeerRefusal(.malformed, "the hello frame is for another kind of connection")
+        }
         guard hello.to == parameters.identity.node else {
             throw PeerRefusal(.misdirected, "this is \(parameters.identity.node), not \(hello.to)")
         }
         let node = hello.identity.node
-        if let target, node != target { throw PeerRefusal(.misdirected, "\(node) answered in place of \(target)") }
+        if let target, node != target { throw PeerRefusal(.misdirected, "\(node) answered instead of \(target)") }
         guard node != parameters.identity.node else {
-            throw PeerRefusal(.unknownNode, "\(node) talks to itself, or there are two of that number")
+            throw PeerRefusal(.unknownNode, "\(node) connected to itself, or two nodes have the same number")
         }
         if let ours = parameters.cluster, let other = hello.cluster, ours != other {
-            throw PeerRefusal(.cluster, "\(parameters.identity.node) is in cluster \(ours), \(node) in \(other)")
+            throw PeerRefusal(
+                .cluster, "\(parameters.identity.node) is in cluster \(ours), but \(node) is in cluster \(other)")
         }
-        if hello.nonce == parameters.nonce { throw PeerRefusal(.secret, "our own nonce came back") }
+        if hello.nonce == parameters.nonce { throw PeerRefusal(.secret, "the peer sent this node's own nonce back") }
     }
 
     private mutating func receiveProof(_ payload: Bytes) throws(PeerRefusal) -> HandshakeStep {

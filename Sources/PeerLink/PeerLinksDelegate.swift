@@ -26,6 +26,25 @@ package enum LinkDownReason: Hashable, Sendable {
     case shutdown
 }
 
+extension LinkDownReason: CustomStringConvertible {
+    /// The reason as it appears in the log.
+    package var description: String {
+        switch self {
+        case .reset(let cause): "the connection was reset (\(cause))"
+        case .stopping: "the peer is shutting down"
+        case .closedByPeer: "the peer closed it"
+        case .malformed(let failure): "the peer sent an invalid frame (\(failure))"
+        case .notUnderstood: "the peer sent a message that cannot be decoded"
+        case .overflow: "too much data was waiting to be sent to the peer"
+        case .replaced: "a newer connection replaced it"
+        case .newIncarnation: "the peer was restarted"
+        case .silent: "the peer stopped sending heartbeats"
+        case .closed: "this node closed it"
+        case .shutdown: "this node is shutting down"
+        }
+    }
+}
+
 /// What happens on the peer links. All calls come on the event loop of the `PeerLinks` and must not block. They never
 /// come from inside `send` or `flush`.
 package protocol PeerLinksDelegate: AnyObject {
@@ -64,6 +83,9 @@ package protocol PeerLinksDelegate: AnyObject {
 
     /// What the detector believes changed. A killed node is suspected right after its `linkDown`, or before it.
     func livenessChanged(_ verdicts: [LivenessVerdict])
+
+    /// The node's name for log messages, or nil if it is not known yet.
+    func name(of node: NodeID) -> String?
 }
 
 extension PeerLinksDelegate {
@@ -75,4 +97,5 @@ extension PeerLinksDelegate {
     package func outrun(by known: Incarnation) {}
     package func receivedAll(from node: NodeID) {}
     package func linkDrained(_ node: NodeID) {}
+    package func name(of node: NodeID) -> String? { nil }
 }

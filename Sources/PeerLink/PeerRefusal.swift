@@ -53,12 +53,13 @@ package struct PeerRefusal: Error, Hashable, Sendable {
 
     /// A process comes after a later one of its node.
     package static func outrun(_ peer: PeerIdentity, by known: Incarnation) -> PeerRefusal {
-        PeerRefusal(.stale, "\(peer.node) has \(known), this is \(peer.incarnation)", known: known)
+        PeerRefusal(
+            .stale, "\(peer.node) has already run as \(known), but this process is \(peer.incarnation)", known: known)
     }
 
     /// A process takes the number of a node that runs on another data directory.
     static func twice(_ node: NodeID) -> PeerRefusal {
-        PeerRefusal(.stale, "\(node) runs already, on another data directory; each node needs a number of its own")
+        PeerRefusal(.stale, "\(node) is already running on another data directory; each node needs a unique number")
     }
 
     /// A node that is refused so does not come back as it is.

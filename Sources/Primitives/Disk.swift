@@ -20,7 +20,7 @@ extension DiskFailure: CustomStringConvertible {
         switch self {
         case .notFound(let file): "there is no file '\(file)'"
         case .noSpace: "no space left on the disk"
-        case .cancelled: "the reading was called off"
+        case .cancelled: "the read was cancelled"
         case .system(let errno, let operation, let file):
             "\(operation) '\(file)': \(String(cString: warren_error_text(errno))) (errno \(errno))"
         }

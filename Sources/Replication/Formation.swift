@@ -67,10 +67,10 @@ package struct Formation: Sendable {
     package var waitingFor: String {
         let absent = missing.map { "\($0.rawValue)" }.joined(separator: ", ")
         guard let first = configured.first, first != node else {
-            return "this node founds the cluster once all configured nodes are there; not linked: \(absent)"
+            return "this node bootstraps the cluster once all configured nodes are connected; not connected: \(absent)"
         }
-        return "node \(first.rawValue), the lowest, founds the cluster once all configured nodes are there; "
-            + "not linked to this one: \(absent.isEmpty ? "none" : absent)"
+        return "node \(first.rawValue), which has the lowest number, bootstraps the cluster once all configured "
+            + "nodes are connected; not connected to this node: \(absent.isEmpty ? "none" : absent)"
     }
 
     /// The link to a peer is gone: what it reported may not be so any more.

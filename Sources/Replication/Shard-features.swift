@@ -12,8 +12,9 @@ extension Shard {
         let older = others.filter { peers[$0]?.featureLevel.map { $0 < feature.level } ?? false }
         let unknown = others.filter { peers[$0]?.featureLevel == nil }
         guard let first = older.first ?? unknown.first else { return nil }
-        return "upgrade all nodes first: '\(feature.rawValue)' needs every node, and node \(first.rawValue) "
-            + (older.isEmpty ? "was not heard yet" : "runs an older release")
+        return "upgrade all nodes first: '\(feature.rawValue)' requires support on every node, and node "
+            + "\(first.rawValue) "
+            + (older.isEmpty ? "has not been reachable yet" : "runs an older release")
     }
 
     /// The leader of the topology raises the level to what all nodes know that it is linked with, if these are all: one

@@ -32,14 +32,14 @@ package enum ConfigurationFile {
     /// What a file says, in order.
     package static func entries(_ bytes: [UInt8], name: String, problems: inout [ConfigurationError]) -> [Entry] {
         guard let text = ConfigurationText.utf8(bytes) else {
-            problems.append(ConfigurationError("\(name): is no text"))
+            problems.append(ConfigurationError("\(name): is not a text file"))
             return []
         }
         guard !ConfigurationText.isErlang(text) else {
             problems.append(
                 ConfigurationError(
-                    "\(name): holds Erlang terms, as RabbitMQ's advanced.config and rabbitmq.config do; what they set "
-                        + "has to be written as in rabbitmq.conf, 'key = value'"))
+                    "\(name): contains Erlang terms, like RabbitMQ's advanced.config and rabbitmq.config; "
+                        + "write its settings as 'key = value' lines, as in rabbitmq.conf"))
             return []
         }
         var lines = ConfigurationLines(text, name: name)
@@ -79,7 +79,7 @@ package enum ConfigurationFile {
         return variables.keys.filter { $0.hasPrefix("WARREN_") && !known.contains($0) }.sorted().compactMap { name in
             let beginning = known.filter { name.hasPrefix($0) }.max { $0.count < $1.count }
             let near = beginning ?? name.nearest(of: known.sorted())
-            return near.map { "\(name) has no effect: there is \($0)" }
+            return near.map { "\(name) has no effect; did you mean \($0)?" }
         }
     }
 

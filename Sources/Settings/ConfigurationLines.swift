@@ -66,7 +66,7 @@ struct ConfigurationLines {
         var setting = Setting(key: ConfigurationFile.unescaped(key), value: value.text ?? loose, origin: origin)
         setting.isFromFile = true
         guard String(validating: text[start..<value.end], as: UTF8.self) != nil else {
-            throw ConfigurationError("\(origin): \(setting.key): not in UTF-8; save the file in that encoding")
+            throw ConfigurationError("\(origin): \(setting.key): not valid UTF-8; save the file as UTF-8")
         }
         if setting.value != loose {
             let difference: LooseReading.Difference =

@@ -106,7 +106,9 @@ package struct ConfigurationReader {
             result += try self.value(name, of: setting, values, beneath: beneath)
             rest = rest[rest.index(after: end)...]
             guard beneath.count < ConfigurationReader.depth, result.utf8.count < ConfigurationReader.length else {
-                throw ConfigurationError("\(setting.origin): \(setting.key): refers to too much")
+                throw ConfigurationError(
+                    "\(setting.origin): \(setting.key): its references are nested too deeply or expand to too "
+                        + "much text")
             }
         }
         return result + rest
@@ -127,7 +129,7 @@ package struct ConfigurationReader {
         }
         if let other = values[name] {
             guard !beneath.contains(name), name != setting.key else {
-                throw ConfigurationError("\(place): leads back to itself")
+                throw ConfigurationError("\(place): circular reference")
             }
             return try resolved(other, values, beneath: beneath + [setting.key]).value
         }

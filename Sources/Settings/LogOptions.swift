@@ -77,7 +77,7 @@ extension ServerConfiguration {
             let value = value.lowercased()
             // What RabbitMQ has besides for some of its outputs: a comparison before a level.
             if "=!<".contains(value.first ?? " "), levels.contains(String(value.drop { "=!<".contains($0) })) {
-                configuration.warnings.append("lines of all levels are written")
+                configuration.warnings.append("level comparisons are not supported, so all levels are logged")
                 set(&configuration.log, "debug")
                 return nil
             }

@@ -3,45 +3,48 @@ extension RabbitMQKeys {
     static let refusals: [RabbitMQKeys] = [
         // MARK: Logins
         refused(
-            "users are the cluster's own, and there is no other way to log in",
+            "Warren supports only its internal user database",
             unless: "internal", "rabbit_auth_backend_internal",
             keys: ["auth_backends.*", "http_dispatch.auth_backends.*"]),
-        refused("a client has to say who it is", unless: "none", keys: ["anonymous_login_user"]),
+        refused("anonymous logins are not supported", unless: "none", keys: ["anonymous_login_user"]),
         refused(
-            "there are no rules for passwords", unless: "rabbit_credential_validator_accept_everything",
+            "password validation rules are not supported", unless: "rabbit_credential_validator_accept_everything",
             keys: ["credential_validator.validation_backend"]),
         refused(
-            "the console and its API are for users with name and password", unless: "false",
+            "the console and the HTTP API support only logins with a user name and password", unless: "false",
             keys: [
                 "management.disable_basic_auth", "management.enable_uaa", "management.oauth_disable_basic_auth",
                 "management.oauth_enabled",
             ]),
         refused(
-            "whoever reaches the management port can read the metrics", unless: "false",
+            "metrics are served on the management port without authentication", unless: "false",
             keys: ["prometheus.authentication.enabled"]),
 
         // MARK: What is made when the node starts
         refused(
-            "users are made by 'warren user add', or by the definitions that load_definitions names",
+            "create users with 'warren user add', or in the definitions file that load_definitions names",
             keys: ["default_users.*"]),
-        refused("limits are set by 'warren limit set', for each virtual host", keys: ["default_limits.*"]),
-        refused("such policies are set by 'warren policy set --operator'", keys: ["default_policies.*"]),
+        refused("set limits for each virtual host with 'warren limit set'", keys: ["default_limits.*"]),
+        refused("set operator policies with 'warren policy set --operator'", keys: ["default_policies.*"]),
         refused(
-            "the nodes are those of cluster_formation.classic_config.nodes", unless: "classic_config", "classic",
+            "peers are discovered only through cluster_formation.classic_config.nodes", unless: "classic_config",
+            "classic",
             "config", "rabbit_peer_discovery_classic_config", keys: ["cluster_formation.peer_discovery_backend"]),
 
         // MARK: Clients
         refused(
-            "no listener reads the PROXY protocol, so clients behind such a balancer cannot connect", unless: "false",
+            "the PROXY protocol is not supported, so clients behind a load balancer that sends it cannot connect",
+            unless: "false",
             keys: ["proxy_protocol"]),
-        refused("messages keep the headers that their publisher gave them", keys: ["message_interceptors.*"]),
+        refused("message interceptors are not supported", keys: ["message_interceptors.*"]),
 
-        refused("authorities are read from a file that ssl_options.cacertfile names", keys: ["ssl_options.cacerts.*"]),
+        refused(
+            "CA certificates are read only from the file in ssl_options.cacertfile", keys: ["ssl_options.cacerts.*"]),
 
         // MARK: Management
-        refused("the management API is served at /", unless: "", "/", keys: ["management.path_prefix"]),
+        refused("the management API is always served at /", unless: "", "/", keys: ["management.path_prefix"]),
         refused(
-            "administrators may always do this", unless: "false",
+            "administrators cannot be restricted", unless: "false",
             keys: ["management.restrictions.*"]),
     ]
 }

@@ -53,8 +53,10 @@ extension ServerConfiguration {
         if !managementTLS.verifiesPeer { return managementTLS.requiresCertificate = false }
         guard secureManagement != nil, !given.contains("management.ssl.verify") else { return }
         warnings.append(
-            located("ssl_options.fail_if_no_peer_cert holds for the management API as well; \(key) = false ends that")
-                .description)
+            located(
+                "ssl_options.fail_if_no_peer_cert also applies to the management API; set \(key) = false to exempt it"
+            )
+            .description)
     }
 
     private mutating func settleCiphers(
@@ -82,13 +84,14 @@ extension ServerConfiguration {
             }
         }
         if let origin = hasOrigins["default_user"], hasOrigins["default_pass"] == nil, firstUser.password == "guest" {
-            warnings.append("\(origin): default_user: the password is 'guest', as default_pass sets no other")
+            warnings.append("\(origin): default_user: the password is 'guest', because default_pass is not set")
         }
         if !log.console.isOn && log.filePath == nil {
-            warnings.append(located("log.console: nothing is logged but why the node ends").description)
+            warnings.append(located("log.console: logging is off, so only fatal errors are printed").description)
         }
         if broker.authenticationMechanisms.isEmpty {
-            problems.append(located("auth_mechanisms: none of them is there, so that nobody could log in"))
+            problems.append(
+                located("auth_mechanisms: none of these mechanisms is supported, so no client could log in"))
         }
     }
 
@@ -124,7 +127,8 @@ extension ServerConfiguration {
             }
             guard let precedence else { return true }
             let counting = precedence.value.map { "\(precedence.key) = \($0)" } ?? precedence.key
-            warnings.append("\(setting.origin): \(setting.key) has no effect: \(counting) counts, as in RabbitMQ")
+            warnings.append(
+                "\(setting.origin): \(setting.key) has no effect: \(counting) takes precedence, as in RabbitMQ")
             return false
         }
     }

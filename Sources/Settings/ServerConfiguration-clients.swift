@@ -29,7 +29,7 @@ extension ServerConfiguration {
             guard let size = Int(value), 1...(512 << 20) ~= size else { return "a number from 1 to \(512 << 20)" }
             configuration.broker.maxMessageSize = min(size, largestMessage)
             guard size > largestMessage else { return nil }
-            configuration.warnings.append("max_message_size: a message has at most \(largestMessage) bytes")
+            configuration.warnings.append("max_message_size: messages are limited to \(largestMessage) bytes")
             return nil
         },
         "max_connections": connections,
@@ -119,7 +119,8 @@ extension ServerConfiguration {
                 if !configuration.hasMechanisms { configuration.broker.authenticationMechanisms = [] }
                 configuration.hasMechanisms = true
                 guard let mechanism else {
-                    configuration.warnings.append("\(key) = ANONYMOUS has no effect: a client has to say who it is")
+                    configuration.warnings.append(
+                        "\(key) = ANONYMOUS has no effect: anonymous logins are not supported")
                     return nil
                 }
                 configuration.broker.authenticationMechanisms.insert(mechanism)

@@ -45,7 +45,8 @@ extension ServerConfiguration {
             case .passedOver(let reason)?:
                 warnings.append("\(setting.origin): \(setting.key) has no effect: \(reason)")
             case .refused(let reason)?:
-                throw ConfigurationError("\(setting.origin): \(setting.shown) cannot be taken over: \(reason)")
+                throw ConfigurationError(
+                    "\(setting.origin): \(setting.shown) cannot be taken over from RabbitMQ: \(reason)")
             case nil: throw ServerConfiguration.unknown(setting)
             }
             return
@@ -62,7 +63,7 @@ extension ServerConfiguration {
 
     private static func unknown(_ setting: Setting) -> ConfigurationError {
         let known = singleKeys + ["\(nodePrefix)N", "cluster.secrets.N"] + RabbitMQKeys.names
-        let nearest = setting.key.nearest(of: known).map { "; the nearest known one is '\($0)'" } ?? ""
+        let nearest = setting.key.nearest(of: known).map { "; did you mean '\($0)'?" } ?? ""
         return ConfigurationError("\(setting.origin): unknown key '\(setting.key)'\(nearest)")
     }
 
@@ -91,13 +92,14 @@ extension ServerConfiguration {
             let plain = setting.value.withoutTypographicQuotes
             guard plain != setting.value else { return reading(plain) }
             if !keepsQuotes && !isOwn && takes(plain) { return reading(plain) }
-            return reading(setting.value, "typographic quotes are a part of it; straight single ones are not")
+            return reading(
+                setting.value, "typographic quotes become part of the value; use straight single quotes instead")
         }
         guard takes(setting.value) else { return reading(loose.value) }
         switch loose.difference {
         case .quotes where isOwn || !keepsQuotes: return reading(loose.value)
         case .hash where isOwn:
-            return reading(loose.value, "the '#' is a part of it; a comment has a blank before it")
+            return reading(loose.value, "the '#' is part of the value; put a space before it to start a comment")
         default: return reading(setting.value, loose.difference.rawValue)
         }
     }
@@ -146,7 +148,7 @@ extension ServerConfiguration {
         "scrub_interval": milliseconds(\.scrubInterval, from: 0),
         "scrub_rate": { configuration, value in
             guard case .absolute(let bytes) = ResourceLimit.absolute(value), 1 << 16...1 << 40 ~= bytes else {
-                return "bytes a second, 64KiB at least"
+                return "bytes per second, at least 64KiB"
             }
             configuration.scrubRate = Int(bytes)
             return nil

@@ -17,7 +17,7 @@ extension ServerConfiguration {
             return nil
         },
         "management.ssl.ip": { configuration, value in
-            guard !value.isEmpty else { return "a text" }
+            guard !value.isEmpty else { return "a non-empty string" }
             configuration.serveSecurely(host: value)
             return nil
         },
@@ -40,7 +40,7 @@ extension ServerConfiguration {
         },
         "management.history_memory": { configuration, value in
             guard case .absolute(let bytes) = ResourceLimit.absolute(value), bytes == 0 || 1 << 20...1 << 40 ~= bytes
-            else { return "bytes, 1MiB at least, or 0 for no history" }
+            else { return "a size of at least 1MiB, or 0 to disable the history" }
             configuration.managementOptions.historyMemory = Int(bytes)
             return nil
         },

@@ -43,7 +43,7 @@ extension ServerConfiguration {
         return { configuration, value in
             let parts = value.split(separator: "@", maxSplits: 1)
             guard number > 0, parts.count == 2, let address = peerAddress(String(parts[1])) else {
-                return "name@host or name@host:port, and a number from 1 behind 'nodes.'"
+                return "name@host or name@host:port, with a node number of 1 or more after 'nodes.'"
             }
             configuration.nodes.removeAll { $0.id == NodeID(number) }
             configuration.nodes.append(
@@ -78,7 +78,7 @@ extension ServerConfiguration {
         guard nodes.count <= GroupDescriptor.voterLimit else {
             throw ConfigurationError(
                 "\(ServerConfiguration.nodePrefix)N: \(nodes.count) nodes; a cluster has at most "
-                    + "\(GroupDescriptor.voterLimit), as each votes on its metadata")
+                    + "\(GroupDescriptor.voterLimit), because every node votes on the metadata")
         }
         nodes.sort { $0.id < $1.id }
         let isNamed = hasNodeName || nodes.isEmpty || nodes.contains { $0.name == nodeName }
@@ -113,9 +113,11 @@ extension ServerConfiguration {
         let example = "\(candidates[0].name)@\(candidates[0].address.host)"
         let areApart = Set(candidates.map(\.address.host)).count > 1
         throw located(
-            "node.name\(hasNodeName ? " = \(nodeName)" : ""): this machine\(machine.hostName.isEmpty ? "" : ", ")"
-                + "\(machine.hostName), has the hosts of \(found.isEmpty ? "none" : "several") of \(lines): "
+            "node.name\(hasNodeName ? " = \(nodeName)" : ""): this "
+                + "machine\(machine.hostName.isEmpty ? "" : ", ")\(machine.hostName), matches "
+                + "\(found.isEmpty ? "none" : "several") of \(lines): "
                 + (areApart
-                    ? "say which it is, as node.name = \(example)" : "nodes on one host need names of their own"))
+                    ? "identify this node, for example with node.name = \(example)"
+                    : "nodes on the same host need different names"))
     }
 }

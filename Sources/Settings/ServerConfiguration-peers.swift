@@ -47,9 +47,8 @@ extension ServerConfiguration {
         let hasPeers = nodes.count > 1 || hasPeerSecret
         guard hasPeers && !own.address.isLoopback && !allowsUnencryptedPeers && !encryptsPeers else { return }
         throw ConfigurationError(
-            "\(own.name) would speak to its peers at \(own.address) without encryption: set "
-                + "cluster.ssl_options, or where only trusted machines see that network, "
-                + "cluster.allow_unencrypted = true")
+            "\(own.name) would connect to its peers at \(own.address) without encryption: set "
+                + "cluster.ssl_options, or set cluster.allow_unencrypted = true if the network is trusted")
     }
 }
 

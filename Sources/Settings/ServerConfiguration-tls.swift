@@ -38,7 +38,7 @@ extension ServerConfiguration {
     ) -> Parser {
         { configuration, value in
             configuration[keyPath: options][keyPath: path] = value
-            return value.isEmpty ? "a text" : nil
+            return value.isEmpty ? "a non-empty string" : nil
         }
     }
 
@@ -63,7 +63,7 @@ extension ServerConfiguration {
                 return { configuration, value in
                     // Further words would be commands to OpenSSL.
                     guard !value.isEmpty, value.allSatisfy({ $0.isLetter || $0.isNumber || "-_".contains($0) }) else {
-                        return "OpenSSL's name of a cipher suite, as ECDHE-RSA-AES256-GCM-SHA384"
+                        return "an OpenSSL cipher suite name, such as ECDHE-RSA-AES256-GCM-SHA384"
                     }
                     configuration[keyPath: options].hasCiphers.append(value)
                     return nil

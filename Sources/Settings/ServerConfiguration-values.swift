@@ -10,7 +10,7 @@ extension ServerConfiguration {
 
     static func text(_ path: Path<String>) -> Parser {
         { configuration, value in
-            guard !value.isEmpty else { return "a text" }
+            guard !value.isEmpty else { return "a non-empty string" }
             configuration[keyPath: path] = value
             return nil
         }
@@ -19,9 +19,9 @@ extension ServerConfiguration {
     /// A password, which RabbitMQ's files may have encrypted with a key that only RabbitMQ has.
     static func password(_ set: @escaping @Sendable (inout ServerConfiguration, String) -> Void) -> Parser {
         { configuration, value in
-            guard !value.isEmpty else { return "a text" }
+            guard !value.isEmpty else { return "a non-empty string" }
             guard !value.hasPrefix("encrypted:") else {
-                return "the password itself, as only RabbitMQ can read what its 'encrypt_conf_value' wrote"
+                return "the plain password, because only RabbitMQ can decrypt the output of 'encrypt_conf_value'"
             }
             set(&configuration, value)
             return nil
@@ -80,7 +80,7 @@ extension ServerConfiguration {
     static func fraction(_ path: Path<ResourceLimit>, upTo limit: Double) -> Parser {
         { configuration, value in
             guard let parsed = ResourceLimit.relative(value, upTo: limit) else {
-                return "a number from 0 to \(Int(limit)), times the memory"
+                return "a number from 0 to \(Int(limit)), as a multiple of the total memory"
             }
             configuration[keyPath: path] = parsed
             return nil

@@ -29,9 +29,9 @@ package struct Setting: Hashable, Sendable {
 struct LooseReading: Hashable, Sendable {
     /// What RabbitMQ's files do otherwise.
     enum Difference: String {
-        case hash = "a '#' ends it, as in RabbitMQ; single quotes around the value would keep it whole"
-        case quotes = "double quotes are a part of it, as in RabbitMQ; single quotes are not"
-        case lines = "it goes on to the next single quote in a later line, as in RabbitMQ"
+        case hash = "a '#' ends the value, as in RabbitMQ; put the value in single quotes to keep all of it"
+        case quotes = "double quotes are part of the value, as in RabbitMQ; use single quotes instead"
+        case lines = "the value continues up to a single quote on a later line, as in RabbitMQ"
     }
 
     var value: String

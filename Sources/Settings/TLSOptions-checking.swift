@@ -31,14 +31,14 @@ extension TLSOptions {
         if ciphers.isEmpty {
             guard versions.contains(.tls13) else {
                 throw ConfigurationError(
-                    "\(section).ciphers: none of them is there for these versions; others are, such as "
-                        + "ECDHE-RSA-AES256-GCM-SHA384")
+                    "\(section).ciphers: none of these is available for the enabled TLS versions; use a "
+                        + "supported suite, such as ECDHE-RSA-AES256-GCM-SHA384")
             }
             versions = [.tls13]
         }
         guard !missing.isEmpty else { return nil }
-        return "\(section).ciphers: the TLS library does not have \(missing.joined(separator: ", "))"
-            + (ciphers.isEmpty ? ", so that clients need TLS 1.3" : "")
+        return "\(section).ciphers: the TLS library does not support \(missing.joined(separator: ", "))"
+            + (ciphers.isEmpty ? ", so clients need TLS 1.3" : "")
     }
 
     private static let suites: Set<String> = [

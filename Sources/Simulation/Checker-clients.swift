@@ -64,13 +64,13 @@ extension Checker {
     /// The queue was deleted because it was empty.
     func checkDeletion(of group: GroupID) {
         guard !isGone(group), let left = models[group]?.oldestNeeded else { return }
-        fail("conditional deletions", "\(group) was deleted for being empty, with message \(left.stamp.message)")
+        fail("conditional deletions", "\(group) was deleted as empty, but held message \(left.stamp.message)")
     }
 
     /// A client was told that no queue has this name any more.
     func checkGone(_ group: GroupID, _ name: String) {
         guard topology.queue(name, vhost: "/")?.group == group else { return }
-        fail("deletions", "\(name) was said to be deleted, and \(group) is there")
+        fail("deletions", "\(name) was reported as deleted, but \(group) still exists")
     }
 
     /// The queue is deleted, or will be: what happened to its clients would be a fault otherwise.
@@ -80,7 +80,7 @@ extension Checker {
 
     /// A client got a message back that no queue took.
     func returned(of group: GroupID) {
-        expectGone(group, "a message to \(group) was returned, and it is there")
+        expectGone(group, "a message to \(group) was returned, although the queue exists")
     }
 
     // MARK: Answers
@@ -95,7 +95,10 @@ extension Checker {
             UInt64($0.ready) == ready && UInt64($0.held) == held
         }
         if !isFresh && !(counts.isEmpty || since == 0) {
-            fail("reads are fresh", "\(group) was said to have \(ready) ready and \(held) held, behind entry \(since)")
+            fail(
+                "reads are fresh",
+                "\(group) reported \(ready) ready and \(held) unacknowledged messages, which is stale after "
+                    + "entry \(since)")
         }
     }
 
@@ -132,7 +135,7 @@ extension Checker {
         let takesLetters = model?.takesLetters ?? false
         guard let stamp = body.withUnsafeBytes({ MessageStamp($0) }),
             let message = message(stamp, in: group, takesLetters: takesLetters)
-        else { return fail("no invention", "\(process.node) delivered what nobody published") }
+        else { return fail("no invention", "\(process.node) delivered a message that was never published") }
         guard model?.wasGiven(message, to: process.node, process.shard.incarnation) ?? false else {
             return fail(
                 "exclusive assignment", "\(process.node) delivered message \(message), which \(group) never gave it")
@@ -141,7 +144,9 @@ extension Checker {
         let place = Int(message) - 1
         if published[place].group == group { published[place].isReceived = true }
         guard !isRedelivered, !takesLetters else { return }
-        if published[place].isReceivedFresh { fail("dedup", "message \(message) was delivered twice, unflagged") }
+        if published[place].isReceivedFresh {
+            fail("dedup", "message \(message) was delivered twice without the redelivered flag")
+        }
         published[place].isReceivedFresh = true
         guard let line = published[place].line else { return }
         if let newest = consumer.newest[line], newest >= stamp.number {
@@ -171,10 +176,10 @@ extension Checker {
             }
             switch fate {
             case .purged, .dropped: break
-            case .refused: fail("no loss", "message \(number) was refused, and confirmed")
+            case .refused: fail("no loss", "message \(number) was both refused and confirmed")
             case .buried:
                 if !hasLetter(message.stamp) {
-                    fail("no loss", "confirmed message \(number) died, and its letter is nowhere")
+                    fail("no loss", "confirmed message \(number) was dead-lettered, but is in no queue")
                 }
             case .settled, .discarded:
                 if !message.isReceived {

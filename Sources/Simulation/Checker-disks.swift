@@ -74,7 +74,9 @@ extension Checker {
         var records: [DiskLog.Record] = []
         for record in output.records {
             if disks[process.shard.store]?.admits(record) == false {
-                fail("nothing behind a removal", "\(process.node) writes for \(record.group), which it has removed")
+                fail(
+                    "nothing behind a removal",
+                    "\(process.node) writes a record for \(record.group) after removing that group")
             }
             switch record {
             case .entry(let entry):

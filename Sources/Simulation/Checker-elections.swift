@@ -66,7 +66,7 @@ extension Checker {
             fail(
                 "elections have a cause",
                 "\(process.node) leads \(group) in \(term); \(reign.process.node) led in \(reign.term), and "
-                    + "\(hearing) of \(voters.count) had heard it all the time")
+                    + "\(hearing) of \(voters.count) were in contact with it throughout")
         }
     }
 }

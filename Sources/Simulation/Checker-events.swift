@@ -20,7 +20,7 @@ extension Checker {
         case .violation(_, .forgotAcknowledged(let node, _)) where simulation.isSuspect(node): break
         case .violation(let group, let violation): fail("Raft core", "\(process.node) in \(group): \(violation)")
         case .malformedMessage(let from, let reason):
-            fail("peer protocol", "\(process.node) got from \(from): \(reason)")
+            fail("peer protocol", "\(process.node) received a malformed message from \(from): \(reason)")
         case .readFailed(let group, let reason):
             if !simulation.isSuspect(process.node) {
                 fail("log store", "\(process.node) in \(group): \(reason)")
@@ -39,12 +39,12 @@ extension Checker {
             // One in whose place another has come may be linked still, and come back in the same tick.
             let tenures = process.shard.topology.stores(of: node)
             if tenures.last?.store == store && tenures.count(where: { $0.store == store }) == 1 {
-                fail("formation", "\(process.node) takes \(node) for a stranger")
+                fail("formation", "\(process.node) does not recognize the data directory of \(node)")
             }
         case .storeReplaced(let node, let store):
             simulation.trace.tell("\(process.node) knows \(node) with \(store)")
         case .wentBack(let node, let store):
-            simulation.trace.tell("\(process.node) misses what \(node) had on \(store)")
+            simulation.trace.tell("\(process.node) detects that \(node) lost writes on \(store)")
         case .awaitsSurvivors(let nodes):
             simulation.coverage.add(.awaitedSurvivors)
             simulation.trace.tell("\(process.node) waits for \(nodes)")
@@ -52,10 +52,10 @@ extension Checker {
             reigns[group]?.movedAt = simulation.now
             let members = process.shard.configurations(of: group).last?.descriptor.members ?? []
             let names = members.map { "\($0.node)/\($0.store) \($0.role)" }.joined(separator: ", ")
-            simulation.trace.tell("\(process.node) has other members of \(group) from \(index) on: \(names)")
+            simulation.trace.tell("\(process.node) has new members of \(group) from \(index) on: \(names)")
         case .rejoined(let queues, let time):
             simulation.coverage.add(.rejoin)
-            simulation.trace.tell("\(process.node) has \(queues) queues again after \(time)")
+            simulation.trace.tell("\(process.node) has caught up on \(queues) queues after \(time)")
         case .snapshotRefused(let group, let from, let reason):
             fail("snapshot", "\(process.node) in \(group) got from \(from): \(reason)")
         case .snapshotTooLarge(let group): fail("snapshot", "\(process.node): the state of \(group) is too large")

@@ -37,7 +37,7 @@ extension Checker {
 
     /// Of a group's committed entries the first `count` are left.
     private func rewind(_ group: GroupID, to count: Int) {
-        simulation.trace.tell("\(group) goes on with \(count) of \(committed[group]?.count ?? 0) committed entries")
+        simulation.trace.tell("\(group) continues with \(count) of \(committed[group]?.count ?? 0) committed entries")
         let left = (committed[group] ?? []).prefix(count).map { entry in
             // Whoever leads now has to have them.
             Committed(term: entry.term, seenIn: .zero, checksum: entry.checksum)

@@ -47,12 +47,14 @@ extension Checker {
             acknowledgements.keys.contains(where: { $0.group == group && $0.copy == copy })
         else { return }
         if let member = configurations[group]?.last?.descriptor.member(process.node), Copy(member) == copy {
-            fail("removal", "\(process.node) gives its copy of \(group) up, and is its \(member.role)")
+            fail("removal", "\(process.node) removes its replica of \(group) while it is a \(member.role)")
         } else if hasAllCommitted(process.shard.store, group), !isKept(group, by: { Copy($0) != copy }) {
             let others = (configurations[group]?.last?.descriptor.members ?? []).filter { Copy($0) != copy }
             // The group had let it go before all the others were lost for good.
             guard !others.allSatisfy({ givenUp.contains($0.store) }) else { return simulation.abandon(group) }
-            fail("removal", "\(process.node) gives its copy of \(group) up, and no majority has all without it")
+            fail(
+                "removal",
+                "\(process.node) removes its replica of \(group), although no majority has all entries without it")
         }
     }
 
@@ -144,7 +146,7 @@ extension Checker {
                 name.group == state.group && name.term == state.term && name.copy.store == member.store && index > .zero
             }
             if !hasSpoken {
-                fail("promotion", "\(member) of \(state.group) becomes a voter with nothing of the log")
+                fail("promotion", "\(member) of \(state.group) becomes a voter with an empty log")
             }
         }
     }
@@ -172,7 +174,7 @@ extension Checker {
         }
         // Of those below the newest all are known: they were noted when they were committed.
         guard known == configurations[group]?.last else {
-            return fail("equal configurations", "\(group) has \(found), which nobody committed")
+            return fail("equal configurations", "\(group) has \(found), which was never committed")
         }
         configurations[group]?.append(found)
         simulation.coverage.add(.configurationChange)

@@ -60,7 +60,9 @@ extension Checker {
         }
         // One that comes behind a later one is not listened to for long.
         if known.incarnation == name.incarnation && known.since != name.since {
-            fail("incarnations", "\(process.node) speaks as \(name.incarnation), as another process of it has done")
+            fail(
+                "incarnations",
+                "\(process.node) uses \(name.incarnation), which another of its processes has already used")
         }
     }
 
@@ -90,7 +92,7 @@ extension Checker {
         guard let old = topology.stores(of: node).dropLast().last?.store, !old.isAwaited, !store.isAwaited,
             !displaced.contains(old)
         else { return }
-        fail("replacement", "\(node) is said to be on \(store), and has never lost \(old)")
+        fail("replacement", "\(node) is recorded with \(store), but never lost \(old)")
     }
 
     /// A node's data directory is refused for good: no group needs it.

@@ -260,7 +260,7 @@ final class Checker {
 
     private func sent(_ item: PeerPayloadItem, from process: SimulatedProcess, to node: NodeID, truncated: LogIndex?) {
         guard let message = item.raftMessage else {
-            return fail("peer protocol", "\(process.node) sent what cannot be read")
+            return fail("peer protocol", "\(process.node) sent a message that cannot be decoded")
         }
         simulation.trace.tell("\(process.node) to \(node), \(item.group): \(message)")
         let replica = StoredReplica(store: process.shard.store, group: item.group)
@@ -420,7 +420,7 @@ final class Checker {
         committed.checksum = checksum
         let name = EntryName(group: group, index: index, term: committed.term)
         guard let entry = unapplied.removeValue(forKey: name) else {
-            return fail("checker", "\(process.node) applied \(index) of \(group), which nobody appended")
+            return fail("checker", "\(process.node) applied \(index) of \(group), which was never appended")
         }
         if simulation.plan.disks.losesEntries { history[group, default: []].append(entry) }
         if group == .topology { apply(metadata: entry) } else { apply(entry) }

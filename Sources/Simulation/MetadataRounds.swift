@@ -126,6 +126,6 @@ final class MetadataRounds {
         if case .int(let limit)? = topology.policies(.user, vhost: host).first?.definition["max-length"] {
             found.limit = limit
         }
-        return found == state ? nil : "asked for was \(state), and there is \(found)"
+        return found == state ? nil : "requested \(state), but found \(found)"
     }
 }

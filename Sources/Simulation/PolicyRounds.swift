@@ -28,7 +28,8 @@ final class PolicyRounds {
         else { return }
         for (message, _) in rejected {
             if case .discarded?? = checker.models[queue.group]?.fates[message] {
-                return simulation.fail("policies", "message \(message) was rejected under a policy, and has no letter")
+                return simulation.fail(
+                    "policies", "message \(message) was rejected under a policy, but was not dead-lettered")
             }
         }
         // One that nobody hears of was given back with its channel.

@@ -69,8 +69,8 @@ extension QueueModel {
     /// Why a message cannot have died of this; nil if it can.
     func objection(to reason: DeathReason, of message: Message) -> String? {
         switch reason {
-        case .rejected: message.isRejected ? nil : "nobody rejected it"
-        case .expired: message.expiry <= time ? nil : "it had \(message.expiry - time) ms to live"
+        case .rejected: message.isRejected ? nil : "no consumer rejected it"
+        case .expired: message.expiry <= time ? nil : "its TTL had \(message.expiry - time) ms left"
         case .maxlen:
             rules.overflow == .dropHead && (rules.maxLength != nil || rules.maxLengthBytes != nil)
                 ? nil : "the queue drops nothing"
@@ -105,16 +105,16 @@ extension QueueModel {
             case .dead(let reason):
                 guard message.death == nil else { continue }
                 if let objection = objection(to: reason, of: message) {
-                    note("dead letters", "it died of \(reason), but \(objection)", position, &worst)
+                    note("dead letters", "it was dead-lettered as \(reason), but \(objection)", position, &worst)
                 }
                 if reason == .maxlen { hasDropped = true }
                 live[position]?.death = reason
             case .held(let consumer): note("exclusive assignment", "\(consumer) has it unseen", position, &worst)
             case .delayed:
-                if message.due < time { note("delays", "it still waits for its time", position, &worst) }
+                if message.due < time { note("delays", "it is still delayed", position, &worst) }
             case .ready:
                 if let fault = order.objection(toWaiting: message, at: position) {
-                    note(fault, "it was passed over", position, &worst)
+                    note(fault, "it was skipped", position, &worst)
                 }
                 if message.death != nil || message.isSpent {
                     note("dead letters", "it waits for consumers again", position, &worst)
@@ -142,7 +142,9 @@ extension QueueModel {
         guard rules.overflow == .dropHead, let limit = rules.maxLength else { return }
         let ready = UInt64(machine.messagesReady)
         if ready > limit || hasDropped && !isStepwise && rules.maxLengthBytes == nil && ready < limit {
-            fail("length limits", "\(ready) messages are ready, may be \(limit)\(hasDropped ? ", and some went" : "")")
+            fail(
+                "length limits",
+                "\(ready) messages are ready, the limit is \(limit)\(hasDropped ? ", and some were dropped" : "")")
         }
     }
 
@@ -151,7 +153,9 @@ extension QueueModel {
         guard version >= 5, rules.maxLengthBytes == nil, let limit = rules.maxLength else { return }
         let alive = live.values.count { $0.death == nil }
         if alive < limit {
-            fail("length limits", "dead letter \(stamp.message) was refused beside \(alive) messages, may be \(limit)")
+            fail(
+                "length limits",
+                "dead letter \(stamp.message) was refused with \(alive) messages in the queue, the limit is \(limit)")
         }
     }
 
@@ -171,7 +175,7 @@ extension QueueModel {
         }
         if rules.singleActiveConsumer, id.number != 0, !consumer.takesDeadLetters {
             if !active.yields(to: id, of: consumer.priority, rules, consumers) {
-                fail("single active consumer", "\(id) was served beside \(active)")
+                fail("single active consumer", "\(id) received a message while \(active) was the active consumer")
             }
             active = ActiveConsumer(id: id)
         }
@@ -201,7 +205,7 @@ extension QueueModel {
         }
         consumers[id]?.nextNumber += UInt64(delivery.count)
         if let consumer = consumers[id], id.number != 0, consumer.held.count > Int(consumer.prefetch) {
-            fail("credit", "\(id) holds \(consumer.held.count) messages, may \(consumer.prefetch)")
+            fail("credit", "\(id) holds \(consumer.held.count) messages, its prefetch limit is \(consumer.prefetch)")
         }
     }
 
@@ -212,7 +216,7 @@ extension QueueModel {
         }
         if let reason = history.death {
             if message.death == nil, let objection = objection(to: reason, of: message) {
-                fail("dead letters", "\(name) died of \(reason), but \(objection)")
+                fail("dead letters", "\(name) was dead-lettered as \(reason), but \(objection)")
             }
             return
         }

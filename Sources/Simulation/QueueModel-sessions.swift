@@ -145,7 +145,9 @@ extension QueueModel {
         let others = consumers.filter { $0.key.number != 0 && $0.value.isAttached && !$0.value.takesDeadLetters }
         guard consumer.isExclusive || others.contains(where: { $0.value.isExclusive }) else { return }
         for other in others.keys.sorted() {
-            if !suspended.contains(other.session) { fail("exclusive consumers", "\(id) came beside \(other)") }
+            if !suspended.contains(other.session) {
+                fail("exclusive consumers", "\(id) was attached in addition to \(other)")
+            }
             giveBackLeft(by: other)
             detach(other)
         }
@@ -157,7 +159,7 @@ extension QueueModel {
         guard case .seal(let conditions) = command else { return }
         sealConditions = conditions
         if conditions.contains(.ifEmpty), let message = oldestNeeded {
-            fail("conditional deletions", "it is deleted for being empty, with message \(message.stamp.message)")
+            fail("conditional deletions", "it was deleted as empty, but held message \(message.stamp.message)")
         }
     }
 

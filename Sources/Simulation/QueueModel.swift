@@ -195,7 +195,7 @@ struct QueueModel {
             }
         }
         if let delivery = news.early.first?.delivery {
-            fail("exclusive assignment", "\(delivery.consumer) was given \(delivery.index) and could not be")
+            fail("exclusive assignment", "\(delivery.consumer) was given \(delivery.index), which is not allowed")
         }
         replaceSuspendedActive()
         for delivery in news.deliveries { deliver(delivery, isLast: true) }
@@ -274,7 +274,7 @@ struct QueueModel {
         }
         let found = body.withUnsafeBytes { (try? Envelope($0)).flatMap { MessageStamp($0.body) } }
         guard var stamp = found, let number = identify(stamp) else {
-            return fail("no invention", "an entry holds a message that nobody published, or not as it was published")
+            return fail("no invention", "an entry holds a message that was never published, or was altered")
         }
         stamp.message = number
         if let id = wishes.publishingID {
@@ -303,7 +303,7 @@ struct QueueModel {
         }
         if isRefused {
             if rules.overflow == .dropHead || rules.maxLength == nil && rules.maxLengthBytes == nil {
-                fail("length limits", "message \(stamp.message) was refused by a queue that takes all")
+                fail("length limits", "message \(stamp.message) was refused by a queue that should accept it")
             }
             if wishes.isDeadLetter { checkRefusal(ofLetter: stamp) }
             guard rules.overflow == .rejectPublishDeadLetter && rules.hasDeadLetterExchange else {

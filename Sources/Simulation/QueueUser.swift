@@ -136,7 +136,8 @@ final class QueueUser: CustomStringConvertible {
         switch heard.method {
         case .basicAck, .basicNack:
             guard let answer = outstanding.answer(heard.method), !answer.messages.isEmpty else {
-                return simulation.fail("confirms", "\(queue.name) answers what was not published: \(heard.method)")
+                return simulation.fail(
+                    "confirms", "\(queue.name) answers a publish that was never sent: \(heard.method)")
             }
             if answer.isStored { for message in answer.messages { simulation.checker.confirmed(message) } }
         case .basicReturn: simulation.checker.returned(of: queue.group)
@@ -170,7 +171,8 @@ final class QueueUser: CustomStringConvertible {
         // again.
         let held = deliveries.count { $0.consumer === consumer }
         if !consumer.tag.isEmpty && !isServedAlone && held > consumer.prefetch {
-            simulation.fail("credit", "\(consumer.tag) of \(queue.name) holds \(held), may \(consumer.prefetch)")
+            simulation.fail(
+                "credit", "\(consumer.tag) of \(queue.name) holds \(held), its prefetch limit is \(consumer.prefetch)")
         }
         answerLater(tag)
     }

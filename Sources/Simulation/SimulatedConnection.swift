@@ -89,7 +89,9 @@ final class SimulatedConnection: ConnectionTransport {
         guard isRead, let connection, !outgoing.isEmpty else { return }
         let bytes = outgoing.take()
         let taken = bytes.withUnsafeBytes { connection.receive($0) }
-        if taken != bytes.count { process.simulation.fail("frames", "\(process.node) did not take what is whole") }
+        if taken != bytes.count {
+            process.simulation.fail("frames", "\(process.node) did not consume a complete frame")
+        }
         process.setNeedsFlush()
     }
 
@@ -115,7 +117,7 @@ final class SimulatedConnection: ConnectionTransport {
                     try take(frame, UnsafeRawBufferPointer(rebasing: buffer[frame.payload]))
                 }
             } catch {
-                process.simulation.fail("frames", "\(process.node) wrote what nobody understands: \(error.replyText)")
+                process.simulation.fail("frames", "\(process.node) wrote an invalid frame: \(error.replyText)")
             }
             if offset != buffer.count { process.simulation.fail("frames", "\(process.node) wrote half a frame") }
         }

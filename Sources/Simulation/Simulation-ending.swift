@@ -63,7 +63,7 @@ extension Simulation {
 
     /// A replicated group without a leader; nil when there is none.
     var leaderlessGroup: String? {
-        if checker.topologyApplied == .zero { return "the cluster was not founded" }
+        if checker.topologyApplied == .zero { return "the cluster was not bootstrapped" }
         for group in expectedGroups
         where !processes.contains(where: { $0.shard.replicaState(of: group)?.isServing ?? false }) {
             return "\(group) has no leader; " + states(of: group)
@@ -87,8 +87,8 @@ extension Simulation {
             for process in processes where !intended.contains(process.node) {
                 if process.shard.replicaState(of: group) != nil {
                     let known = process.shard.configurations(of: group).last?.descriptor.members
-                    return "\(process.node) still has a copy of \(group), which is to be on \(intended): "
-                        + states(of: group) + "; as it knows, it is on \(known ?? [])"
+                    return "\(process.node) still has a replica of \(group), which should be on \(intended): "
+                        + states(of: group) + "; its metadata places it on \(known ?? [])"
                 }
             }
             for process in processes where intended.contains(process.node) {
@@ -141,7 +141,7 @@ extension Simulation {
     /// Load balancers and operators leave a node alone that counts copies as late.
     private var late: String? {
         for process in processes where process.shard.lateCopies > 0 {
-            return "\(process.node) takes \(process.shard.lateCopies) copies for late"
+            return "\(process.node) considers \(process.shard.lateCopies) replicas to be lagging"
         }
         return nil
     }
@@ -169,13 +169,15 @@ extension Simulation {
                 if state.applied != first.applied {
                     return "\(group) is applied to \(first.applied) and \(state.applied)"
                 }
-                if state.leader == nil || state.leader != first.leader { return "the leader of \(group) is in dispute" }
+                if state.leader == nil || state.leader != first.leader {
+                    return "the replicas disagree about the leader of \(group)"
+                }
             }
             for process in processes {
                 guard let last = process.shard.replicaState(of: group)?.lastIndex, last > process.shard.base(of: group),
                     process.shard.location(of: group, at: last) == nil
                 else { continue }
-                return "\(process.node) knows no place on its disk for \(last) of \(group)"
+                return "\(process.node) has no disk location for \(last) of \(group)"
             }
             if let model = checker.models[group], model.applied != first.applied { return "\(group) lags" }
         }

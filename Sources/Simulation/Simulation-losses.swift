@@ -87,7 +87,7 @@ extension Simulation {
                 store.groups.compactMap { GroupLosses($0, store: store.storeID, lost: lost)?.record }
             }
         } catch {
-            fail("recovery", "\(node) cannot be told of the losses: \(error)")
+            fail("recovery", "cannot record the lost nodes on \(node): \(error)")
         }
     }
 

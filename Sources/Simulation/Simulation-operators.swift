@@ -122,7 +122,9 @@ extension Simulation {
         } then: { [unowned self] isLed in
             guard hasFaults else { return }
             if !isLed, self.crashes == crashes, isCalm(since: stoppedAt) {
-                fail("check quorum", "\(node) was not needed, and 4 s after its end \(leaderlessGroup ?? "")")
+                fail(
+                    "check quorum",
+                    "\(node) was reported safe to stop, but 4 s after it stopped \(leaderlessGroup ?? "")")
             }
             coverage.add(.maintenance)
             keptDown.remove(node)

@@ -318,7 +318,7 @@ extension Simulation {
             strays.stranded = nil
             coverage.add(.strandedWitness)
         } else if !strays.putBack.contains(process.shard.store) && !isSuspect(node) {
-            return fail("older copies", "\(node) has to set a directory aside that nobody put back")
+            return fail("older copies", "\(node) has to set aside a directory that was never rolled back")
         }
         crash(node, isMachine: false)
         trace.note(node, "sets aside", 0, 0)
@@ -363,7 +363,7 @@ extension Simulation {
         // A copy that was put back may be from before the disk was taken in.
         if shard.storeOwner != node && (shard.storeOwner != nil || !strays.putBack.contains(store)) {
             let owner = shard.storeOwner.map { "\($0)'s" } ?? "nobody's"
-            fail("store owner", "\(node) may start as \(other): its disk is said to be \(owner)")
+            fail("store owner", "\(node) may start as \(other): its disk is recorded as belonging to \(owner)")
         }
         log.close()
         coverage.add(.otherNumber)

@@ -39,7 +39,7 @@ struct Simulator: ParsableCommand {
                 let reason = "\(failure.invariant): \(failure.detail)"
                 guard let plant else { try fail(seed, "\(reason) (at \(seconds(failure.time)) s)") }
                 if plant.isCaught(by: failure) { return print("seed \(seed) caught \(plant.rawValue): \(reason)") }
-                print("seed \(seed) broke another invariant than '\(plant.invariant)': \(reason)")
+                print("seed \(seed) violated an invariant other than '\(plant.invariant)': \(reason)")
                 continue
             }
             if arguments.checkDeterminism, simulate(seed).hash != result.hash {
@@ -88,11 +88,11 @@ struct Simulator: ParsableCommand {
         lines.print()
         let again = simulate(seed)
         guard again.hash == result.hash, again.failure == result.failure else {
-            print("seed \(seed) is not the same twice")
+            print("seed \(seed) gave different results in two runs")
             throw ExitCode.failure
         }
-        guard let failure = result.failure else { return print("seed \(seed) ok, twice the same") }
-        print("seed \(seed) FAILED, twice the same: \(failure.invariant): \(failure.detail)")
+        guard let failure = result.failure else { return print("seed \(seed) ok, identical in both runs") }
+        print("seed \(seed) FAILED, identical in both runs: \(failure.invariant): \(failure.detail)")
         throw ExitCode.failure
     }
 

@@ -5,13 +5,14 @@ package import Primitives
 package struct SimulatorArguments: ParsableArguments {
     /// The one-line summary in both commands' help.
     package static let abstract =
-        "Runs a virtual cluster under faults from a seed, and checks that no promise is broken."
+        "Runs a deterministic simulation of a cluster under faults, and checks its invariants."
 
     /// The description in both commands' help.
     package static let discussion = """
-        The simulator stops at the first failure and prints the command that repeats it. The exit code is 0 when all \
-        seeds pass and 1 when one fails. With --plant it is 0 as soon as a seed breaks the invariant that the bug \
-        should break, and 1 when no seed does. With --census it is 1 when a starting point has no such seed.
+        The simulator stops at the first failure and prints the command that reproduces it. The exit code is 0 if all \
+        seeds pass and 1 if one fails. With --plant, it is 0 as soon as a seed violates the invariant that the bug \
+        should violate, and 1 if no seed does. With --census, it is 1 if no such seed is found from some starting \
+        point.
 
         In a checkout, the first run builds the simulator, which takes a minute or two.
         """
@@ -22,28 +23,28 @@ package struct SimulatorArguments: ParsableArguments {
     @Option(help: "A range of seeds to run, as A..B.")
     package var seeds: SeedRange?
 
-    @Option(name: .customLong("for"), help: "Virtual time under faults, such as 60s or 500ms.")
+    @Option(name: .customLong("for"), help: "How long to inject faults, in simulated time, such as 60s or 500ms.")
     package var time = VirtualTime(interval: .seconds(60))
 
-    @Flag(help: "Runs each seed twice and fails if the two runs differ in any step.")
+    @Flag(help: "Run each seed twice, and fail if the two runs differ in any step.")
     package var checkDeterminism = false
 
-    @Option(help: "Plants a bug in the simulated cluster; see --list-bugs.")
+    @Option(help: "Plant a known bug in the simulated cluster; see --list-bugs.")
     package var plant: BugName?
 
-    @Option(help: "With --plant: counts the seeds needed to catch the bug, from this many starting points.")
+    @Option(help: "With --plant: count the seeds needed to catch the bug, from this many starting points.")
     package var census: Int?
 
-    @Flag(help: "Prints the last steps of a failing seed, and checks that it fails in the same way again.")
+    @Flag(help: "Print the last steps of a failing seed, and check that it fails in the same way again.")
     package var replay = false
 
-    @Flag(help: "Lets one node's store lose records permanently, and with them its vote.")
+    @Flag(help: "Let one node's storage lose records permanently, which also costs the node its vote.")
     package var loseRecords = false
 
-    @Flag(help: "Lists the bugs that can be planted.")
+    @Flag(help: "List the bugs that can be planted.")
     package var listBugs = false
 
-    @Flag(help: "Prints every step.")
+    @Flag(help: "Print every step.")
     package var trace = false
 
     package init() {}
@@ -51,7 +52,7 @@ package struct SimulatorArguments: ParsableArguments {
     package func validate() throws {
         if seed != nil && seeds != nil { throw ValidationError("Give --seed or --seeds, not both.") }
         if census != nil && plant == nil { throw ValidationError("--census needs --plant.") }
-        if let census, !(1...1_000).contains(census) { throw ValidationError("--census takes 1 to 1000.") }
+        if let census, !(1...1_000).contains(census) { throw ValidationError("--census must be between 1 and 1000.") }
         if replay && seed == nil { throw ValidationError("Give the --seed to replay.") }
     }
 }

@@ -61,7 +61,7 @@ extension PolicyRecord {
 
     /// The same for one that may say nothing: it keeps policies of lower priority away from what it matches.
     package var problemOfWords: String? {
-        if name.isEmpty || name.utf8.count > TopologyLimit.name { return "a policy's name has 1 to 255 bytes" }
+        if name.isEmpty || name.utf8.count > TopologyLimit.name { return "a policy name must be 1 to 255 bytes long" }
         if pattern.utf8.count > TopologyLimit.text { return "pattern must not exceed \(TopologyLimit.text) bytes" }
         if !PermissionPattern.isValid(pattern) { return "pattern should be regular expression but is invalid" }
         let unknown = definition.fields.filter { field in

@@ -5,16 +5,17 @@ extension PolicyRecord {
         if !PermissionPattern.isValid(pattern) {
             warnings.append("the pattern does not compile on this node, so the policy applies to nothing")
         }
-        if scope == .streams { return warnings + ["there are no streams, so the policy applies to nothing"] }
+        if scope == .streams { return warnings + ["Warren has no streams, so the policy applies to nothing"] }
         return warnings + definition.fields.compactMap { warning(about: $0.name) }
     }
 
     private func warning(about key: String) -> String? {
         let isUnused = PolicySetting.ineffective.contains(key) || PolicySetting.named(key) == nil
         if let queues = queuesExcluded(by: key) {
-            return "\(key) " + (isUnused ? "has no effect here, and " : "") + "keeps the whole policy from \(queues)"
+            return "\(key) " + (isUnused ? "has no effect in Warren, and " : "")
+                + "prevents the whole policy from \(queues)"
         }
-        if isUnused { return "\(key) has no effect here" }
+        if isUnused { return "\(key) has no effect in Warren" }
         let isForExchanges = key == "alternate-exchange"
         guard scope != .all, isForExchanges != (scope == .exchanges) else { return nil }
         return "\(key) has no effect on \(scope == .exchanges ? "exchanges" : "queues")"

@@ -29,7 +29,7 @@ extension ExchangeRecord {
     /// Why it cannot remember what it is to; nil when it can.
     var historyProblem: String? {
         guard name.utf8.count <= RecentHistory.nameLimit else {
-            return "the name of an exchange with a history has at most \(RecentHistory.nameLimit) bytes"
+            return "the name of a recent-history exchange must not be longer than \(RecentHistory.nameLimit) bytes"
         }
         switch arguments["x-recent-history-length"] {
         case nil: return nil

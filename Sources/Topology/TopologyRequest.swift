@@ -104,7 +104,7 @@ extension TopologyCommand {
         var writer = ByteWriter()
         TopologyRequest(id: .none, command: self).encode(into: &writer)
         guard writer.count <= TopologyRequest.sizeLimit else {
-            return "it takes more than \(TopologyRequest.sizeLimit) bytes of metadata"
+            return "it needs more than \(TopologyRequest.sizeLimit) bytes of metadata"
         }
         do throws(DecodingFailure) {
             _ = try writer.withUnsafeBytes { bytes throws(DecodingFailure) in try TopologyRequest.validate(bytes) }

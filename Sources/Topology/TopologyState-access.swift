@@ -123,7 +123,9 @@ extension TopologyState {
     mutating func setLimit(
         _ limit: UsageLimit, of owner: UsageOwner, _ value: Int64?, _ changes: inout [TopologyChange]
     ) -> TopologyOutcome {
-        guard owner.limits.contains(limit) else { return .invalid("\(limit.rawValue) is not a limit of this kind") }
+        guard owner.limits.contains(limit) else {
+            return .invalid("\(limit.rawValue) is not a valid limit of this kind")
+        }
         let before: UsageLimits
         var limits: UsageLimits
         switch owner {

@@ -56,7 +56,9 @@ extension TopologyState {
 extension VirtualHost {
     /// The outcome of a bind that changes nothing; nil when the binding is to be added.
     fileprivate func answer(to binding: Binding, key: Bytes) -> TopologyOutcome? {
-        guard !binding.source.isEmpty else { return .invalid("the default exchange binds every queue by its name") }
+        guard !binding.source.isEmpty else {
+            return .invalid("the default exchange binds every queue by its name, and its bindings cannot be changed")
+        }
         guard let source = exchanges[Bytes(binding.source)] else {
             return .notFound(.exchange(binding.source, vhost: binding.vhost))
         }

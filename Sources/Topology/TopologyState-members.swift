@@ -22,12 +22,15 @@ extension TopologyState {
         if let current = tenures.last, !current.isGone {
             guard current.store == record.store else {
                 return .invalid(
-                    "node \(record.id.rawValue) is a member with store \(current.store), not \(record.store)")
+                    "node \(record.id.rawValue) is already a member with data directory \(current.store), not "
+                        + "\(record.store)")
             }
             return .done
         }
         guard !tenures.contains(where: { $0.store == record.store }) else {
-            return .invalid("store \(record.store) of node \(record.id.rawValue) was forgotten and does not come back")
+            return .invalid(
+                "data directory \(record.store) of node \(record.id.rawValue) was removed from the cluster and "
+                    + "cannot rejoin")
         }
         guard stores.values.count(where: { $0.last?.isGone == false }) < TopologyLimit.nodes else {
             return .invalid("a cluster has at most \(TopologyLimit.nodes) nodes")
@@ -46,10 +49,10 @@ extension TopologyState {
         guard let current = tenures.last, !current.isGone else { return .done }
         guard current.store == store else { return .stale }
         guard nodes.keys.contains(where: { $0 != node }) else {
-            return .invalid("node \(node.rawValue) is the last one")
+            return .invalid("node \(node.rawValue) is the last node of the cluster")
         }
         let held = queueIDs.count { queue(id: $0).map { !$0.isTransient && $0.copy(on: node) != nil } ?? false }
-        guard held == 0 else { return .invalid("node \(node.rawValue) still has copies of \(held) queues") }
+        guard held == 0 else { return .invalid("node \(node.rawValue) still has replicas of \(held) queues") }
         removeTransients(of: node, &changes)
         lastID = max(lastApplied.rawValue, lastID + 1)
         stores[node] = tenures + [StoreTenure(store: .gone, since: lastID)]
@@ -64,7 +67,7 @@ extension TopologyState {
         guard var record = queue(id: id), !record.isTransient else { return .stale }
         guard (1...TopologyLimit.nodes).contains(members.count), members.contains(preferredLeader),
             zip(members, members.dropFirst()).allSatisfy({ $0 < $1 })
-        else { return .invalid("a queue has 1 to \(TopologyLimit.nodes) members, its leader among them") }
+        else { return .invalid("a queue must have 1 to \(TopologyLimit.nodes) replicas, including its leader") }
         if let stranger = members.first(where: { !isMember($0) }) {
             return .invalid("node \(stranger.rawValue) is not in the cluster")
         }

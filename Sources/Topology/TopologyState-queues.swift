@@ -77,8 +77,8 @@ extension TopologyState {
         if let current = stores[record.id]?.last, current.store != record.store {
             return .invalid(
                 current.isGone
-                    ? "node \(record.id) was taken out of the cluster"
-                    : "node \(record.id) is a member with store \(current.store), not \(record.store)")
+                    ? "node \(record.id) was removed from the cluster"
+                    : "node \(record.id) is already a member with data directory \(current.store), not \(record.store)")
         }
         guard nodes[record.id] != record else { return .done }
         nodes[record.id] = record
@@ -96,10 +96,10 @@ extension TopologyState {
         guard let current = tenures.last?.store, current != new else { return .done }
         guard current != .gone else { return .stale }
         guard replaced[new] != nil || !tenures.contains(where: { $0.store == new }) || mayReturn(new, tenures) else {
-            return .invalid("store \(new) of node \(node) was replaced by \(current)")
+            return .invalid("data directory \(new) of node \(node) was replaced by \(current)")
         }
         if featureLevel >= ClusterFeature.returningStores.level, let owner = owner(of: new), owner != node {
-            return .invalid("store \(new) is that of node \(owner), not of node \(node)")
+            return .invalid("data directory \(new) belongs to node \(owner), not to node \(node)")
         }
         guard current == old else { return .stale }
         lastID = max(lastApplied.rawValue, lastID + 1)

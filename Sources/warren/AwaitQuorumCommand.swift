@@ -4,10 +4,12 @@ import ManagementClient
 struct AwaitQuorumCommand: NodeCommand {
     static let configuration = CommandConfiguration(
         commandName: "await-online-quorum-plus-one",
-        abstract: "Waits until no queue and no metadata would lose its majority if the node that is asked stopped.",
-        discussion: "To be run before a node is stopped on purpose. Exit 1 when it is not so in time.")
+        abstract: "Waits until the node can stop without any queue or the cluster's metadata losing its quorum.",
+        discussion: """
+            Run this command before you stop a node for maintenance. Exits with 1 if the timeout expires first.
+            """)
 
-    @Option(help: "Seconds to wait.")
+    @Option(help: "How long to wait, in seconds.")
     var timeout = 60
 
     @OptionGroup var connection: NodeOptions

@@ -4,10 +4,10 @@ import ManagementClient
 struct BackupCommand: NodeCommand {
     static let configuration = CommandConfiguration(
         commandName: "backup",
-        abstract: "Writes the definitions and the messages of all durable queues into a file, while clients go on.",
+        abstract: "Writes the definitions and the messages of all durable queues to a file. Clients keep running.",
         discussion: """
-            Of each queue the file has what it held at one moment: everything that was confirmed before and not yet \
-            acknowledged. The file is its owner's alone.
+            The file holds a point-in-time snapshot of each queue: every message that was confirmed and not yet \
+            acknowledged at that time. Only the file's owner can read it.
             """)
 
     @Argument(help: "The file to write.")
@@ -23,16 +23,19 @@ struct BackupCommand: NodeCommand {
 struct RestoreCommand: NodeCommand {
     static let configuration = CommandConfiguration(
         commandName: "restore",
-        abstract: "Takes a backup in: its definitions, then the messages, into queues that are empty.",
+        abstract: "Restores a backup: imports its definitions, then loads its messages into empty queues.",
         discussion: """
-            What consumers held, what was rejected for good and what waited for a time is in its queue again, in the \
-            order in which it was published; lives begin anew. Exit 1 when a queue is full and refuses messages.
+            All messages become ready again, in the order in which they were published. This includes messages that \
+            were unacknowledged, delayed, parked or waiting to be dead-lettered. Message TTLs start again. Exits with \
+            1 if a queue is full and rejects messages.
             """)
 
-    @Argument(help: "The file that 'warren backup' wrote.")
+    @Argument(help: "The file written by 'warren backup'.")
     var file: String
 
-    @Option(name: .customLong("continue"), help: "Goes on with an attempt that failed, which names it.")
+    @Option(
+        name: .customLong("continue"),
+        help: "Resume an interrupted restore. Give the number that the interrupted run printed.")
     var attempt: UInt64?
 
     @OptionGroup var connection: NodeOptions
@@ -40,7 +43,7 @@ struct RestoreCommand: NodeCommand {
     func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
         try await summing {
             try await ClusterBackup(client).restore(from: file, attempt: attempt) { attempt in
-                complain("should this be interrupted, it goes on with: warren restore \(file) --continue \(attempt)")
+                complain("if this restore is interrupted, resume it with: warren restore \(file) --continue \(attempt)")
             }
         }
     }

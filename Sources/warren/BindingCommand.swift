@@ -13,13 +13,13 @@ struct BindingCommand: AsyncParsableCommand {
     }
 
     struct Ends: ParsableArguments {
-        @Argument(help: "The exchange that messages come from.")
+        @Argument(help: "The source exchange.")
         var source: String
 
-        @Argument(help: "The queue or exchange that gets them.")
+        @Argument(help: "The destination queue or exchange.")
         var destination: String
 
-        @Option(name: .customLong("to"), help: "What the destination is: queue or exchange.")
+        @Option(name: .customLong("to"), help: "The type of the destination: queue or exchange.")
         var kind = Destination.queue
 
         @OptionGroup var vhost: VirtualHostOption
@@ -33,7 +33,7 @@ struct BindingCommand: AsyncParsableCommand {
 
         @OptionGroup var connection: NodeOptions
 
-        @Option(help: "Only this virtual host.")
+        @Option(help: "List only this virtual host. By default, all virtual hosts are listed.")
         var vhost: String?
 
         @OptionGroup var format: FormatOption
@@ -43,13 +43,13 @@ struct BindingCommand: AsyncParsableCommand {
 
     struct Add: NodeCommand {
         static let configuration = CommandConfiguration(
-            commandName: "add", abstract: "Binds a queue, or an exchange, to an exchange.")
+            commandName: "add", abstract: "Binds a queue or an exchange to an exchange.")
 
         @OptionGroup var ends: Ends
         @OptionGroup var arguments: ArgumentsOption
         @OptionGroup var connection: NodeOptions
 
-        @Option(help: "The routing key.")
+        @Option(help: "The routing key. Empty by default.")
         var key = ""
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
@@ -60,13 +60,13 @@ struct BindingCommand: AsyncParsableCommand {
 
     struct Delete: NodeCommand {
         static let configuration = CommandConfiguration(
-            commandName: "delete", abstract: "Deletes a binding. Exit 1 when there is no such binding.")
+            commandName: "delete", abstract: "Deletes a binding. Exits with 1 if the binding does not exist.")
 
         @OptionGroup var ends: Ends
         @OptionGroup var arguments: ArgumentsOption
         @OptionGroup var connection: NodeOptions
 
-        @Option(help: "The routing key.")
+        @Option(help: "The routing key. Empty by default.")
         var key = ""
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {

@@ -5,14 +5,14 @@ import Settings
 
 struct ConfigCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "config", abstract: "The configuration of a node.", subcommands: [Check.self])
+        commandName: "config", abstract: "Checks a node's configuration.", subcommands: [Check.self])
 
     struct Check: ParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Reads everything as the server would. Exit 0 when it would start with it, 1 when not.",
+            abstract: "Validates the configuration as the server would at startup. Exits with 1 if it is invalid.",
             discussion: """
-                Prints the settings that count and where each was made; every other key has its default. Errors, and \
-                keys of RabbitMQ's that have no effect, are told on standard error, a line each.
+                Prints the settings in effect and the source of each. All other keys have their default values. \
+                Errors, and warnings about RabbitMQ keys that have no effect, go to standard error, one per line.
                 """)
 
         @OptionGroup var sources: ConfigurationSources

@@ -7,12 +7,13 @@ import Settings
 struct ConfigurationSources: ParsableArguments {
     @Option(
         help: """
-            The configuration file: key = value lines with RabbitMQ's key names. The files conf.d/*.conf beside it are \
-            read after it, in the order of their names.
+            The configuration file, with 'key = value' lines and RabbitMQ's key names. The files conf.d/*.conf next to \
+            it are read afterwards, sorted by name.
             """)
     var config: String?
 
-    @Option(name: .customLong("set"), help: ArgumentHelp("Overrides a setting.", valueName: "key=value"))
+    @Option(
+        name: .customLong("set"), help: ArgumentHelp("Override a setting. May be repeated.", valueName: "key=value"))
     var overrides: [String] = []
 
     /// The settings of the files, then of the environment, then of the command line.

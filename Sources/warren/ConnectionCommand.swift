@@ -4,7 +4,7 @@ import ManagementClient
 struct ConnectionCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "connection",
-        abstract: "Lists the clients of all nodes, and closes their connections.",
+        abstract: "Lists the client connections of all nodes, and closes connections.",
         subcommands: [List.self, Channels.self, Consumers.self, Close.self])
 
     struct List: ListingCommand {
@@ -42,7 +42,7 @@ struct ConnectionCommand: AsyncParsableCommand {
 
     struct Close: NodeCommand {
         static let configuration = CommandConfiguration(
-            commandName: "close", abstract: "Closes a connection. Exit 1 when there is no such connection.")
+            commandName: "close", abstract: "Closes a connection. Exits with 1 if the connection does not exist.")
 
         @Argument(help: "The connection's name, such as '127.0.0.1:40000 -> 127.0.0.1:5672'.")
         var name: String

@@ -5,27 +5,27 @@ import ManagementClient
 struct DefinitionsCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "definitions",
-        abstract: "Writes and takes in users, virtual hosts and what is in them, as RabbitMQ's definitions.",
+        abstract: "Exports and imports users, virtual hosts and their contents in RabbitMQ's definitions format.",
         subcommands: [Export.self, Import.self])
 
     struct Export: NodeCommand {
         static let configuration = CommandConfiguration(
             commandName: "export",
-            abstract: "Writes the definitions. They hold hashes of passwords, so a new file is its owner's alone.")
+            abstract: "Exports the definitions. They contain password hashes, so only its owner can read a new file.")
 
-        @Argument(help: "The file to write; - for standard output.")
+        @Argument(help: "The file to write, or - for standard output.")
         var file = "-"
 
         @OptionGroup var connection: NodeOptions
 
-        @Option(help: "Only what is in this virtual host.")
+        @Option(help: "Export only this virtual host.")
         var vhost: String?
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
             let definitions = try await client.definitions(of: vhost)
             let encoder = JSONEncoder()
             encoder.outputFormatting = [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes]
-            guard var text = try? encoder.encode(definitions) else { throw .malformed("no JSON") }
+            guard var text = try? encoder.encode(definitions) else { throw .malformed("the response is not JSON") }
             text.append(UInt8(ascii: "\n"))
             let descriptor = file == "-" ? STDOUT_FILENO : open(file, O_WRONLY | O_CREAT | O_TRUNC, 0o600)
             guard descriptor >= 0,
@@ -41,21 +41,21 @@ struct DefinitionsCommand: AsyncParsableCommand {
     struct Import: NodeCommand {
         static let configuration = CommandConfiguration(
             commandName: "import",
-            abstract: "Takes definitions in, RabbitMQ's too. Exit 1 when something of them cannot be taken.",
+            abstract: "Imports definitions from Warren or RabbitMQ. Exits with 1 if any of them is unsupported.",
             discussion: """
-                What the definitions do not name stays, and so do queues and exchanges that exist. What is left out, \
-                and what has no effect here, is named on standard error.
+                Objects that the definitions do not mention are kept, and existing queues and exchanges are not \
+                changed. Items that are skipped or have no effect in Warren are listed on standard error.
                 """)
 
-        @Argument(help: "The file to read; - for standard input.")
+        @Argument(help: "The file to read, or - for standard input.")
         var file: String
 
         @OptionGroup var connection: NodeOptions
 
-        @Option(help: "Puts everything into this virtual host, which must exist.")
+        @Option(help: "Import everything into this virtual host, which must exist.")
         var vhost: String?
 
-        @Flag(help: "Leave out what cannot be taken, and take the rest.")
+        @Flag(help: "Skip unsupported items and import the rest.")
         var skipUnsupported = false
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
@@ -68,7 +68,7 @@ struct DefinitionsCommand: AsyncParsableCommand {
             }
             let report = try await client.take([UInt8](content), into: vhost, skipsUnsupported: skipUnsupported)
             for line in report.kept { complain(line) }
-            for line in report.skipped { complain("left out: \(line)") }
+            for line in report.skipped { complain("skipped: \(line)") }
             return true
         }
     }

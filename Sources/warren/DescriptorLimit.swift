@@ -24,7 +24,7 @@ extension ServerConfiguration {
         let room = DescriptorBudget.clients(limit: files, loops: loops)
         if room < broker.connectionLimit {
             logger.warning(
-                "fewer clients than max_connections are admitted: the process may not open more files (ulimit -n)",
+                "the open file limit (ulimit -n) allows fewer clients than max_connections",
                 metadata: [
                     "max_connections": "\(broker.connectionLimit)", "admitted": "\(room)", "files": "\(files)",
                 ])

@@ -26,7 +26,7 @@ struct ExchangeCommand: AsyncParsableCommand {
 
         @OptionGroup var connection: NodeOptions
 
-        @Option(help: "Only this virtual host.")
+        @Option(help: "List only this virtual host. By default, all virtual hosts are listed.")
         var vhost: String?
 
         @OptionGroup var format: FormatOption
@@ -36,22 +36,25 @@ struct ExchangeCommand: AsyncParsableCommand {
 
     struct Declare: NodeCommand {
         static let configuration = CommandConfiguration(
-            commandName: "declare", abstract: "Declares an exchange. Exit 1 when there is one with other properties.")
+            commandName: "declare",
+            abstract: "Declares an exchange. Exits with 1 if it already exists with different properties.")
 
         @OptionGroup var exchange: Name
         @OptionGroup var arguments: ArgumentsOption
         @OptionGroup var connection: NodeOptions
 
-        @Option(help: "direct, fanout, topic, headers or another type that the broker knows.")
+        @Option(help: "The exchange type: direct, fanout, topic, headers or another supported type.")
         var type = "direct"
 
-        @Flag(inversion: .prefixedNo, help: "As clients see the exchange; it survives restarts either way.")
+        @Flag(
+            inversion: .prefixedNo,
+            help: "The durable flag that clients see. The exchange survives restarts either way.")
         var durable = true
 
-        @Flag(help: "It goes with its last binding.")
+        @Flag(help: "Delete the exchange when its last binding is removed.")
         var autoDelete = false
 
-        @Flag(help: "Only other exchanges publish to it.")
+        @Flag(help: "Accept messages only from other exchanges, not from publishers.")
         var `internal` = false
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
@@ -67,12 +70,12 @@ struct ExchangeCommand: AsyncParsableCommand {
 
     struct Delete: NodeCommand {
         static let configuration = CommandConfiguration(
-            commandName: "delete", abstract: "Deletes an exchange. Exit 1 when there is no such exchange.")
+            commandName: "delete", abstract: "Deletes an exchange. Exits with 1 if the exchange does not exist.")
 
         @OptionGroup var exchange: Name
         @OptionGroup var connection: NodeOptions
 
-        @Flag(help: "Not when something is bound to it.")
+        @Flag(help: "Delete the exchange only if nothing is bound to it.")
         var ifUnused = false
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
@@ -86,8 +89,10 @@ struct ExchangeCommand: AsyncParsableCommand {
     struct Publish: NodeCommand {
         static let configuration = CommandConfiguration(
             commandName: "publish",
-            abstract: "Publishes a message, and waits until its queues have it. Exit 1 when no queue gets it.",
-            discussion: "An empty name, '', is the default exchange, whose routing keys are the names of queues.")
+            abstract: "Publishes a message and waits for the confirm. Exits with 1 if it is not routed to any queue.",
+            discussion: """
+                The empty name, '', is the default exchange, which routes to the queue that the routing key names.
+                """)
 
         @OptionGroup var exchange: Name
         @OptionGroup var connection: NodeOptions
@@ -95,10 +100,12 @@ struct ExchangeCommand: AsyncParsableCommand {
         @Argument(help: "The routing key.")
         var key: String
 
-        @Option(help: "The body; standard input without it.")
+        @Option(help: "The message body. If omitted, it is read from standard input.")
         var payload: String?
 
-        @Option(help: ArgumentHelp("Such as '{\"delivery_mode\": 2, \"headers\": {}}'.", valueName: "json"))
+        @Option(
+            help: ArgumentHelp(
+                "Message properties as JSON, such as '{\"delivery_mode\": 2, \"headers\": {}}'.", valueName: "json"))
         var properties: JSONObject?
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
@@ -112,7 +119,7 @@ struct ExchangeCommand: AsyncParsableCommand {
                     ], isOnce: true)
             }
             guard answer["routed"]?.bool == true else {
-                complain("no queue gets messages with this routing key")
+                complain("the message was not routed: no binding matches this routing key")
                 return false
             }
             return true

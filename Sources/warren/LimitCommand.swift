@@ -15,13 +15,13 @@ struct LimitCommand: AsyncParsableCommand {
     }
 
     struct Place: ParsableArguments {
-        @Argument(help: "vhost or user.")
+        @Argument(help: "The kind of limit: vhost or user.")
         var owner: Owner
 
         @Argument(help: "The name of the virtual host or user.")
         var name: String
 
-        @Argument(help: "max-connections; max-queues of a virtual host; max-channels of a user.")
+        @Argument(help: "The limit: max-connections, max-queues (virtual hosts only) or max-channels (users only).")
         var limit: String
 
         var path: [String] { [owner.part, name, limit] }
@@ -31,7 +31,7 @@ struct LimitCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(commandName: "list", abstract: "Lists limits.")
         static let members = ["vhost", "user", "value"]
 
-        @Argument(help: "vhost or user.")
+        @Argument(help: "The kind of limit: vhost or user.")
         var owner: Owner
 
         @OptionGroup var connection: NodeOptions
@@ -45,7 +45,7 @@ struct LimitCommand: AsyncParsableCommand {
 
         @OptionGroup var place: Place
 
-        @Argument(help: "The most there may be.")
+        @Argument(help: "The maximum number allowed.")
         var value: Int64
 
         @OptionGroup var connection: NodeOptions
@@ -57,7 +57,7 @@ struct LimitCommand: AsyncParsableCommand {
     }
 
     struct Delete: NodeCommand {
-        static let configuration = CommandConfiguration(commandName: "delete", abstract: "Takes a limit away.")
+        static let configuration = CommandConfiguration(commandName: "delete", abstract: "Deletes a limit.")
 
         @OptionGroup var place: Place
         @OptionGroup var connection: NodeOptions

@@ -61,7 +61,8 @@ struct JSONObject: ExpressibleByArgument {
 
 /// Arguments of a queue, exchange or binding.
 struct ArgumentsOption: ParsableArguments {
-    @Option(name: .customLong("arguments"), help: ArgumentHelp("Optional arguments.", valueName: "json"))
+    @Option(
+        name: .customLong("arguments"), help: ArgumentHelp("Optional arguments, as a JSON object.", valueName: "json"))
     var object: JSONObject?
 
     var json: JSON { object?.json ?? [:] }

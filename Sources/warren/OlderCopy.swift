@@ -30,14 +30,14 @@ struct OlderCopy {
     /// What is at stake, for the operator.
     var lines: [String] {
         let entries = contents.groups.filter { $0.recovered.group != .topology }
-            .map { "\(topology.name(of: $0.recovered.group)): last entry here \($0.recovered.lastIndex.rawValue)" }
+            .map { "\(topology.name(of: $0.recovered.group)): last local entry \($0.recovered.lastIndex.rawValue)" }
         let date = newestEntry.map { Date(timeIntervalSince1970: Double($0.milliseconds) / 1_000) }
-        let written = date.map { "the newest entry is of \($0.formatted(.iso8601))" } ?? "without a new entry"
+        let written = date.map { "the newest entry is from \($0.formatted(.iso8601))" } ?? "with no recent entries"
         return entries + [
-            "\(entries.count) queues in this copy, \(written): what was confirmed behind that by this node and others "
-                + "that go back with it is lost",
-            "Where a node was not put back, go on by that one instead: start the others on empty directories, and name "
-                + "them to it with --lost",
+            "\(entries.count) queues in this data directory, \(written): messages confirmed later by this node "
+                + "and the other rolled-back nodes will be lost",
+            "If a node was not rolled back, recover from that node instead: start the other nodes with empty "
+                + "data directories, and pass their numbers to 'warren recover --lost' on that node",
         ]
     }
 }

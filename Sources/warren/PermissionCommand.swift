@@ -4,9 +4,9 @@ import ManagementFormat
 
 struct PermissionCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "permission", abstract: "Lists, sets and deletes what users may do in virtual hosts.",
+        commandName: "permission", abstract: "Lists, sets and deletes users' permissions in virtual hosts.",
         discussion:
-            "Patterns are regular expressions over the names of queues and exchanges; '.*' allows all, '' none.",
+            "Patterns are regular expressions that match queue and exchange names: '.*' allows all, '' none.",
         subcommands: [
             List.self, Set.self, Delete.self, ListTopic.self, SetTopic.self, DeleteTopic.self,
         ])
@@ -28,7 +28,7 @@ struct PermissionCommand: AsyncParsableCommand {
 
         @OptionGroup var connection: NodeOptions
 
-        @Option(help: "Only this virtual host.")
+        @Option(help: "List only this virtual host. By default, all virtual hosts are listed.")
         var vhost: String?
 
         @OptionGroup var format: FormatOption
@@ -38,17 +38,17 @@ struct PermissionCommand: AsyncParsableCommand {
 
     struct Set: NodeCommand {
         static let configuration = CommandConfiguration(
-            commandName: "set", abstract: "Says what a user may do in a virtual host.")
+            commandName: "set", abstract: "Sets a user's permissions in a virtual host.")
 
         @OptionGroup var place: Place
 
-        @Argument(help: "What the user may declare and delete.")
+        @Argument(help: "Pattern for the names that the user may declare and delete.")
         var configure: String
 
-        @Argument(help: "What the user may publish to and bind.")
+        @Argument(help: "Pattern for the names that the user may publish to and bind.")
         var write: String
 
-        @Argument(help: "What the user may consume, purge and bind from.")
+        @Argument(help: "Pattern for the names that the user may consume from, purge and bind from.")
         var read: String
 
         @OptionGroup var connection: NodeOptions
@@ -64,7 +64,7 @@ struct PermissionCommand: AsyncParsableCommand {
     struct Delete: NodeCommand {
         static let configuration = CommandConfiguration(
             commandName: "delete",
-            abstract: "Keeps a user out of a virtual host. Exit 1 when the user has no permissions there.")
+            abstract: "Revokes a user's access to a virtual host. Exits with 1 if the user has no permissions there.")
 
         @OptionGroup var place: Place
         @OptionGroup var connection: NodeOptions
@@ -76,12 +76,13 @@ struct PermissionCommand: AsyncParsableCommand {
 
     struct ListTopic: ListingCommand {
         static let configuration = CommandConfiguration(
-            commandName: "list-topic", abstract: "Lists permissions for routing keys of topic exchanges.")
+            commandName: "list-topic",
+            abstract: "Lists topic permissions, which restrict routing keys on topic exchanges.")
         static let members = ["user", "vhost", "exchange", "write", "read"]
 
         @OptionGroup var connection: NodeOptions
 
-        @Option(help: "Only this virtual host.")
+        @Option(help: "List only this virtual host. By default, all virtual hosts are listed.")
         var vhost: String?
 
         @OptionGroup var format: FormatOption
@@ -91,17 +92,17 @@ struct PermissionCommand: AsyncParsableCommand {
 
     struct SetTopic: NodeCommand {
         static let configuration = CommandConfiguration(
-            commandName: "set-topic", abstract: "Says which routing keys of a topic exchange a user may use.")
+            commandName: "set-topic", abstract: "Sets the routing keys that a user may use on a topic exchange.")
 
         @OptionGroup var place: Place
 
-        @Argument(help: "The exchange.")
+        @Argument(help: "The topic exchange.")
         var exchange: String
 
-        @Argument(help: "The keys that the user may publish with.")
+        @Argument(help: "Pattern for the routing keys that the user may publish with.")
         var write: String
 
-        @Argument(help: "The keys that the user may bind with.")
+        @Argument(help: "Pattern for the routing keys that the user may bind with.")
         var read: String
 
         @OptionGroup var connection: NodeOptions
@@ -117,12 +118,12 @@ struct PermissionCommand: AsyncParsableCommand {
     struct DeleteTopic: NodeCommand {
         static let configuration = CommandConfiguration(
             commandName: "delete-topic",
-            abstract: "Lets a user use all routing keys again. Exit 1 when nothing forbids any.")
+            abstract: "Deletes a user's topic permissions, allowing all routing keys. Exits with 1 if there are none.")
 
         @OptionGroup var place: Place
         @OptionGroup var connection: NodeOptions
 
-        @Argument(help: "Only of this exchange.")
+        @Argument(help: "Delete only the topic permissions for this exchange.")
         var exchange: String?
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {

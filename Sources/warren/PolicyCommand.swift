@@ -5,11 +5,13 @@ import ManagementFormat
 struct PolicyCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "policy",
-        abstract: "Lists, sets and deletes policies: what queues and exchanges do by their names.",
+        abstract: "Lists, sets and deletes policies, which configure queues and exchanges by name pattern.",
         subcommands: [List.self, Set.self, Delete.self])
 
     struct Kind: ParsableArguments {
-        @Flag(name: .customLong("operator"), help: "Operators' policies, which limit what the others set.")
+        @Flag(
+            name: .customLong("operator"),
+            help: "Use operator policies, which limit what ordinary policies and arguments can set.")
         var isOperators = false
 
         var part: String { isOperators ? "operator-policies" : "policies" }
@@ -22,7 +24,7 @@ struct PolicyCommand: AsyncParsableCommand {
         @OptionGroup var kind: Kind
         @OptionGroup var connection: NodeOptions
 
-        @Option(help: "Only this virtual host.")
+        @Option(help: "List only this virtual host. By default, all virtual hosts are listed.")
         var vhost: String?
 
         @OptionGroup var format: FormatOption
@@ -32,25 +34,26 @@ struct PolicyCommand: AsyncParsableCommand {
 
     struct Set: NodeCommand {
         static let configuration = CommandConfiguration(
-            commandName: "set", abstract: "Sets a policy; one of the same name is replaced.")
+            commandName: "set", abstract: "Creates a policy, or replaces the policy with the same name.")
 
         @Argument(help: "The policy's name.")
         var name: String
 
-        @Argument(help: "A regular expression for the names that it is about.")
+        @Argument(help: "A regular expression for the queue or exchange names that the policy applies to.")
         var pattern: String
 
-        @Argument(help: ArgumentHelp("Such as '{\"max-length\": 1000}'.", valueName: "json"))
+        @Argument(
+            help: ArgumentHelp("The policy's settings as JSON, such as '{\"max-length\": 1000}'.", valueName: "json"))
         var definition: JSONObject
 
         @OptionGroup var kind: Kind
         @OptionGroup var vhost: VirtualHostOption
         @OptionGroup var connection: NodeOptions
 
-        @Option(help: "Of several that match, the one with the highest number holds.")
+        @Option(help: "If several policies match, the one with the highest priority applies.")
         var priority: Int64 = 0
 
-        @Option(help: "queues, classic_queues, quorum_queues, streams, exchanges or all.")
+        @Option(help: "What the policy applies to: queues, classic_queues, quorum_queues, streams, exchanges or all.")
         var applyTo = "all"
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
@@ -68,7 +71,7 @@ struct PolicyCommand: AsyncParsableCommand {
 
     struct Delete: NodeCommand {
         static let configuration = CommandConfiguration(
-            commandName: "delete", abstract: "Deletes a policy. Exit 1 when there is no such policy.")
+            commandName: "delete", abstract: "Deletes a policy. Exits with 1 if the policy does not exist.")
 
         @Argument(help: "The policy's name.")
         var name: String

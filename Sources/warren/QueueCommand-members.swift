@@ -12,7 +12,7 @@ extension QueueCommand {
 
     struct AddMember: NodeCommand {
         static let configuration = CommandConfiguration(
-            commandName: "add-member", abstract: "Gives a queue another copy, on a node that has none.")
+            commandName: "add-member", abstract: "Adds a replica of a queue on a node.")
 
         @OptionGroup var queue: Name
         @OptionGroup var node: Node
@@ -26,7 +26,7 @@ extension QueueCommand {
 
     struct RemoveMember: NodeCommand {
         static let configuration = CommandConfiguration(
-            commandName: "remove-member", abstract: "Takes a queue's copy away from a node.")
+            commandName: "remove-member", abstract: "Removes a queue's replica from a node.")
 
         @OptionGroup var queue: Name
         @OptionGroup var node: Node
@@ -40,7 +40,8 @@ extension QueueCommand {
 
     struct Transfer: NodeCommand {
         static let configuration = CommandConfiguration(
-            commandName: "transfer", abstract: "Has a member lead a queue, now and whenever it can.")
+            commandName: "transfer",
+            abstract: "Moves a queue's leadership to a node, and makes that node the preferred leader.")
 
         @OptionGroup var queue: Name
         @OptionGroup var node: Node
@@ -54,11 +55,12 @@ extension QueueCommand {
 
     struct Grow: NodeCommand {
         static let configuration = CommandConfiguration(
-            commandName: "grow", abstract: "Gives all queues, or those with an even number of members, one on a node.")
+            commandName: "grow",
+            abstract: "Adds a replica on a node for all queues, or for those with an even number of replicas.")
 
         @OptionGroup var node: Node
 
-        @Option(help: "all or even.")
+        @Option(help: "Which queues to grow: all, or even for those with an even number of replicas.")
         var strategy = "all"
 
         @Option(help: "A regular expression for the queues' names.")
@@ -76,14 +78,14 @@ extension QueueCommand {
                     "strategy": .string(strategy), "queue_pattern": .string(queuePattern),
                     "vhost_pattern": .string(vhostPattern),
                 ])
-            print("\(answer["queues"]?.text ?? "0") queues get a member on \(node.node)")
+            print("adding a replica on \(node.node) for \(answer["queues"]?.text ?? "0") queues")
             return true
         }
     }
 
     struct Shrink: NodeCommand {
         static let configuration = CommandConfiguration(
-            commandName: "shrink", abstract: "Takes the copies of all queues away from a node, where there are others.")
+            commandName: "shrink", abstract: "Removes all queue replicas from a node, except a queue's only replica.")
 
         @OptionGroup var node: Node
         @OptionGroup var connection: NodeOptions
@@ -96,13 +98,13 @@ extension QueueCommand {
 
     struct Rebalance: NodeCommand {
         static let configuration = CommandConfiguration(
-            commandName: "rebalance", abstract: "Spreads copies and leaderships evenly over the nodes.",
+            commandName: "rebalance", abstract: "Spreads replicas and leaders evenly over the nodes.",
             discussion: """
-                Queues with fewer copies than they should have get them back, as far as there are nodes. A node that \
-                is down keeps its copies and gets no others.
+                Queues with too few replicas get more, if there are enough nodes. A node that is down keeps its \
+                replicas and gets no new ones.
                 """)
 
-        @Option(help: "A node that is to have no queues; may be given several times.")
+        @Option(help: "Move all replicas off this node. May be repeated.")
         var without: [String] = []
 
         @OptionGroup var connection: NodeOptions
@@ -110,9 +112,9 @@ extension QueueCommand {
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
             let answer = try await client.post(
                 ["rebalance", "queues"], ["without": .array(without.map { .string($0) })])
-            print("\(answer["queues"]?.text ?? "0") queues move")
+            print("moving \(answer["queues"]?.text ?? "0") queues")
             if let short = answer["short"]?.integer, short > 0 {
-                complain("\(short) queues have fewer copies than they should have: there are too few nodes")
+                complain("\(short) queues have fewer replicas than configured, because there are too few nodes")
             }
             return true
         }

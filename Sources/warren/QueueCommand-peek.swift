@@ -6,20 +6,20 @@ extension QueueCommand {
     struct Peek: NodeCommand {
         static let configuration = CommandConfiguration(
             commandName: "peek",
-            abstract: "Shows the first messages of a queue and leaves them there. Exit 1 when there is no such queue.",
+            abstract: "Shows a queue's first messages without removing them. Exits with 1 if the queue does not exist.",
             discussion: """
-                Consumers do not get the messages while they are read, and afterwards get them as redelivered. Looking \
-                does not count towards a delivery limit. Where a queue has a single active consumer, all stays as it \
-                is.
+                Consumers do not receive these messages while they are being read, and later receive them marked as \
+                redelivered. Peeking does not count towards the delivery limit. A queue with a single active consumer \
+                is not affected.
                 """)
 
         @OptionGroup var queue: Name
         @OptionGroup var connection: NodeOptions
 
-        @Option(help: "At most this many messages.")
+        @Option(help: "The maximum number of messages to show.")
         var count = 1
 
-        @Option(help: ArgumentHelp("At most this much of each body.", valueName: "bytes"))
+        @Option(help: ArgumentHelp("Show at most this many bytes of each body.", valueName: "bytes"))
         var truncate: Int?
 
         @OptionGroup var format: FormatOption

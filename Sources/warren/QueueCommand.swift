@@ -4,7 +4,7 @@ import ManagementFormat
 
 struct QueueCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "queue", abstract: "Queues, and the nodes that have them.",
+        commandName: "queue", abstract: "Manages queues and their replicas.",
         subcommands: [
             List.self, Show.self, Why.self, Declare.self, Delete.self, Purge.self, Peek.self, AddMember.self,
             RemoveMember.self, Transfer.self, Grow.self, Shrink.self, Rebalance.self,
@@ -26,7 +26,7 @@ struct QueueCommand: AsyncParsableCommand {
 
         @OptionGroup var connection: NodeOptions
 
-        @Option(help: "Only this virtual host.")
+        @Option(help: "List only this virtual host. By default, all virtual hosts are listed.")
         var vhost: String?
 
         @OptionGroup var format: FormatOption
@@ -40,12 +40,13 @@ struct QueueCommand: AsyncParsableCommand {
 
     struct Show: NodeCommand {
         static let configuration = CommandConfiguration(
-            commandName: "show", abstract: "Shows a queue. Exit 1 when there is no such queue or field.")
+            commandName: "show",
+            abstract: "Shows a queue's details. Exits with 1 if the queue or the field does not exist.")
 
         @OptionGroup var queue: Name
         @OptionGroup var connection: NodeOptions
 
-        @Option(help: "Prints the value of this field alone, such as leader or messages_ready.")
+        @Option(help: "Print only the value of this field, such as leader or messages_ready.")
         var field: String?
 
         @OptionGroup var format: FormatOption
@@ -71,19 +72,20 @@ struct QueueCommand: AsyncParsableCommand {
     struct Declare: NodeCommand {
         static let configuration = CommandConfiguration(
             commandName: "declare",
-            abstract: "Declares a queue, a replicated one by default. Exit 1 when there is one with other properties.")
+            abstract: "Declares a queue, replicated by default. Exits with 1 if it exists with different properties.")
 
         @OptionGroup var queue: Name
         @OptionGroup var arguments: ArgumentsOption
         @OptionGroup var connection: NodeOptions
 
-        @Flag(inversion: .prefixedNo, help: "As clients see the queue; it survives restarts either way.")
+        @Flag(
+            inversion: .prefixedNo, help: "The durable flag that clients see. The queue survives restarts either way.")
         var durable = true
 
-        @Flag(help: "It goes with its last consumer, or with its node.")
+        @Flag(help: "Delete the queue when its last consumer leaves or its node stops.")
         var autoDelete = false
 
-        @Option(help: "quorum or classic; stands for the argument x-queue-type.")
+        @Option(help: "The queue type, quorum or classic. Sets the x-queue-type argument.")
         var type: String?
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
@@ -101,7 +103,8 @@ struct QueueCommand: AsyncParsableCommand {
 
     struct Delete: NodeCommand {
         static let configuration = CommandConfiguration(
-            commandName: "delete", abstract: "Deletes a queue and its messages. Exit 1 when there is no such queue.")
+            commandName: "delete",
+            abstract: "Deletes a queue and its messages. Exits with 1 if the queue does not exist.")
 
         @OptionGroup var queue: Name
         @OptionGroup var connection: NodeOptions
@@ -115,8 +118,8 @@ struct QueueCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "purge",
             abstract: """
-                Drops a queue's messages that no consumer has, delayed ones too. Exit 1 when there is no such queue or \
-                it does not answer.
+                Deletes a queue's ready and delayed messages; unacknowledged messages are kept. Exits with 1 if the \
+                queue does not exist or does not respond.
                 """)
 
         @OptionGroup var queue: Name

@@ -9,38 +9,47 @@ import Topology
 struct RecoverCommand: StoreUsing {
     static let configuration = CommandConfiguration(
         commandName: "recover",
-        abstract: "Resumes service after most disks were lost or restored, or after a directory was moved.",
+        abstract: "Recovers a cluster after most disks were lost or restored, or after a data directory was moved.",
         discussion: """
-            For the last resort: whatever only the lost nodes had is lost. While any of them can come back with its \
-            data directory, bring it back instead. Otherwise stop all nodes that are left, run this with the same \
-            --lost on each of them, and start all of them. Without --unsafe it only shows what is lost. Where most \
-            nodes were put back to older copies of their disks, run it with --older-copy on each of these instead. \
-            Use --moved for a directory that was moved to another disk while some node cannot be started. \
-            Exit codes: 0 fine, 1 it was not done, or not for every group.
+            This command is a last resort, and can lose confirmed messages. If a lost node can still be started with \
+            its data directory, start it instead. Without --unsafe, the command only reports what would be lost.
+
+            If a majority of the nodes is lost: stop all surviving nodes, run this command with the same --lost \
+            options on each of them, and then start them all. Data that only the lost nodes had is lost.
+
+            If a majority of the nodes was restored from disk snapshots: run it with --older-copy on each restored \
+            node.
+
+            If a data directory was moved to another disk while another node cannot be started: run it with --moved.
+
+            Exits with 0 on success, and with 1 if the recovery was not applied, or not to every Raft group.
             """)
 
-    @Argument(help: "The data_dir of a node that is left and does not run.")
+    @Argument(help: "The data directory (data_dir) of a surviving node. The node must be stopped.")
     var directory: String
 
-    @Option(help: ArgumentHelp("The number of a node whose disk is lost for good; once for each.", valueName: "node"))
+    @Option(help: ArgumentHelp("The number of a permanently lost node. Repeat for each lost node.", valueName: "node"))
     var lost: [UInt16] = []
 
-    @Flag(help: "Accept a restored directory. Later messages are lost, even if a node that is down has them.")
+    @Flag(help: "Accept a restored data directory. Newer messages are lost, even if a stopped node has them.")
     var olderCopy = false
 
-    @Flag(help: "The directory was moved after the node's last stop, and need not be verified by all other nodes.")
+    @Flag(
+        help: """
+            Accept a data directory that was moved after the node's last stop, without verification by all other nodes.
+            """)
     var moved = false
 
-    @Flag(name: .customLong("unsafe"), help: "Apply the change. Without this option nothing is written.")
+    @Flag(name: .customLong("unsafe"), help: "Apply the recovery. Without this option, nothing is written.")
     var writes = false
 
-    @Flag(name: .customLong("yes"), help: "Do not ask.")
+    @Flag(name: .customLong("yes"), help: "Do not ask for confirmation.")
     var isAgreed = false
 
     func validate() throws {
         guard [!lost.isEmpty, olderCopy, moved].count(where: \.self) == 1 else {
             throw ValidationError(
-                "either --lost names each node that is lost for good, or --older-copy or --moved is given")
+                "give exactly one of --lost (once for each permanently lost node), --older-copy and --moved")
         }
     }
 
@@ -50,19 +59,22 @@ struct RecoverCommand: StoreUsing {
         let report = try attempt { () throws(LogStoreFailure) in try look() }
         guard !report.hasDamagedMetadata else {
             report.lines.forEach { print($0) }
-            return try refuse("the cluster's metadata are damaged in this store: nothing can go on by it")
+            return try refuse(
+                "the cluster's metadata in this data directory is damaged, so the cluster cannot be recovered from it")
         }
         guard !report.isEmpty else {
             return try refuse(
-                "no group of this store counts on these nodes, as they were given up before or never were its members, "
-                    + "or the store is one of theirs: nothing was written")
+                "no Raft group in this data directory depends on these nodes: they were already declared lost, "
+                    + "were never members, or include this directory's own node; nothing was written")
         }
         report.lines.forEach { print($0) }
         guard writes, report.needsRecovery else { return }
         guard isAgreed || isConfirmed() else { return try refuse("nothing was written") }
         defer { giveToOwner() }
         let count = try attempt { () throws(LogStoreFailure) in try write() }
-        print("\(count) groups go on without the lost nodes. Start this node when this was done on all that are left")
+        print(
+            "\(count) Raft groups will continue without the lost nodes. Run this command on every surviving "
+                + "node, then start them all")
         if report.hasDamage { throw ExitCode.failure }
     }
 
@@ -74,7 +86,7 @@ struct RecoverCommand: StoreUsing {
         guard isAgreed || isConfirmed() else { return try refuse("nothing was written") }
         defer { giveToOwner() }
         _ = try attempt { () throws(LogStoreFailure) in try opened() }
-        print("The next start goes on by this copy")
+        print("The node will use this restored data directory at its next start")
     }
 
     private func acceptMove() throws {
@@ -85,7 +97,7 @@ struct RecoverCommand: StoreUsing {
         guard isAgreed || isConfirmed() else { return try refuse("nothing was written") }
         defer { giveToOwner() }
         _ = try attempt { () throws(LogStoreFailure) in try opened() }
-        print("The next start uses this directory without waiting for all other nodes")
+        print("The node will use this data directory at its next start, without waiting for all other nodes")
     }
 
     /// The node runs as the directory's owner, and has to read what an administrator has written.
@@ -145,8 +157,9 @@ struct RecoverCommand: StoreUsing {
     private func isConfirmed() -> Bool {
         print(
             lost.isEmpty
-                ? "What is missing here is gone for good then, where no other node has it. Go on? (yes/no)"
-                : "What only the lost nodes had is gone for good then, even if they come back. Go on? (yes/no)",
+                ? "Data that is missing from this directory will be lost permanently, unless another node "
+                    + "has it. Continue? (yes/no)"
+                : "Data that only the lost nodes had will be lost permanently, even if they return. Continue? (yes/no)",
             terminator: " ")
         fflush(nil)
         return readLine()?.lowercased() == "yes"
@@ -208,29 +221,31 @@ struct LossReport {
     var lines: [String] {
         let stopped = groups.filter { $0.prospect != .goesOn }
         let damaged = undescribed.map {
-            "\(topology.name(of: $0)): the record of its members is damaged here; should it have no leader when the "
-                + "node has started, stop the node and run this again"
+            "\(topology.name(of: $0)): the local membership record is damaged; if it has no leader after the "
+                + "node starts, stop the node and run this command again"
         }
         return stopped.map(line) + damaged + orphans + [
-            "\(stopped.count) groups have no majority without the lost nodes, \(groups.count - stopped.count) have one"
+            "\(stopped.count) Raft groups have no quorum without the lost nodes; "
+                + "\(groups.count - stopped.count) still have a quorum"
         ]
     }
 
     private func line(_ losses: GroupLosses) -> String {
         let committed = losses.committed > .zero ? ", committed at least up to \(losses.committed.rawValue)" : ""
-        let last = "last entry here \(losses.lastIndex.rawValue) of term \(losses.lastTerm.rawValue)\(committed)"
+        let last = "last local entry \(losses.lastIndex.rawValue) of term \(losses.lastTerm.rawValue)\(committed)"
         let end =
             losses.prospect == .isDamaged
-            ? "its log is damaged here, and it cannot go on by this copy"
-            : "it goes on from there, without what only the lost nodes had"
-        let members = "nodes \(list(losses.survivors)) left of \(list(losses.members))"
+            ? "the local log is damaged, so it cannot be recovered from this replica"
+            : "it will continue from that entry, without the data that only the lost nodes had"
+        let members = "surviving nodes \(list(losses.survivors)) of \(list(losses.members))"
         return "\(topology.name(of: losses.group)): \(members); \(last); \(end)"
     }
 
     /// Queues of which there is no copy left.
     private var orphans: [String] {
         topology.queues.filter { !$0.isTransient && lost.isSuperset(of: $0.copies.map(\.node)) }.map {
-            "\(topology.name(of: $0.group)): all copies were on lost nodes; delete it when the cluster is up"
+            "\(topology.name(of: $0.group)): all replicas were on lost nodes; delete the queue when the "
+                + "cluster is running"
         }
     }
 

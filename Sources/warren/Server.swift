@@ -45,7 +45,7 @@ struct Server: Service {
         let store = try OpenedStore(configuration: nodeConfiguration, logger: logger)
         let limits = configuration.broker.resourceLimits
         logger.info(
-            "publishers wait beyond these limits",
+            "memory and disk alarm thresholds",
             metadata: ["memory": "\(limits.memory)", "disk_free": "\(limits.diskFree)"])
         let group = MultiThreadedEventLoopGroup(numberOfThreads: configuration.broker.eventLoops)
         let loop = group.next()

@@ -20,8 +20,8 @@ struct ServerCommand: AsyncParsableCommand {
         warren_restore_process_name(CommandLine.arguments[0])
         if let reason = PasswordAlgorithm.sha256.failure {
             throw ConfigurationError(
-                "libcrypto cannot compute SHA-256, which passwords and the cluster's secret need (\(reason)). Activate "
-                    + "the default provider in OpenSSL's configuration; see OPENSSL_CONF")
+                "libcrypto cannot compute SHA-256, which is required for passwords and the cluster secret "
+                    + "(\(reason)). Activate the default provider in OpenSSL's configuration; see OPENSSL_CONF")
         }
         let configuration = try sources.load()
         let logger = try Logger.forServer(configuration)

@@ -36,7 +36,8 @@ extension LogOptions {
         own.logLevel = .trace
         let notices = Logger(label: name) { [own] _ in own }
         let thread = LogThread(stream) { count in
-            notices.warning("lines are missing here, as the log was not taken in time", metadata: ["count": "\(count)"])
+            notices.warning(
+                "log lines were dropped because the log output was too slow", metadata: ["count": "\(count)"])
         }
         var handler = handler(output, name: name, stream: thread)
         handler.logLevel = Logger.Level(rawValue: output.level ?? level) ?? .info

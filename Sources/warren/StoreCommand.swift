@@ -5,16 +5,19 @@ import Primitives
 
 struct StoreCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "store", abstract: "Looks into the data directory of a node that does not run. Writes nothing.",
+        commandName: "store", abstract: "Inspects the data directory of a stopped node, without changing it.",
         subcommands: [Verify.self, Dump.self])
 
     struct Verify: StoreReading {
         static let configuration = CommandConfiguration(
             commandName: "verify",
-            abstract: "Reads a whole store and compares it with its checksums. Exit 1 when something is wrong.",
-            discussion: "A torn tail, written when the node died and confirmed to nobody, is named and is no problem.")
+            abstract: "Verifies all checksums in a data directory. Exits with 1 if it finds damage.",
+            discussion: """
+                A torn tail is an incomplete last write from a crash. It was never confirmed to a client, so it is \
+                reported but does not count as damage.
+                """)
 
-        @Argument(help: "The node's data_dir.")
+        @Argument(help: "The node's data directory (data_dir).")
         var directory: String
 
         func run(_ inspection: StoreInspection<ReadOnlyDisk>) throws(LogStoreFailure) -> Bool {
@@ -30,18 +33,18 @@ struct StoreCommand: ParsableCommand {
 
     struct Dump: StoreReading {
         static let configuration = CommandConfiguration(
-            commandName: "dump", abstract: "Prints what a start would find in a store: its segments and groups.")
+            commandName: "dump", abstract: "Prints the log segments and Raft groups in a data directory.")
 
-        @Argument(help: "The node's data_dir.")
+        @Argument(help: "The node's data directory (data_dir).")
         var directory: String
 
-        @Option(help: "Only this group; 0 is the topology.")
+        @Option(help: "Show only this Raft group. Group 0 is the cluster's metadata.")
         var group: UInt64?
 
-        @Flag(help: "A line for each entry.")
+        @Flag(help: "Print one line for each log entry.")
         var entries = false
 
-        @Flag(help: "The entries that each snapshot still refers to.")
+        @Flag(help: "Print the log entries that each snapshot still refers to.")
         var snapshots = false
 
         func run(_ inspection: StoreInspection<ReadOnlyDisk>) throws(LogStoreFailure) -> Bool {
@@ -89,10 +92,10 @@ extension StoreUsing {
 
     private func reason(_ failure: LogStoreFailure) -> String {
         switch failure {
-        case .disk(.notFound(directory)): "there is no \(directory)"
+        case .disk(.notFound(directory)): "\(directory) does not exist"
         case .disk(.notFound(let name)): "there is no file '\(name)' in \(directory)"
         case .disk(.system(EWOULDBLOCK, "lock", _)): "\(directory) is in use by a running node"
-        case .identityMissing: "there is no store in \(directory)"
+        case .identityMissing: "\(directory) contains no Warren data"
         default: "\(directory): \(failure)"
         }
     }

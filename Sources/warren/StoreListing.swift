@@ -35,7 +35,7 @@ enum StoreListing {
             let state = try LZ4Frame.decompress(snapshot.bytes, limit: 1 << 30)
             return head + "\(state.count) uncompressed; " + (isTopology ? topology(state) : summary(state))
         } catch {
-            return head + "not to be decompressed: \(error)"
+            return head + "cannot be decompressed: \(error)"
         }
     }
 
@@ -46,7 +46,7 @@ enum StoreListing {
                 + "\(summary.sessionCount) sessions, \(summary.consumerCount) consumers, "
                 + "machine version \(summary.version)"
         } catch {
-            return "not a queue's state: \(error)"
+            return "not a valid queue state: \(error)"
         }
     }
 
@@ -59,7 +59,7 @@ enum StoreListing {
             return "\(hosts.count) virtual hosts, \(topology.queues.count) queues, \(exchanges) exchanges, "
                 + "\(bindings) bindings, \(topology.users.count) users, \(topology.nodes.count) nodes"
         } catch {
-            return "not the cluster's metadata: \(error)"
+            return "not valid cluster metadata: \(error)"
         }
     }
 

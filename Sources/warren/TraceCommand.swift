@@ -6,19 +6,20 @@ import ManagementFormat
 struct TraceCommand: NodeCommand {
     static let configuration = CommandConfiguration(
         commandName: "trace",
-        abstract: "Shows where traced messages have been, and when. Exit 1 when there is none.",
+        abstract: "Shows the path and timing of traced messages. Exits with 1 if no trace is found.",
         discussion: """
-            Messages with a header x-trace, a string or a number, are followed from their publisher to the disks of \
-            the queue's members and to the consumer's acknowledgement. The newest message comes first, with the time \
-            of its first step; the others count from there, by their nodes' own clocks. Of a string 64 bytes count.
+            A message with an x-trace header (a string or a number) is traced from its publisher to the disks of the \
+            queue's replicas and on to the consumer's acknowledgement. Only the first 64 bytes of a string are used. \
+            The newest message is shown first, with the time of its first step. Later steps are relative to that time, \
+            each measured by its own node's clock.
 
-            Nodes keep the last few thousand steps in memory, until they end.
+            Each node keeps the last few thousand steps in memory, and loses them when it restarts.
             """)
 
-    @Argument(help: "What the header says; all messages unless told.")
+    @Argument(help: "The value of the x-trace header to look for. By default, all traced messages are shown.")
     var name: String?
 
-    @Option(help: "From now on one message in so many is traced, too; 0 for none.")
+    @Option(help: "From now on, also trace one in this many messages. 0 turns sampling off.")
     var every: Int64?
 
     @OptionGroup var connection: NodeOptions
@@ -27,7 +28,7 @@ struct TraceCommand: NodeCommand {
     private static let members = ["trace", "time", "step", "node", "queue", "index", "member", "connection"]
 
     func validate() throws {
-        guard every ?? 0 >= 0 else { throw ValidationError("--every takes a number from 0.") }
+        guard every ?? 0 >= 0 else { throw ValidationError("--every must be 0 or greater.") }
     }
 
     func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
@@ -38,7 +39,7 @@ struct TraceCommand: NodeCommand {
         let query = name.flatMap { $0.addingPercentEncoding(withAllowedCharacters: .alphanumerics) }
         let answer = try await client.get(["warren", "traces"], query: query.map { "name=" + $0 } ?? "")
         for node in answer["silent_nodes"]?.array ?? [] {
-            complain("\(node.text) does not answer: what it saw is missing")
+            complain("\(node.text) did not respond, so its steps are missing")
         }
         let traces = answer["traces"]?.array ?? []
         guard !format.isJSON else {
@@ -46,7 +47,7 @@ struct TraceCommand: NodeCommand {
             return !traces.isEmpty
         }
         guard !traces.isEmpty else {
-            complain(name.map { "no node remembers a message \($0)" } ?? "no node remembers a traced message")
+            complain(name.map { "no node has a trace of message \($0)" } ?? "no node has a trace of any message")
             return false
         }
         print(ObjectListing.table(traces.flatMap(TraceCommand.rows), TraceCommand.members))

@@ -18,7 +18,7 @@ struct UserCommand: AsyncParsableCommand {
 
     /// Of another user than the one who asks.
     struct NewPassword: ParsableArguments {
-        @Argument(help: "The new password; asked for, or read from standard input, without it.")
+        @Argument(help: "The new password. If omitted, it is prompted for or read from standard input.")
         var newPassword: String?
 
         func read() -> String {
@@ -44,23 +44,27 @@ struct UserCommand: AsyncParsableCommand {
 
     struct Add: NodeCommand {
         static let configuration = CommandConfiguration(
-            commandName: "add", abstract: "Adds a user. Exit 1 when there is one of this name.",
-            discussion: "The user may do nothing until it is given permissions; see 'warren permission set'.")
+            commandName: "add", abstract: "Adds a user. Exits with 1 if the user already exists.",
+            discussion: "A new user has no permissions. Grant them with 'warren permission set'.")
 
         @OptionGroup var subject: Name
         @OptionGroup var password: NewPassword
         @OptionGroup var connection: NodeOptions
 
-        @Option(help: "administrator, monitoring, policymaker, management, impersonator; separated by commas.")
+        @Option(
+            help: """
+                Comma-separated tags: administrator, monitoring, policymaker, management, impersonator. None by \
+                default.
+                """)
         var tags = ""
 
-        @Flag(help: "The user cannot log in with a password, only by a certificate.")
+        @Flag(help: "Create the user without a password, so that it can log in only with a certificate.")
         var withoutPassword = false
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
             if try await client.get(["users"]).array?.contains(where: { $0["name"] == .string(subject.name) }) ?? false
             {
-                complain("there is a \(subject.description) already")
+                complain("\(subject.description) already exists")
                 return false
             }
             var body: [String: JSON] = ["tags": .string(tags)]
@@ -79,7 +83,8 @@ struct UserCommand: AsyncParsableCommand {
 
     struct ChangePassword: NodeCommand {
         static let configuration = CommandConfiguration(
-            commandName: "change-password", abstract: "Changes a user's password. Exit 1 when there is no such user.")
+            commandName: "change-password",
+            abstract: "Changes a user's password. Exits with 1 if the user does not exist.")
 
         @OptionGroup var subject: Name
         @OptionGroup var password: NewPassword
@@ -101,12 +106,16 @@ struct UserCommand: AsyncParsableCommand {
 
     struct SetTags: NodeCommand {
         static let configuration = CommandConfiguration(
-            commandName: "set-tags", abstract: "Gives a user other tags. Exit 1 when there is no such user.")
+            commandName: "set-tags", abstract: "Replaces a user's tags. Exits with 1 if the user does not exist.")
 
         @OptionGroup var subject: Name
         @OptionGroup var connection: NodeOptions
 
-        @Argument(help: "administrator, monitoring, policymaker, management, impersonator; none takes all away.")
+        @Argument(
+            help: """
+                Any of administrator, monitoring, policymaker, management and impersonator. Give no tags to remove \
+                them all.
+                """)
         var tags: [String] = []
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
@@ -123,7 +132,7 @@ struct UserCommand: AsyncParsableCommand {
     struct Delete: NodeCommand {
         static let configuration = CommandConfiguration(
             commandName: "delete",
-            abstract: "Deletes a user and closes its connections. Exit 1 when there is no such user.")
+            abstract: "Deletes a user and closes its connections. Exits with 1 if the user does not exist.")
 
         @OptionGroup var subject: Name
         @OptionGroup var connection: NodeOptions

@@ -19,18 +19,18 @@ struct VirtualHostCommand: AsyncParsableCommand {
 
     struct Add: NodeCommand {
         static let configuration = CommandConfiguration(
-            commandName: "add", abstract: "Adds a virtual host, or changes what is said of it.",
-            discussion: "Nobody may enter it before being given permissions; see 'warren permission set'.")
+            commandName: "add", abstract: "Adds a virtual host, or updates its description and default queue type.",
+            discussion: "Users need permissions to access a new virtual host. Grant them with 'warren permission set'.")
 
         @Argument(help: "The virtual host's name.")
         var name: String
 
         @OptionGroup var connection: NodeOptions
 
-        @Option(help: "What it is for.")
+        @Option(help: "A description of the virtual host.")
         var description: String?
 
-        @Option(help: "The type of queues that are declared without one: quorum or classic.")
+        @Option(help: "The type of queues that are declared without x-queue-type: quorum or classic.")
         var defaultQueueType: String?
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
@@ -45,7 +45,7 @@ struct VirtualHostCommand: AsyncParsableCommand {
     struct Delete: NodeCommand {
         static let configuration = CommandConfiguration(
             commandName: "delete",
-            abstract: "Deletes a virtual host with all that is in it. Exit 1 when there is no such virtual host.")
+            abstract: "Deletes a virtual host and everything in it. Exits with 1 if the virtual host does not exist.")
 
         @Argument(help: "The virtual host's name.")
         var name: String

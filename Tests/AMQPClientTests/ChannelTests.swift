@@ -204,7 +204,7 @@ import Testing
     }
 
     @Test func longNamesAreRefusedHere() {
-        #expect(throws: ClientError.invalid("name of more than 255 octets")) {
+        #expect(throws: ClientError.invalid("a name is longer than 255 bytes")) {
             try PublishRoute(routingKey: String(repeating: "x", count: 256))
         }
     }

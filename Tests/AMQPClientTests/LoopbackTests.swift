@@ -82,7 +82,7 @@ import Testing
         let channel = try await connection.openChannel()
         let options = ConsumeOptions(consumerTag: "c")
         var first = try await channel.messages(from: "q", options: options).makeAsyncIterator()
-        await #expect(throws: ClientError.invalid("the consumer tag is taken")) {
+        await #expect(throws: ClientError.invalid("the consumer tag is already in use")) {
             try await channel.messages(from: "q", options: options)
         }
         try await channel.cancel("c")

@@ -188,7 +188,7 @@ import Testing
         isDown.value.store(true, ordering: .relaxed)
         await server.cut()
         _ = await events.first { $0 != .connected(address) }
-        await #expect(throws: ClientError.timedOut("the attempts to connect")) { try await connection.openChannel() }
+        await #expect(throws: ClientError.timedOut("a connection")) { try await connection.openChannel() }
         await connection.close()
         await server.stop()
     }

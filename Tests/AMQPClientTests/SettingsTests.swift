@@ -59,7 +59,9 @@ import Testing
             let error = await #expect(throws: ClientError.self) { try await AMQPConnection.connect(settings) }
             if case .invalid = error {} else { Issue.record("\(String(describing: error))") }
         }
-        await #expect(throws: ClientError.invalid("no address")) { try await RecoveringConnection.connect(to: []) }
+        await #expect(throws: ClientError.invalid("no address was given")) {
+            try await RecoveringConnection.connect(to: [])
+        }
         await server.stop()
     }
 

@@ -43,8 +43,8 @@ import Testing
         let first = transaction(of: 15)
         #expect(
             transaction(of: 15, loop: 1).hear() == [
-                "channel.close 406 PRECONDITION_FAILED - the open transactions of this node are larger than "
-                    + "25165824 bytes, their share of its memory limit"
+                "channel.close 406 PRECONDITION_FAILED - the open transactions on this node exceed "
+                    + "25165824 bytes, their share of the memory limit"
             ])
         switch ending {
         case "commit": first.send(.txCommit(TxCommit()))

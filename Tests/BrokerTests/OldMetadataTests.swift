@@ -127,7 +127,8 @@ import Topology
         other.send(.basicGet(BasicGet(queue: "q")))
         #expect(
             other.hear() == [
-                "channel.close 541 INTERNAL_ERROR - the cluster's metadata has no leader, or it did not answer in time"
+                "channel.close 541 INTERNAL_ERROR - the cluster's metadata has no leader, or the leader did not "
+                    + "respond in time"
             ])
     }
 

@@ -230,7 +230,7 @@ import Topology
         client.send(.basicConsume(BasicConsume(queue: "q", consumerTag: "c")))
         #expect(client.hear() == ["consume-ok c", "deliver c 2 [two]"])
         cluster.expire(NodeID(1), at: "q")
-        #expect(client.hear().first?.contains("has not heard this node for too long") == true)
+        #expect(client.hear().first?.contains("lost contact with this node for too long") == true)
     }
 
     /// The queue of an earlier one is deleted meanwhile.

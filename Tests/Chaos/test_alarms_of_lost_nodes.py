@@ -1,11 +1,11 @@
 """A node that runs out of memory or disk is likely to die of it, and must not hold the others' publishers back then."""
 import os
+import re
 import signal
 import time
 
 from conftest import CLUSTER, connect, run, wait_for
 from test_disks import alarmed, log_of
-from test_rejoin import after
 
 
 def test_an_alarm_ends_with_its_node(alone):
@@ -23,7 +23,7 @@ def test_an_alarm_ends_with_its_node(alone):
     os.kill(dying, signal.SIGKILL)
     wait_for(lambda: run("Cluster/node", 2, "pid", check=False).returncode != 0, what="the end of node 2")
     os.kill(busy, signal.SIGCONT)
-    after(1, offset, "n2 is given up")
+    wait_for(lambda: re.search(r"warren-2@\S+ is unreachable", log_of(1)[offset:]), what="the verdict on node 2")
     with connect(1, blocked_connection_timeout=10) as connection:
         channel = connection.channel()
         channel.queue_declare("q", durable=True)

@@ -88,7 +88,7 @@ def test_transactions_beyond_their_share_are_refused(limited):
         channel.queue_declare("q", passive=True)
 
     fill(kept)
-    with pytest.raises(pika.exceptions.ChannelClosedByBroker, match="406.*share of its memory limit"):
+    with pytest.raises(pika.exceptions.ChannelClosedByBroker, match="406.*share of the memory limit"):
         fill(refused)
     kept.tx_commit()
     assert counts(kept, ["q"]) == {150}

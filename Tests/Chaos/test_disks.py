@@ -111,7 +111,7 @@ def test_a_full_disk_holds_publishers_back_and_nobody_else(queue, trial):
 
 
 def repairs(log):
-    return len(re.findall("an entry was repaired", log))
+    return len(re.findall("a log entry was repaired", log))
 
 
 @pytest.mark.parametrize("trial", range(TRIALS))
@@ -169,7 +169,7 @@ def test_a_lost_segment_costs_a_vote_and_no_message(queue, spoiled, damage):
     count = len(publisher.confirmed)
     wait_for(lambda: len(publisher.confirmed) > count + 50, what="confirms of the others")
     said = log_of(3)[before:]
-    assert ("never votes nor leads again" in said) if started else ("lost the record of its cluster" in said)
+    assert ("never vote or lead again" in said) if started else ("lost its cluster record" in said)
     assert leader(queue) != 3
     confirmed = publisher.stop()
     judge(confirmed, short(drain(queue, 3 if started else 1)))

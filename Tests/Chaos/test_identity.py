@@ -93,7 +93,7 @@ def test_a_deletion_that_is_sent_again_happens_once(alone):
     declare(other, "q", "v")
     publish(other, "q", 10, vhost="v")
     # What waits in a connection is not said again; another one begins with what was never answered.
-    after(deaf, offset, f"The link to n{leading} is down")
+    after(deaf, offset, f"lost the connection to warren-{leading}@")
     run("Chaos/heal")
     client.join()
     assert answers, "the client was never answered"
@@ -210,7 +210,7 @@ def test_a_directory_that_was_put_back_is_noticed(alone, others):
     # The first two would be a majority, and one of them has forgotten half of the messages.
     for node in (2, 1, 3) if others == "restart" else (2,):
         run("Cluster/node", node, "start", "--no-wait")
-    after(2, offset, "is an older copy of itself")
+    after(2, offset, "was rolled back to an older copy")
     after(2, offset, "node 2 has all of its")
     aside = CLUSTER / "node-2" / "data" / "set-aside-1"
     assert (aside / "store").exists() and str(aside) in log_of(2)[offset:]
@@ -233,7 +233,7 @@ def test_a_witness_that_was_stopped_notices_an_older_copy(alone):
     offset = len(log_of(1))
     for node in (3, 1):
         run("Cluster/node", node, "start", "--no-wait")
-    after(1, offset, "is an older copy of itself", seconds=20)
+    after(1, offset, "was rolled back to an older copy", seconds=20)
 
 
 @pytest.mark.parametrize("mistake", ["start", "clock"])
@@ -266,7 +266,7 @@ def test_an_older_copy_does_not_lead_before_the_others_are_there(alone, mistake)
     offset = len(log_of(1))
     run("Cluster/node", 2, "start", "--no-wait")
     run("Cluster/node", 1, "start", "--no-wait")
-    after(1, offset, "is an older copy of itself")
+    after(1, offset, "was rolled back to an older copy")
     run("Cluster/node", 3, "start", "--no-wait")
     after(1, offset, "node 1 has all of its")
     assert count(2, "q") == 510
@@ -302,19 +302,19 @@ def test_most_nodes_that_were_put_back_wait_for_an_operator(alone):
         put_back(node)
         run("Cluster/node", node, "start", "--no-wait")
     for node in (1, 2):
-        after(node, offsets[node], "this node has no vote before that is settled")
+        after(node, offsets[node], "this node will not vote until this is resolved")
     with pytest.raises(AssertionError):
         wait_for(lambda: run("Cluster/leader", "q", check=False).stdout, seconds=3, what="a leader without an operator")
-    assert "is an older copy of itself" in exchange(1, "health/checks/ready-to-serve-clients")[1].decode()
+    assert "was rolled back to an older copy" in exchange(1, "health/checks/ready-to-serve-clients")[1].decode()
     # The one that has everything comes last.
     run("Cluster/node", 3, "stop")
     for node in (1, 2):
         run("Cluster/node", node, "stop")
-        assert "is lost" in recover("--older-copy", "--unsafe", "--yes", node=node).stdout
+        assert "will be lost" in recover("--older-copy", "--unsafe", "--yes", node=node).stdout
         offsets[node] = len(log_of(node))
         run("Cluster/node", node, "start", "--no-wait")
     for node in (1, 2):
-        after(node, offsets[node], "all nodes that are left have to be heard")
+        after(node, offsets[node], "waits for all surviving nodes")
     run("Cluster/node", 3, "start", "--no-wait")
     leader("q")
     wait_for(lambda: count(1, "q") == stored, what="all messages")
@@ -336,7 +336,7 @@ def test_a_directory_belongs_to_its_number(alone):
     file.write_text(re.sub(r"(nodes\.[12]) = \S+", lambda line: f"{line[1]} = {swapped[line[1]]}", text))
     offset = len(log_of(1))
     run("Cluster/node", 1, "start", "--no-wait")
-    after(1, offset, "is node 1's, and the configuration says that this is node 2")
+    after(1, offset, "belongs to node 1, but this node is configured as node 2")
     wait_for(lambda: run("Cluster/node", 1, "pid", check=False).returncode != 0, what="the end of the process")
     file.write_text(text)
     run("Cluster/node", 1, "start")
@@ -364,7 +364,7 @@ def test_the_first_node_of_a_grown_cluster_founds_no_second_one(alone):
     publish(1, "q", 20)
     run("Cluster/up", "--nodes", 3)
     assert "nodes.3" in file.read_text()
-    after(1, 0, "the configuration names none")
+    after(1, 0, "the configuration lists none")
     for node in (2, 3):
         warren("queue", "grow", node, node=1)
     wait_for(lambda: exchange(1, "health/checks/node-is-quorum-critical")[0] == 200

@@ -98,7 +98,7 @@ def test_clients_leave_the_node_its_descriptors(queue):
         channel.basic_publish("", queue, b"p-0", PERSISTENT)
         channel.connection.close()
     assert [run("Cluster/node", node, "pid").stdout for node in (1, 3)] == processes
-    assert "fewer clients than max_connections are admitted" in run("Cluster/node", 1, "log").stdout
+    assert "allows fewer clients than max_connections" in run("Cluster/node", 1, "log").stdout
     wait_for(lambda: exchange(1, "health/checks/below-node-connection-limit")[0] == 200, what="room for clients")
     # Without a limit again.
     for node in (1, 3):

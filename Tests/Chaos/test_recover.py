@@ -54,9 +54,9 @@ def test_the_last_node_goes_on(alone):
     shutil.rmtree(directory(2))
 
     # One lost disk of three is no reason to do anything.
-    assert recover("--lost", 1).stdout.startswith("0 groups have no majority")
+    assert recover("--lost", 1).stdout.startswith("0 Raft groups have no quorum")
     shown = recover("--lost", 1, "--lost", 2).stdout
-    assert "the cluster's metadata: nodes 3 left of 1, 2, 3" in shown
+    assert "the cluster's metadata: surviving nodes 3 of 1, 2, 3" in shown
     assert all(f"queue '{queue}' in virtual host '/'" in shown for queue in QUEUES)
     assert recover("--lost", 1, "--lost", 2).stdout == shown, "a look has changed something"
     assert "nothing was written" in recover("--lost", 1, "--lost", 2, "--unsafe", code=1).stderr
@@ -67,7 +67,7 @@ def test_the_last_node_goes_on(alone):
     assert not order.exists()
     offset = len(log_of(3))
     run("Cluster/node", 3, "start")
-    after(3, offset, "'warren recover' has taken the majority")
+    after(3, offset, "'warren recover' removed permanently lost nodes")
     for queue in QUEUES:
         wait_for(lambda: count(queue) == len(there[queue]), what=f"all messages of {queue}")
     assert count("declared last") == 0
@@ -75,7 +75,7 @@ def test_the_last_node_goes_on(alone):
     # A disk that was given up and is there nonetheless does not count: its node says so and ends.
     offset = len(log_of(1))
     run("Cluster/node", 1, "start", "--no-wait")
-    after(1, offset, "given up by 'warren recover'")
+    after(1, offset, "declared lost with 'warren recover'")
     wait_for(lambda: run("Cluster/node", 1, "pid", check=False).returncode != 0, what="the end of the old store")
 
     # One place is taken by an empty disk, the other one is given up and taken anew.
@@ -124,7 +124,7 @@ def test_no_survivor_goes_on_without_the_others(alone):
         recover(*given_up, "--unsafe", "--yes", node=node)
     offset = len(log_of(behind))
     run("Cluster/node", behind, "start", "--no-wait")
-    after(behind, offset, "store opened")
+    after(behind, offset, "data directory opened")
     run("Cluster/node", new, "start", "--no-wait")
     wait_for(lambda: leader("q") in (behind, new), what="a leader")
     judge([b"m-%d" % number for number in range(100)], drain("q", new))

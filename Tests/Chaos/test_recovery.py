@@ -48,7 +48,7 @@ def test_a_restart_tells_what_it_read(queue):
     table = status(2).stdout
     assert any(line.split()[:3] == [queue, "/", str(row["entries"])] for line in table.splitlines()), table
     assert "everything found is applied" in table
-    opened = [line for line in run("Cluster/node", 2, "log").stdout.splitlines() if "store opened" in line]
+    opened = [line for line in run("Cluster/node", 2, "log").stdout.splitlines() if "data directory opened" in line]
     assert "clean_stop=false" in opened[-1] and "segments=" in opened[-1]
 
 
@@ -88,8 +88,8 @@ def test_the_scrub_repairs_what_nobody_reads(scrubbed):
     def log():
         return run("Cluster/node", 2, "log", env=environment).stdout
 
-    wait_for(lambda: "an entry was repaired" in log(), what="a repair")
-    found = [line for line in log().splitlines() if "an entry is damaged" in line]
+    wait_for(lambda: "a log entry was repaired" in log(), what="a repair")
+    found = [line for line in log().splitlines() if "a log entry is damaged" in line]
     assert len(found) == 1 and "segment=1" in found[0] and "offset=" in found[0], found
     scrub = json.loads(status(2, "--format", "json", offset=offset).stdout)["scrub"]
     assert scrub["damaged_entries"] == scrub["repaired_entries"] == 1 and scrub["passes"] > 0

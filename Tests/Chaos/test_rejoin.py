@@ -56,7 +56,7 @@ def test_a_node_without_its_data_rejoins(alone, queue, trial):
     shutil.move(old, directory(lost))
     offset = len(log_of(lost))
     run("Cluster/node", lost, "start", "--no-wait")
-    after(lost, offset, "another data directory has taken this one's place")
+    after(lost, offset, "this data directory was replaced")
     wait_for(lambda: run("Cluster/node", lost, "pid", check=False).returncode != 0, what="the end of the old store")
     shutil.rmtree(directory(lost))
     shutil.move(directory(lost) + ".new", directory(lost))

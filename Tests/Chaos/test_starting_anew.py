@@ -100,7 +100,7 @@ def test_a_node_that_is_stopping_does_not_start_anew(older, tmp_path):
         after(2, older, "[warren] stopping")
     wait_for(lambda: run("Cluster/node", 2, "pid", check=False).returncode != 0
              and "[warren] stopped" in log_of(2)[older:], what="the end of the process")
-    assert "the node starts anew" not in log_of(2)[older:]
+    assert "the node is restarting" not in log_of(2)[older:]
     run("Cluster/node", 2, "start")
-    after(2, older, "what this data directory held is set aside")
+    after(2, older, "the contents of this data directory were set aside")
     assert count(2, "q") == 200

@@ -75,6 +75,6 @@ def test_the_older_release_does_not_come_back(older):
     wait_for(lambda: not features(1, "disabled"), what="the new features")
     run("Cluster/node", 3, "stop")
     done = run("Cluster/node", 3, "start", check=False, env={"WARREN_BINARY": OLD, "WARREN_START_TIMEOUT": "20"})
-    assert done.returncode != 0 and "older release than the cluster" in run("Cluster/node", 3, "log").stdout
+    assert done.returncode != 0 and "older release than the rest of the cluster" in run("Cluster/node", 3, "log").stdout
     run("Cluster/node", 3, "start")
     wait_for(is_healthy, seconds=60, what="a healthy cluster")

@@ -71,7 +71,7 @@ def test_a_body_that_is_not_expected(api, name, body):
             f"POST /api/queues/%2F/{name}/get HTTP/1.1\r\nHost: 127.0.0.1\r\nAuthorization: Basic Z3Vlc3Q6Z3Vlc3Q=\r\n"
             f"Content-Length: {len(body)}\r\n\r\n".encode() + body)
         answer = client.recv(10_000)
-    assert answer.startswith(b"HTTP/1.1 400") and b"not the JSON object that is expected here" in answer
+    assert answer.startswith(b"HTTP/1.1 400") and b"not a JSON object of the expected form" in answer
 
 
 def test_a_name_that_is_too_long_is_no_other(api, connect):

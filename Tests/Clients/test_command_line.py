@@ -58,7 +58,7 @@ def test_a_message_from_exchange_to_queue(connect, queue):
     try:
         found = next(one for one in listed("exchange", "list", "--vhost", "/") if one["name"] == exchange)
         assert (found["type"], found["durable"], found["arguments"]) == ("topic", True, {"note": 1})
-        assert "no queue gets" in refused("exchange", "publish", exchange, "a.b", "--payload", "lost")
+        assert "was not routed" in refused("exchange", "publish", exchange, "a.b", "--payload", "lost")
         fine("binding", "add", exchange, queue, "--key", "a.*")
         bindings = [one["routing_key"] for one in listed("binding", "list") if one["source"] == exchange]
         assert bindings == ["a.*"]
@@ -108,7 +108,7 @@ def test_users_and_what_they_may_do(queue, name):
     user = name + "-user"
     fine("user", "add", user, "--tags", "management", typed="secret\n")
     try:
-        assert refused("user", "add", user, "other") == f"there is a user '{user}' already"
+        assert refused("user", "add", user, "other") == f"user '{user}' already exists"
         login = (user, "secret")
         assert refused("queue", "peek", queue, login=login) == "Access refused."
         fine("permission", "set", user, "", "", "^nothing$")
@@ -174,7 +174,7 @@ def test_the_quorum_is_told_without_a_login(queue):
     """A script that stops nodes may know an old password."""
     code, output, complaint = warren("check", "quorum", login=("guest", "wrong"))
     assert (code, output, complaint) in [
-        (0, "ok\n", ""), (1, "", "warren: queues would lose their majority\n")]
+        (0, "ok\n", ""), (1, "", "warren: queues would lose their quorum\n")]
 
 
 @pytest.mark.parametrize("check", ["alive", "ready", "alarms", "ports"])

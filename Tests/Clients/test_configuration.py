@@ -44,7 +44,7 @@ def test_every_error_is_told(tmp_path):
     assert (status, output) == (1, [])
     assert sorted(complaints) == [
         f"error: {file}:1: heartbeat = many: expected a number from 0 to 65535",
-        f"error: {file}:2: unknown key 'hartbeat'; the nearest known one is 'heartbeat'",
+        f"error: {file}:2: unknown key 'hartbeat'; did you mean 'heartbeat'?",
         f"error: {file}:3: expected 'key = value', found 'nonsense'"]
 
 

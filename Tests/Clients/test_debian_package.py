@@ -203,7 +203,7 @@ def test_messages_outlive_upgrade_removal_and_purge(packages, machine):
     assert machine.asked() == ["stop"]
     machine.run("test", "-s", "/etc/warren/warren.conf")
     said = machine.run("dpkg", "--purge", "warren")
-    assert "the messages are kept" in said and "/var/lib/warren" in said
+    assert "the messages and the user 'warren' were kept" in said and "/var/lib/warren" in said
     machine.run("test", "!", "-e", "/etc/warren")
     machine.run("test", "!", "-e", "/var/log/warren")
 
@@ -227,7 +227,7 @@ def test_an_upgrade_restarts_a_node_only_where_it_is_alone(packages, machine):
 
     machine.write("/etc/warren/conf.d/wrong.conf", "no.such.key = 1\n")
     said = machine.install(second)
-    assert "refuses the settings" in said and "no.such.key" in said
+    assert "rejects the configuration" in said and "no.such.key" in said
     assert machine.asked() == []
 
 
@@ -264,7 +264,7 @@ def test_an_upgrade_notices_a_file_that_the_service_cannot_read(packages, machin
 
     machine.run("chmod", "600", "/etc/warren/secret")
     said = machine.configure_beside_service(variables)
-    assert "refuses the settings" in said and "/etc/warren/secret" in said
+    assert "rejects the configuration" in said and "/etc/warren/secret" in said
     assert machine.asked() == []
 
 
@@ -272,5 +272,5 @@ def test_an_upgrade_prints_no_control_characters_from_the_service(packages, mach
     machine.install(packages[0])
     # The second sequence is plain text, which the `echo` of dash would turn into an escape character.
     said = machine.configure_beside_service({"WARREN_HEARTBEAT": "bold\x1b[1m \\033[1m \x9b1m"})
-    assert "refuses the settings" in said and "bold" in said
+    assert "rejects the configuration" in said and "bold" in said
     assert re.fullmatch(r"[ -~\n]*", said), repr(said)

@@ -161,7 +161,7 @@ def test_the_command_line_writes_and_reads_files(api, tmp_path):
     assert json.loads(alone.stdout) == api.get("definitions/shop")
     assert warren("import", "-", "--vhost", "shop", input=alone.stdout).returncode == 0
     refused = warren("import", "-", input='{"vhosts": 1}')
-    assert (refused.returncode, refused.stderr) == (1, "warren: 'vhosts' has to be a list\n")
+    assert (refused.returncode, refused.stderr) == (1, "warren: 'vhosts' must be a list\n")
 
 
 def names(node, path):

@@ -11,7 +11,7 @@ from single import BINARY
 FILES = pathlib.Path(__file__).with_name("definitions")
 # What cannot be taken of `3.13.json`.
 REFUSED = [
-    "user 'audit': password_hash is not base64 of a salt and a digest by our_bcrypt",
+    "user 'audit': password_hash is not a base64-encoded salt and digest for our_bcrypt",
     "exchange 'selected' in vhost 'shop': unknown exchange type 'x-jms-topic'",
     "invalid arg 'x-max-priority' for queue 'invoices' in vhost 'shop'",
     "invalid arg 'x-queue-type' for queue 'log' in vhost 'shop'",
@@ -83,9 +83,9 @@ def test_what_is_kept_can_be_seen_and_deleted(api):
 def test_all_that_cannot_be_taken_is_named_and_left_out_on_request(api):
     document = read("3.13")
     status, refusal = api.ask("POST", "definitions", document)
-    assert status == 400 and refusal["reason"].startswith("4 things cannot be taken: ")
+    assert status == 400 and refusal["reason"].startswith("4 items cannot be imported: ")
     assert all(line in refusal["reason"] for line in REFUSED)
-    assert refusal["reason"].endswith(". With ?skip-unsupported=true everything else is taken")
+    assert refusal["reason"].endswith(". Use ?skip-unsupported=true to import everything else")
     assert api.ask("GET", "vhosts/shop")[0] == 404
 
     status, report = api.ask("POST", "definitions?skip-unsupported=true", document)
@@ -115,14 +115,14 @@ def warren(*arguments, **options):
 def test_the_command_line_names_what_has_no_effect_and_what_is_left_out(api):
     done = warren(str(FILES / "4.3.json"))
     assert done.returncode == 0 and done.stderr.decode().splitlines() == [
-        "warren: vhost 'shop': protected_from_deletion has no effect here",
-        "warren: parameter 'to-archive' in vhost 'shop': the component shovel has no effect here"]
+        "warren: vhost 'shop': protected_from_deletion has no effect in Warren",
+        "warren: parameter 'to-archive' in vhost 'shop': the component shovel has no effect in Warren"]
     assert api.delete("vhosts/shop") == 204
     assert warren(str(FILES / "3.13.json")).returncode == 1
     done = warren(str(FILES / "3.13.json"), "--skip-unsupported")
     warning, *lines = done.stderr.decode().splitlines()
-    assert done.returncode == 0 and "there are no streams" in warning and len(lines) == 6
-    assert all(line.startswith("warren: left out: ") for line in lines)
+    assert done.returncode == 0 and "has no streams" in warning and len(lines) == 6
+    assert all(line.startswith("warren: skipped: ") for line in lines)
 
 
 @pytest.mark.parametrize("change", [
@@ -143,12 +143,12 @@ def test_a_file_may_have_been_through_other_hands(api, change):
 def test_a_refusal_names_line_and_column(api):
     done = warren("-", input=b'{\n  "queues": [NaN]\n}')
     assert (done.returncode, done.stderr) == (
-        1, b"warren: the definitions are no JSON: line 2, column 14: 'NaN' is no value of JSON\n")
+        1, b"warren: the definitions are not valid JSON: line 2, column 14: 'NaN' is not a JSON value\n")
 
 
 @pytest.mark.parametrize("text, reason", [
-    (b'{"a": "' + b"x" * (64 << 20) + b'"}', "definitions have at most 67108864 bytes"),
-    (b'{"a": ' + b"[" * 1_000_000, "line 1, column 70: more than 64 objects and lists are in each other")],
+    (b'{"a": "' + b"x" * (64 << 20) + b'"}', "definitions must not be larger than 67108864 bytes"),
+    (b'{"a": ' + b"[" * 1_000_000, "line 1, column 70: objects and lists are nested more than 64 levels deep")],
     ids=["long", "deep"])
 def test_what_is_too_much_is_refused(api, text, reason):
     done = warren("-", input=text)
@@ -157,7 +157,7 @@ def test_what_is_too_much_is_refused(api, text, reason):
 
 def test_an_item_without_a_name_is_named_by_its_place(api):
     status, refusal = api.ask("POST", "definitions", {"queues": [{"name": "a", "vhost": "/"}, {"vhost": "/"}]})
-    assert status == 400 and "queue '' in vhost '/' (number 2 of queues): 'name' has to be a text" in refusal["reason"]
+    assert status == 400 and "queue '' in vhost '/' (number 2 of queues): 'name' must be a string" in refusal["reason"]
 
 
 def test_a_node_that_starts_leaves_out_what_cannot_be_taken(node, tmp_path):
@@ -169,7 +169,7 @@ def test_a_node_that_starts_leaves_out_what_cannot_be_taken(node, tmp_path):
     with pytest.raises(pika.exceptions.AMQPError):
         node(f"load_definitions={path}")
     log = (tmp_path / "log").read_text()
-    assert f"load_definitions = {path}: 4 things cannot be taken: " in log and all(line in log for line in REFUSED)
+    assert f"load_definitions = {path}: 4 items cannot be imported: " in log and all(line in log for line in REFUSED)
     started = node(f"load_definitions={path}", "definitions.skip_unsupported=true")
-    assert "left out: " + REFUSED[0] in started.text()
+    assert "skipped: " + REFUSED[0] in started.text()
     assert {queue["name"] for queue in Management(started.http).get("queues/shop")} == {"orders", "invoices"}

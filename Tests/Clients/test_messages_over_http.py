@@ -90,7 +90,7 @@ def test_a_large_body_goes_both_ways(api, queue):
 
 
 @pytest.mark.parametrize("wish, reason", [
-    ({"ackmode": "keep"}, "'ackmode' has to be one of"), ({"count": "many"}, "'count' has to be a number"),
+    ({"ackmode": "keep"}, "'ackmode' must be one of"), ({"count": "many"}, "'count' must be a number"),
     ({"encoding": "text"}, "Unsupported encoding"),
 ])
 def test_what_cannot_be_looked_at(api, queue, wish, reason):

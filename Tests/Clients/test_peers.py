@@ -137,7 +137,7 @@ def publish(member, body):
 
 def test_another_secret_is_refused_with_a_reason(pair):
     _, second, _ = pair(["cluster.secret=a"], ["cluster.secret=b"])
-    second.wait_for_log("A peer connection from 127.0.0.1 was not opened: .*does not share a secret")
+    second.wait_for_log("a peer connection from 127.0.0.1 failed: .*does not share a secret")
 
 
 def test_a_secret_is_changed_step_by_step(pair):
@@ -153,7 +153,7 @@ def test_a_replayed_handshake_is_refused_with_a_reason(pair):
     assert b"in plain text" in recorded
     with socket.create_connection(wire.target) as replay:
         replay.sendall(recorded[:1000])
-        second.wait_for_log("was not opened: .*does not share a secret")
+        second.wait_for_log("a peer connection from .* failed: .*does not share a secret")
 
 
 def peer_options(authority, certificate, key):
@@ -173,7 +173,7 @@ def test_a_proxy_that_terminates_tls_is_refused_with_a_reason(pair, tmp_path):
     options = peer_options(authority, *authority.sign("node", "/CN=node"))
     own = authority.sign("proxy", "/CN=proxy")
     _, second, _ = pair(options, options, wire=lambda target: TerminatingProxy(target, *own))
-    second.wait_for_log("was not opened: .*a proxy between them terminates TLS")
+    second.wait_for_log("a peer connection from .* failed: .*a proxy between them terminates TLS")
 
 
 def test_another_authoritys_node_is_refused_with_a_reason(pair, tmp_path, tmp_path_factory):
@@ -181,7 +181,7 @@ def test_another_authoritys_node_is_refused_with_a_reason(pair, tmp_path, tmp_pa
     strange = Authority(tmp_path_factory.mktemp("strange")).sign("node", "/CN=node")
     _, second, _ = pair(
         peer_options(authority, *strange), peer_options(authority, *authority.sign("node", "/CN=node")))
-    second.wait_for_log("A peer connection from 127.0.0.1 was not opened: .*CERTIFICATE_VERIFY_FAILED")
+    second.wait_for_log("a peer connection from 127.0.0.1 failed: .*CERTIFICATE_VERIFY_FAILED")
 
 
 def test_plain_text_does_not_leave_the_machine_unasked(tmp_path):

@@ -99,7 +99,7 @@ def test_a_broken_certificate_is_told_once_and_the_old_one_stays(secure):
     whole = certificate.read_text()
     certificate.write_text("nonsense")
     server.process.send_signal(signal.SIGHUP)
-    trouble = "the certificate stays as it was"
+    trouble = "cannot reload the certificate"
     wait_for_log(server, trouble)
     for _ in range(3):
         server.process.send_signal(signal.SIGHUP)

@@ -62,7 +62,7 @@ def test_messages_up_to_twenty_million_bytes(api, name):
     message = {"properties": {}, "routing_key": name, "payload_encoding": "string", "payload": "a" * 15_000_000}
     assert api.ask("POST", "exchanges/%2F/amq.default/publish", message) == (200, {"routed": True})
     status, refusal = api.ask("POST", "exchanges/%2F/amq.default/publish", {**message, "payload": "a" * 21_000_000})
-    assert (status, refusal["reason"]) == (413, "the body has more than 20000000 bytes")
+    assert (status, refusal["reason"]) == (413, "the request body is larger than 20000000 bytes")
     assert api.delete(f"queues/%2F/{name}") == 204
 
 
@@ -147,7 +147,7 @@ def test_arguments_that_are_too_deep_are_refused(api, connect, name):
         status, refusal = api.ask("PUT", path, body)
         assert status == 400 and "nested more than 8 levels deep" in refusal["reason"]
     status, refusal = api.ask("PUT", f"global-parameters/{name}", {"value": "a" * 600_000})
-    assert (status, refusal["reason"]) == (400, "it takes more than 524288 bytes of metadata")
+    assert (status, refusal["reason"]) == (400, "it needs more than 524288 bytes of metadata")
     for action in (
             lambda channel: channel.queue_declare(name, durable=True, arguments=deep),
             lambda channel: channel.exchange_declare(name, arguments=deep),

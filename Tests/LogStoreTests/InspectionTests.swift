@@ -129,7 +129,7 @@ import Testing
         let disk = try sample()
         disk.lose("segment-0000000002")
         let problems = try verify(disk).problems.map(\.description)
-        #expect(problems.contains { $0.hasPrefix("segment 2: missing; the log goes on in it behind segment 1") })
+        #expect(problems.contains { $0.hasPrefix("segment 2: missing; it follows segment 1 in the log") })
         #expect(problems.contains { $0.contains("no readable headers of frames") })
         #expect(try StoreInspection(disk: disk).contents().groups.first?.recovered.mayVote == false)
     }

@@ -19,7 +19,8 @@ import Topology
         let error = #expect(throws: ConfigurationError.self) { _ = try BootDefinitions(file) }
         #expect(
             error?.description
-                == "load_definitions = \(file): the definitions are no JSON: line 1, column 1: 'no' is no value of JSON"
+                == "load_definitions = \(file): the definitions are not valid JSON: line 1, column 1: "
+                + "'no' is not a JSON value"
         )
         let missing = #expect(throws: ConfigurationError.self) { _ = try BootDefinitions(file + "-2") }
         #expect(missing?.description == "load_definitions = \(file)-2: cannot be read")

@@ -118,7 +118,7 @@ import Topology
         for section in ["queues", "exchanges", "bindings", "policies", "parameters", "limits"] {
             #expect(copy[section] == document[section])
         }
-        #expect(try refusals("\(document)").allSatisfy { $0.contains("it names no virtual host") })
+        #expect(try refusals("\(document)").allSatisfy { $0.contains("no virtual host is given") })
     }
 
     /// Otherwise a policy that it kept away would begin to apply.
@@ -141,10 +141,10 @@ import Topology
     }
 
     @Test(arguments: [
-        (#"{"queues":{}}"#, "'queues' has to be a list"),
+        (#"{"queues":{}}"#, "'queues' must be a list"),
         (
             #"{"users":[{"name":"u","password_hash":"AAAA","hashing_algorithm":"mine","tags":[]}]}"#,
-            "user 'u': password_hash is not base64 of a salt and a digest by mine"
+            "user 'u': password_hash is not a base64-encoded salt and digest for mine"
         ),
         (#"{"vhosts":[{"name":"v","default_queue_type":"stone"}]}"#, "vhost 'v': stone is not a valid queue type"),
         (
@@ -153,7 +153,7 @@ import Topology
         ),
         (
             #"{"permissions":[{"user":"u","vhost":"v","configure":"(","write":"","read":""}]}"#,
-            "permissions of user 'u' in vhost 'v': 'configure' is not a regular expression: ("
+            "permissions of user 'u' in vhost 'v': 'configure' is not a valid regular expression: ("
         ),
         (
             #"{"policies":[{"vhost":"v","name":"p","pattern":"","definition":{"max-length":-1}}]}"#,
@@ -165,11 +165,11 @@ import Topology
         ),
         (
             #"{"queues":[{"vhost":"v","name":"q","durable":"perhaps"}]}"#,
-            "queue 'q' in vhost 'v': 'durable' has to be true or false"
+            "queue 'q' in vhost 'v': 'durable' must be true or false"
         ),
         (
             #"{"queues":[{"vhost":"v","name":"q","arguments":"none"}]}"#,
-            "queue 'q' in vhost 'v': 'arguments' has to be an object"
+            "queue 'q' in vhost 'v': 'arguments' must be an object"
         ),
         (
             #"{"bindings":[{"vhost":"v","source":"e","destination":"q","destination_type":"stone"}]}"#,
@@ -214,9 +214,9 @@ import Topology
         #expect(read.refusals.isEmpty)
         #expect(
             read.kept == [
-                "vhost 'v': protected_from_deletion has no effect here",
-                "policy 'f' in vhost 'v': federation-upstream-set has no effect here",
-                "parameter 's' in vhost 'v': the component shovel has no effect here",
+                "vhost 'v': protected_from_deletion has no effect in Warren",
+                "policy 'f' in vhost 'v': federation-upstream-set has no effect in Warren",
+                "parameter 's' in vhost 'v': the component shovel has no effect in Warren",
             ])
         var topology = try topology(text)
         let given = try JSONText.value(in: Data(text.utf8))

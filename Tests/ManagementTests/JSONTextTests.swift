@@ -40,33 +40,33 @@ import Testing
     }
 
     @Test(arguments: [
-        ("", "line 1, column 1: there is nothing here"),
-        ("{\n\"a\": NaN}", "line 2, column 6: 'NaN' is no value of JSON"),
-        ("{\"a\": -Infinity}", "line 1, column 7: '-' is no number of JSON"),
-        ("{\"a\": 007}", "line 1, column 7: '007' is no number of JSON"),
-        ("{\r\n\"ü\": 1\r\n\"b\": 2}", "line 3, column 1: '\"' is unexpected: a comma or '}' has to be here"),
-        ("{\r\"a\" 1}", "line 2, column 5: '1' is unexpected: a colon has to be behind 'a'"),
+        ("", "line 1, column 1: the document is empty"),
+        ("{\n\"a\": NaN}", "line 2, column 6: 'NaN' is not a JSON value"),
+        ("{\"a\": -Infinity}", "line 1, column 7: '-' is not a JSON number"),
+        ("{\"a\": 007}", "line 1, column 7: '007' is not a JSON number"),
+        ("{\r\n\"ü\": 1\r\n\"b\": 2}", "line 3, column 1: unexpected '\"': expected a comma or '}'"),
+        ("{\r\"a\" 1}", "line 2, column 5: unexpected '1': expected a colon after 'a'"),
         (
-            "{'a': 1}", "line 1, column 2: ''' is unexpected: the name of a member has to be here, in double quotes"
+            "{'a': 1}", "line 1, column 2: unexpected ''': expected a field name in double quotes"
         ),
         (
             "\u{FEFF}{“a”: 1}",
-            "line 1, column 2: '“' is unexpected: the name of a member has to be here, in double quotes"
+            "line 1, column 2: unexpected '“': expected a field name in double quotes"
         ),
-        ("{\"a\": [1, 2", "line 1, column 12: the document ends here: a comma or ']' has to be here"),
-        ("{\"a\": \"b", "line 1, column 7: this text has no end"),
-        ("{\"a\": \"b\\", "line 1, column 9: this escape is none of JSON's"),
-        ("{\"a\": \"\\ud83d\"}", "line 1, column 8: this escape is none of JSON's"),
+        ("{\"a\": [1, 2", "line 1, column 12: unexpected end of the document: expected a comma or ']'"),
+        ("{\"a\": \"b", "line 1, column 7: unterminated string"),
+        ("{\"a\": \"b\\", "line 1, column 9: invalid escape sequence"),
+        ("{\"a\": \"\\ud83d\"}", "line 1, column 8: invalid escape sequence"),
         (
             "{\"a\": \"b\nc\"}",
-            "line 1, column 9: a line end or control character is in a text, which has to be escaped"
+            "line 1, column 9: a line break or control character in a string must be escaped"
         ),
-        ("{} {}", "line 1, column 4: '{' is unexpected: the document ended before this"),
-        ("{\"a\": 1,\n \"a\": 2}", "line 2, column 2: 'a' is here for the second time, with another value"),
-        ("{} /* a", "line 1, column 4: this comment has no end"),
+        ("{} {}", "line 1, column 4: unexpected '{': expected the end of the document"),
+        ("{\"a\": 1,\n \"a\": 2}", "line 2, column 2: duplicate field 'a' with a different value"),
+        ("{} /* a", "line 1, column 4: unterminated comment"),
         (
             String(repeating: "[", count: 100_000),
-            "line 1, column 65: more than 64 objects and lists are in each other"
+            "line 1, column 65: objects and lists are nested more than 64 levels deep"
         ),
     ])
     func saysWhereADocumentIsWrong(text: String, reason: String) { #expect(problem(text.utf8) == reason) }
@@ -74,7 +74,7 @@ import Testing
     @Test func saysThatAnEncodingIsAnother() {
         #expect(
             problem([0x7B, 0x0A] + Array("\"f".utf8) + [0xFC] + Array("r\": 1}".utf8))
-                == "line 2, column 1: this text is not in UTF-8: save the document in it")
-        #expect(problem([0xFF, 0xFE, 0x7B]) == "line 1, column 1: this is neither UTF-8 nor UTF-16")
+                == "line 2, column 1: this string is not valid UTF-8; save the document as UTF-8")
+        #expect(problem([0xFF, 0xFE, 0x7B]) == "line 1, column 1: the document is neither UTF-8 nor UTF-16")
     }
 }

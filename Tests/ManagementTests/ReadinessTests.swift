@@ -8,17 +8,17 @@ import Testing
 @Suite struct ReadinessTests {
     @Test(arguments: [
         (ServiceObstacle.metadataBehind, "the node has not caught up with the cluster's metadata"),
-        (.noMetadataLeader, "the cluster's metadata has no leader that this node reaches"),
-        (.notTakenIn, "the cluster has not taken the node's data directory in yet"),
-        (.cutOff, "the node reaches too few others for a majority"),
+        (.noMetadataLeader, "the node cannot reach a leader for the cluster's metadata"),
+        (.notTakenIn, "the cluster has not admitted the node's data directory yet"),
+        (.cutOff, "the node cannot reach a majority of the cluster"),
         (
             .refilling(RejoinProgress(queues: 22, whole: 19)),
-            "the node lost its data directory and rejoins: 19 of 22 queues are whole here again"
+            "the node lost its data directory and is rejoining: 19 of 22 queues are whole here again"
         ),
         (
             .refilling(RejoinProgress(queues: 22, whole: 19, orphans: [GroupID(9), GroupID(12)])),
-            "the node lost its data directory and rejoins: 19 of 22 queues are whole here again; 2 had no copy "
-                + "elsewhere: put the old directory back, or delete them"
+            "the node lost its data directory and is rejoining: 19 of 22 queues are whole here again; 2 had no "
+                + "other replica: put the old directory back, or delete them"
         ),
     ])
     func saysWhyANodeIsNotReady(obstacle: ServiceObstacle, sentence: String) {
@@ -27,8 +27,10 @@ import Testing
 
     @Test func namesTheNodesThatAreMissed() {
         let cutOff = Unreadiness(.cutOff, unlinked: ["a", "b"], unheard: ["c"])
-        #expect("\(cutOff)" == "the node reaches too few others for a majority (not linked with a, b; not heard: c)")
-        #expect("\(Unreadiness(.cutOff, unheard: ["c"]))".hasSuffix(" (not heard: c)"))
+        #expect(
+            "\(cutOff)"
+                == "the node cannot reach a majority of the cluster (not linked with a, b; no heartbeats from c)")
+        #expect("\(Unreadiness(.cutOff, unheard: ["c"]))".hasSuffix(" (no heartbeats from c)"))
     }
 
     // MARK: Links

@@ -58,7 +58,7 @@ import Testing
             var formation = formation(on: own)
             for peer in UInt16(1)...3 where peer != own { #expect(report(&formation, peer) == .wait) }
             #expect(formation.missing == [] && formation.waiting == [NodeID(1), NodeID(own == 2 ? 3 : 2)])
-            #expect(formation.waitingFor.hasPrefix("node 1, the lowest, founds the cluster"))
+            #expect(formation.waitingFor.hasPrefix("node 1, which has the lowest number, bootstraps the cluster"))
             // It is told anew.
             formation.forget(NodeID(1))
             #expect(report(&formation, 1, members: FormationTests.all) == .found(FormationTests.all))
@@ -77,7 +77,7 @@ import Testing
         #expect(report(&formation, 2) == .wait)
         formation.forget(NodeID(2))
         #expect(report(&formation, 3) == .wait)
-        #expect(formation.missing == [NodeID(2)] && formation.waitingFor.hasSuffix("not linked: 2"))
+        #expect(formation.missing == [NodeID(2)] && formation.waitingFor.hasSuffix("not connected: 2"))
         #expect(
             report(&formation, 2, store: 50)
                 == .found([

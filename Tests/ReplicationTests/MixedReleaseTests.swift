@@ -28,7 +28,8 @@ import Topology
     @Test func newCommandsWaitForTheLastNode() {
         let log = nodes.topology(of: 1)?.lastIndex
         let reason =
-            "upgrade all nodes first: 'password_hashing_algorithms' needs every node, and node 3 runs an older release"
+            "upgrade all nodes first: 'password_hashing_algorithms' requires support on every node, and node 3 "
+            + "runs an older release"
         for node: UInt16 in [1, 2] { #expect(outcome(newer, at: node) == .invalid(reason)) }
         #expect(nodes.topology(of: 1)?.lastIndex == log, "an older node was sent what it does not know")
         #expect(outcome(vhost, at: 2) == .done && levels == [.first, .first, .first])

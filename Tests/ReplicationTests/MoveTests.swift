@@ -118,7 +118,7 @@ import Topology
     @Test func aNodeIsForgottenOnceItHasNothing() throws {
         let (nodes, queue) = try cluster()
         propose(.forgetNode(NodeID(1), ToyNodes.store(NodeID(1))), nodes)
-        #expect(nodes.applied[NodeID(2)]?.last?.outcome == .invalid("node 1 still has copies of 1 queues"))
+        #expect(nodes.applied[NodeID(2)]?.last?.outcome == .invalid("node 1 still has replicas of 1 queues"))
         move(queue, to: MoveTests.move, leader: NodeID(2), nodes)
         propose(.forgetNode(NodeID(1), ToyNodes.store(NodeID(1))), nodes)
         nodes.advance(milliseconds: 500)

@@ -16,7 +16,7 @@ import Testing
         #expect(
             try problems("heartbeat = many", "data_dir = /d", "lag.level = info", "listeners.ssl.default = 5671") == [
                 "w.conf:1: heartbeat = many: expected a number from 0 to 65535",
-                "w.conf:3: unknown key 'lag.level'; the nearest known one is 'log.level'",
+                "w.conf:3: unknown key 'lag.level'; did you mean 'log.level'?",
                 "w.conf:4: listeners.ssl.default: needs ssl_options.certfile and ssl_options.keyfile",
             ])
         #expect(try problems("queue_ttl = 1") == ["w.conf:1: unknown key 'queue_ttl'"])
@@ -70,15 +70,15 @@ import Testing
     }
 
     @Test(arguments: [
-        ("proxy_protocol = true", "no listener reads the PROXY protocol"),
-        ("auth_backends.1 = ldap", "there is no other way to log in"),
-        ("auth_backends.2.authn = http", "there is no other way to log in"),
+        ("proxy_protocol = true", "the PROXY protocol is not supported"),
+        ("auth_backends.1 = ldap", "only its internal user database"),
+        ("auth_backends.2.authn = http", "only its internal user database"),
         ("cluster_formation.peer_discovery_backend = dns", "cluster_formation.classic_config.nodes"),
-        ("management.restrictions.operator_policy_changes.disabled = true", "administrators may always do this"),
+        ("management.restrictions.operator_policy_changes.disabled = true", "cannot be restricted"),
         ("default_limits.vhosts.a.max_queues = 1", "warren limit set"),
-        ("default_pass = encrypted:abc", "default_pass = ********: expected the password itself"),
-        ("ssl_options.password = encrypted:abc", "expected the password itself"),
-        ("ssl_options.crl_check = true", "revoked certificates are not looked up"),
+        ("default_pass = encrypted:abc", "default_pass = ********: expected the plain password"),
+        ("ssl_options.password = encrypted:abc", "expected the plain password"),
+        ("ssl_options.crl_check = true", "revocation lists are not checked"),
     ])
     func refusesWhatMustNotBePassedOver(line: String, message: String) throws {
         let found = try problems(line)

@@ -38,16 +38,16 @@ import Testing
     @Test func namesErlangTerms() throws {
         let terms = "%% RabbitMQ's\n\n[\n  {rabbit, [{tcp_listeners, [5673]}]}\n].\n"
         let error = #expect(throws: ConfigurationError.self) { try ConfigurationFile.parse(terms, name: "w.conf") }
-        #expect(error?.description.hasPrefix("w.conf: holds Erlang terms") == true)
+        #expect(error?.description.hasPrefix("w.conf: contains Erlang terms") == true)
     }
 
     @Test func warnsWhereAReadingIsNotWhatItSeems() throws {
         let quoted = try load("default_pass = \"abc\"")
         #expect(quoted.firstUser.password == "\"abc\"")
-        #expect(quoted.warnings.first?.hasPrefix("w.conf:1: default_pass: double quotes are a part of it") == true)
+        #expect(quoted.warnings.first?.hasPrefix("w.conf:1: default_pass: double quotes are part of the value") == true)
         let cut = try load("default_pass = abc#1")
         #expect(cut.firstUser.password == "abc")
-        #expect(cut.warnings.first?.hasPrefix("w.conf:1: default_pass: a '#' ends it") == true)
+        #expect(cut.warnings.first?.hasPrefix("w.conf:1: default_pass: a '#' ends the value") == true)
         #expect(try load("default_pass = 'abc#1'  # mine").warnings == [])
         #expect(try load("heartbeat = 60#seconds").warnings == [])
     }
@@ -95,10 +95,10 @@ import Testing
         var problems: [ConfigurationError] = []
         let bytes = Array("# caf".utf8) + [0xE9] + Array("\ndefault_user = caf".utf8) + [0xE9]
         #expect(ConfigurationFile.entries(bytes, name: "w.conf", problems: &problems).isEmpty)
-        #expect(problems.map(\.description) == ["w.conf:2: default_user: not in UTF-8; save the file in that encoding"])
+        #expect(problems.map(\.description) == ["w.conf:2: default_user: not valid UTF-8; save the file as UTF-8"])
         problems = []
         #expect(ConfigurationFile.entries([1, 2, 0, 4, 5], name: "w.conf", problems: &problems).isEmpty)
-        #expect(problems.map(\.description) == ["w.conf: is no text"])
+        #expect(problems.map(\.description) == ["w.conf: is not a text file"])
     }
 
     @Test func seesTypographicQuotes() throws {
@@ -143,6 +143,6 @@ import Testing
         #expect(
             read(["/e/w.conf": "default_user = $(NOBODY)"]).last
                 == "/e/w.conf:1: default_user: $(NOBODY): there is no such key and no such environment variable")
-        #expect(read(["/e/w.conf": "default_user = $(default_user)"]).last?.contains("leads back to itself") == true)
+        #expect(read(["/e/w.conf": "default_user = $(default_user)"]).last?.contains("circular reference") == true)
     }
 }

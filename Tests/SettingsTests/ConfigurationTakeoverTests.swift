@@ -51,7 +51,7 @@ import Testing
         #expect(configuration.amqp.addresses.isEmpty)
         #expect(
             configuration.warnings == [
-                "w.conf:2: listeners.tcp.default has no effect: listeners.tcp = none counts, as in RabbitMQ"
+                "w.conf:2: listeners.tcp.default has no effect: listeners.tcp = none takes precedence, as in RabbitMQ"
             ])
         let argument = try ConfigurationFile.argument("listeners.tcp.1=5673")
         #expect(try ServerConfiguration(file + [argument]).amqp.addresses.map(\.port) == [5_673])
@@ -93,14 +93,14 @@ import Testing
         ]
         #expect(
             ConfigurationFile.strangers(variables, keys: ServerConfiguration.keys) == [
-                "WARREN_DEFAULT_PASSWORD has no effect: there is WARREN_DEFAULT_PASS",
-                "WARREN_HEARTBAET has no effect: there is WARREN_HEARTBEAT",
-                "WARREN_LOOPBACK_USERS_ADMIN has no effect: there is WARREN_LOOPBACK_USERS",
+                "WARREN_DEFAULT_PASSWORD has no effect; did you mean WARREN_DEFAULT_PASS?",
+                "WARREN_HEARTBAET has no effect; did you mean WARREN_HEARTBEAT?",
+                "WARREN_LOOPBACK_USERS_ADMIN has no effect; did you mean WARREN_LOOPBACK_USERS?",
             ])
     }
 
     @Test func aUserWithTheDefaultPasswordIsWorthALine() throws {
-        let line = "w.conf:1: default_user: the password is 'guest', as default_pass sets no other"
+        let line = "w.conf:1: default_user: the password is 'guest', because default_pass is not set"
         #expect(try load("default_user = admin").warnings == [line])
         #expect(try load("default_user = admin", "default_pass = x").warnings == [])
     }

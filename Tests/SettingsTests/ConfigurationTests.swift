@@ -120,8 +120,8 @@ import Testing
         #expect(inherited.managementTLS.requiresCertificate)
         #expect(
             inherited.warnings == [
-                "w.conf:6: ssl_options.fail_if_no_peer_cert holds for the management API as well; "
-                    + "management.ssl.fail_if_no_peer_cert = false ends that"
+                "w.conf:6: ssl_options.fail_if_no_peer_cert also applies to the management API; set "
+                    + "management.ssl.fail_if_no_peer_cert = false to exempt it"
             ])
         for line in ["management.ssl.verify = verify_none", "management.ssl.fail_if_no_peer_cert = false"] {
             let open = try load(lines + [line])
@@ -156,7 +156,7 @@ import Testing
         ("listeners.ssl.default = 5671", "needs ssl_options.certfile and ssl_options.keyfile"),
         ("auth_mechanisms.1 = MAGIC", "expected PLAIN, AMQPLAIN, EXTERNAL"),
         ("ssl_options.versions.1 = sslv3", "expected tlsv1, tlsv1.1, tlsv1.2, tlsv1.3"),
-        ("ssl_options.ciphers.1 = ALL:!MD5", "expected OpenSSL's name of a cipher suite"),
+        ("ssl_options.ciphers.1 = ALL:!MD5", "expected an OpenSSL cipher suite name"),
         ("ssl_options.verify = yes", "expected verify_peer or verify_none"), ("loopback_users. = true", "unknown key"),
     ])
     func refusesWhatClientsCannotUse(line: String, message: String) {
@@ -313,7 +313,7 @@ import Testing
             "consumer_disconnected_timeout = 18446744073709551615",
             "w.conf:1: consumer_disconnected_timeout = 18446744073709551615: expected milliseconds, from 1"
         ),
-        ("scrub_rate = 1kB", "w.conf:1: scrub_rate = 1kB: expected bytes a second, 64KiB at least"),
+        ("scrub_rate = 1kB", "w.conf:1: scrub_rate = 1kB: expected bytes per second, at least 64KiB"),
         ("data_dir =", "w.conf:1: data_dir = : expected a text"),
         (
             "log.level = loud",
@@ -321,15 +321,18 @@ import Testing
         ),
         (
             "vm_memory_high_watermark = 1.1",
-            "w.conf:1: vm_memory_high_watermark = 1.1: expected a number from 0 to 1, times the memory"
+            "w.conf:1: vm_memory_high_watermark = 1.1: expected a number from 0 to 1, as a multiple "
+                + "of the total memory"
         ),
         (
             "vm_memory_high_watermark.relative = nan",
-            "w.conf:1: vm_memory_high_watermark.relative = nan: expected a number from 0 to 1, times the memory"
+            "w.conf:1: vm_memory_high_watermark.relative = nan: expected a number from 0 to 1, as a multiple "
+                + "of the total memory"
         ),
         (
             "disk_free_limit.relative = -1",
-            "w.conf:1: disk_free_limit.relative = -1: expected a number from 0 to 1000, times the memory"
+            "w.conf:1: disk_free_limit.relative = -1: expected a number from 0 to 1000, as a multiple "
+                + "of the total memory"
         ),
         ("event_loops = 0", "w.conf:1: event_loops = 0: expected a number from 1 to 256"),
         ("listeners.tcp.default = h:x", "w.conf:1: listeners.tcp.default = h:x: expected a port, or host:port"),
@@ -340,13 +343,13 @@ import Testing
         ),
         (
             "cluster_formation.classic_config.nodes.0 = a@h",
-            "w.conf:1: cluster_formation.classic_config.nodes.0 = a@h: expected name@host or name@host:port, and a "
-                + "number from 1 behind 'nodes.'"
+            "w.conf:1: cluster_formation.classic_config.nodes.0 = a@h: expected name@host or name@host:port, with a "
+                + "node number of 1 or more after 'nodes.'"
         ),
         (
             "cluster_formation.classic_config.nodes.1 = h:1",
-            "w.conf:1: cluster_formation.classic_config.nodes.1 = h:1: expected name@host or name@host:port, and a "
-                + "number from 1 behind 'nodes.'"
+            "w.conf:1: cluster_formation.classic_config.nodes.1 = h:1: expected name@host or name@host:port, with a "
+                + "node number of 1 or more after 'nodes.'"
         ),
         (
             "node.name = x\ncluster_formation.classic_config.nodes.1 = a@h",
@@ -361,6 +364,6 @@ import Testing
 
     @Test func namesTheNearestKeyAtAnUnknownOne() throws {
         let error = #expect(throws: ConfigurationError.self) { try load("", "hartbeat = 10") }
-        #expect(error?.description == "w.conf:2: unknown key 'hartbeat'; the nearest known one is 'heartbeat'")
+        #expect(error?.description == "w.conf:2: unknown key 'hartbeat'; did you mean 'heartbeat'?")
     }
 }

@@ -40,11 +40,11 @@ import Testing
             try own("node.name = rabbit\n" + ConfiguredNodesTests.file, on: machine("other"))
         }
         #expect(
-            error?.description == "w.conf:1: node.name = rabbit: this machine, other, has the hosts of none of "
+            error?.description == "w.conf:1: node.name = rabbit: this machine, other, matches none of "
                 + "nodes.1 = rabbit@host1:25672, nodes.2 = rabbit@host2.example.com:25672, nodes.3 = "
-                + "rabbit@10.0.0.3:25672: say which it is, as node.name = rabbit@host1")
+                + "rabbit@10.0.0.3:25672: identify this node, for example with node.name = rabbit@host1")
         let sameHost = "\(ConfiguredNodesTests.nodes)1 = rabbit@h:1\n\(ConfiguredNodesTests.nodes)2 = rabbit@h:2"
         let other = #expect(throws: ConfigurationError.self) { try own(sameHost, on: machine("h")) }
-        #expect(other?.description.hasSuffix("nodes on one host need names of their own") == true)
+        #expect(other?.description.hasSuffix("nodes on the same host need different names") == true)
     }
 }

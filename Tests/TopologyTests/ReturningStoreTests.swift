@@ -88,6 +88,6 @@ import Topology
             Issue.record("node 1 was given node 3's directory")
             return
         }
-        #expect(reason.contains("is that of node n3"))
+        #expect(reason.contains("belongs to node n3"))
     }
 }

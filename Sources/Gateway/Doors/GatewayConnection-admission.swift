@@ -25,7 +25,7 @@ extension GatewayConnection {
             case .commonName: subject.commonName
             case .distinguishedName: subject.distinguishedName
             }
-        guard let name = found else { throw refusal("", "the certificate has no such name") }
+        guard let name = found else { throw refusal("", "the certificate's subject does not contain a user name") }
         guard let record = broker.node.topology.user(name) else { throw refusal(name, "no such user") }
         try welcome(record)
     }
@@ -57,7 +57,7 @@ extension GatewayConnection {
     ///
     /// - Throws: when there is none, he may not enter, or node, user or virtual host have all their connections.
     package func open(_ name: String) throws(Refusal) {
-        guard !isOpen else { throw .notAllowed("the connection is open already") }
+        guard !isOpen else { throw .notAllowed("the connection is already open") }
         guard !broker.isOverConnectionLimit else {
             throw .notAllowed(
                 "connection refused: node connection limit (\(broker.configuration.connectionLimit)) is reached")

@@ -53,9 +53,9 @@ enum ArgumentRule {
                 ? "value \(number) is below \(range.lowerBound)" : "value \(number) is above \(range.upperBound)"
         case (.text, .string), (.flag, .bool): return nil
         case (.name, .string(let name)):
-            return name.utf8.count <= 255 ? nil : "\(name.utf8.count) bytes are above 255"
+            return name.utf8.count <= 255 ? nil : "the length of \(name.utf8.count) bytes exceeds 255"
         case (.name, .illFormedString(let name)):
-            return name.count <= 255 ? nil : "\(name.count) bytes are above 255"
+            return name.count <= 255 ? nil : "the length of \(name.count) bytes exceeds 255"
         case (.word(let words), .string(let word)): return words.contains(word) ? nil : "invalid value '\(word)'"
         default: break
         }

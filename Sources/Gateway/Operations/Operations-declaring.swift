@@ -24,7 +24,7 @@ package struct QueueWish: Sendable {
 
     /// For doors whose names may be of any length, and that make none up.
     package static func check(name: String, vhost: String) throws(Refusal) {
-        guard (1...255).contains(name.utf8.count) else { throw .invalid("a queue's name has 1 to 255 bytes") }
+        guard (1...255).contains(name.utf8.count) else { throw .invalid("a queue name must be 1 to 255 bytes long") }
         guard ExchangeRecord.isReserved(name) else { return }
         throw .reserved("\(TopologyResource.queue(name, vhost: vhost)) contains reserved prefix 'amq.*'")
     }

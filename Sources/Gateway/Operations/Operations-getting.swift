@@ -45,7 +45,7 @@ extension Operations {
             return answer(.failure(.unsupported("basic.get not supported by volatile \(queue)")))
         }
         withQueue(name, .read, answer) { record, ifGone throws(Refusal) in
-            guard let channel else { throw .invalid("messages are taken on a channel") }
+            guard let channel else { throw .invalid("getting messages requires a channel") }
             guard channel.connection.isOperators || record.declaredType != .quorum || !broker.isOrdered(record) else {
                 throw .locked(
                     "cannot obtain access to locked \(TopologyResource.queue(record.name, vhost: vhost)). basic.get "

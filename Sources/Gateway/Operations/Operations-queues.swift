@@ -69,7 +69,7 @@ extension Operations {
             guard isAwaited() else { return }
             guard let counts = counted.counts ?? (conditions.isEmpty ? .empty : nil) else {
                 return answer(
-                    .failure(.unavailable("\(TopologyResource.queue(record.name, vhost: vhost)) does not answer")))
+                    .failure(.unavailable("\(TopologyResource.queue(record.name, vhost: vhost)) did not respond")))
             }
             let consumers = conditions.contains(.ifUnused) ? counts.consumers : 0
             let ready = conditions.contains(.ifEmpty) ? counts.ready : 0
@@ -82,7 +82,7 @@ extension Operations {
 
     /// In RabbitMQ's words, as far as it has any.
     private func needed(_ record: QueueRecord, ready: UInt64, consumers: UInt64) -> Refusal {
-        let unready = "not empty: it has messages that are delayed, set aside or being worked on"
+        let unready = "not empty: it has delayed, parked or unacknowledged messages"
         return .needed(
             .queue(record.name, vhost: vhost), objection: consumers > 0 ? "in use" : ready > 0 ? "not empty" : unready)
     }

@@ -38,7 +38,7 @@ extension MessageWishes {
         if name?.text != nil, let number = id?.integer, number < 0 { return }
         guard let name = name?.text, let number = id?.integer, number >= 0 else {
             throw .invalid(
-                "invalid message: 'x-publisher-name' has to be a string and 'x-publishing-id' a whole number")
+                "invalid message: 'x-publisher-name' must be a string and 'x-publishing-id' an integer")
         }
         publishingID = PublishingID(
             publisher: Bytes(name).withUnsafeBytes { StableHash.hash($0) }, number: UInt64(number))

@@ -21,7 +21,7 @@ extension Publisher {
         let share = broker.configuration.resourceLimits.transactions
         guard broker.clientMemory.transactionBytes + size <= share else {
             throw .invalid(
-                "the open transactions of this node are larger than \(share) bytes, their share of its memory limit")
+                "the open transactions on this node exceed \(share) bytes, their share of the memory limit")
         }
         let bytes = held.append(publish, head, body, to: targets)
         held.countedBytes += bytes

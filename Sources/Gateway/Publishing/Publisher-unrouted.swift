@@ -38,7 +38,7 @@ extension Publisher {
     private func refuse(_ body: UnsafeRawBufferPointer) throws(Refusal) {
         switch mode {
         case .transactional:
-            throw .unavailable("the cluster's metadata has no leader that says where the message belongs")
+            throw .unavailable("the message cannot be routed, because the cluster's metadata has no leader")
         case .unconfirmed: store([], body)
         case .confirming:
             let tag = ledger.publish(targets: 1)

@@ -87,7 +87,7 @@ package final class Publisher {
         pace.forgetOverdraft()
         do throws(Refusal) {
             guard exchange.utf8.count <= 255, key.utf8.count <= 255 else {
-                throw .invalid("the names of exchanges and routing keys have at most 255 bytes")
+                throw .invalid("exchange names and routing keys must not be longer than 255 bytes")
             }
             try Bytes(exchange).withUnsafeBytes { exchange throws(Refusal) in
                 try Bytes(key).withUnsafeBytes { key throws(Refusal) in
@@ -99,7 +99,7 @@ package final class Publisher {
             let room = Int(broker.configuration.frameMax) - 12
             guard properties.count <= room else {
                 throw .invalid(
-                    "properties of \(properties.count) bytes are more than frame_max lets a client read (\(room))")
+                    "message properties of \(properties.count) bytes exceed what frame_max allows (\(room))")
             }
             try properties.withUnsafeBytes { raw throws(Refusal) in
                 try describe(try PropertyScan(checking: raw), raw, bodySize: body.count)

@@ -268,8 +268,8 @@ package final class QueueSession: QueueUser {
         guard !isIdle else { return publisher.routes.removeAll() }
         let reason =
             loss == .refused(.limit)
-            ? "a queue of this channel is used by as many channels as it takes"
-            : "a queue of this channel has not heard this node for too long, and gave to others what the channel held"
+            ? "a queue that this channel uses has reached its maximum number of channels"
+            : "a queue lost contact with this node for too long, and requeued this channel's unacknowledged messages"
         channel.door?.fail(.unavailable(reason))
     }
 
@@ -318,7 +318,7 @@ package final class QueueSession: QueueUser {
             metadata["properties"] = "\(size) bytes"
             metadata["frame_max"] = "\(connection.snapshot.frameMax)"
             broker.logger.warning(
-                "a message stays in its queue: its headers do not fit into a frame of this client", metadata: metadata)
+                "a message stays in its queue: its headers exceed this client's frame_max", metadata: metadata)
         case .unreadable(let failure):
             broker.logger.error("a message stays in its queue: it cannot be read: \(failure)", metadata: metadata)
         }

@@ -13,8 +13,9 @@ package enum LoginRefusal: Error, Hashable, CustomStringConvertible {
     package var description: String {
         switch self {
         case .wrongPassword: "wrong user or password"
-        case .noUsers: "the node has not got the cluster's metadata yet, and knows no users; see 'warren check ready'"
-        case .tooManyGuesses(let pause): "too many wrong passwords; the next attempt counts in \(pause.seconds) s"
+        case .noUsers:
+            "the node has not received the cluster's metadata yet, so it has no users; see 'warren check ready'"
+        case .tooManyGuesses(let pause): "too many wrong passwords; try again in \(pause.seconds) s"
         }
     }
 }

@@ -27,7 +27,7 @@ extension NodeBroker {
         guard main.isShuttingDown else { return opened }
         let bound = NIOLoopBound(self, eventLoop: replication.eventLoop)
         opened.whenFailure { [logger = main.logger] error in
-            logger.error("cannot listen for clients again yet: \(error)", metadata: ["address": "\(address)"])
+            logger.error("cannot resume listening for clients yet: \(error)", metadata: ["address": "\(address)"])
             bound.value.listenAgain(door, address, certificates)
         }
         return done
@@ -90,7 +90,7 @@ extension NodeBroker {
             // Some are let in beyond the limit to be told of it. Where it is small, for want of descriptors perhaps, so
             // are they.
             guard !count.isAbove(2 * limit) else {
-                logger.warning("connection refused: connection limit")
+                logger.warning("connection refused: connection limit reached")
                 throw ChannelError.eof
             }
             try certificates?.addHandlers(to: channel, logger: logger)

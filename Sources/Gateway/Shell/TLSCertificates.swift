@@ -57,13 +57,13 @@ package final class TLSCertificates: Sendable {
             }
             let context = try TLSCertificates.context(contents, options)
             state.withLock { $0 = State(contents: contents, context: context) }
-            logger.info("new certificate", metadata: ["section": "\(options.section)"])
+            logger.info("loaded a new certificate", metadata: ["section": "\(options.section)"])
         } catch {
             let isKnown = state.withLock { state in
                 defer { state.trouble = error }
                 return state.trouble == error
             }
-            if !isKnown { logger.error("the certificate stays as it was: \(error)") }
+            if !isKnown { logger.error("cannot reload the certificate; keeping the current one: \(error)") }
         }
     }
 
@@ -117,7 +117,7 @@ package final class TLSCertificates: Sendable {
         do {
             return try parse(file)
         } catch {
-            throw ConfigurationError("\(key) = \(file): not to be used as PEM: \(error)")
+            throw ConfigurationError("\(key) = \(file): not a usable PEM file: \(error)")
         }
     }
 
@@ -142,7 +142,8 @@ package final class TLSCertificates: Sendable {
         do {
             return try NIOSSLContext(configuration: configuration)
         } catch {
-            throw ConfigurationError("\(options.section): certificate and key do not make a TLS server: \(error)")
+            throw ConfigurationError(
+                "\(options.section): the certificate and key cannot be used for a TLS server: \(error)")
         }
     }
 

@@ -59,15 +59,15 @@ extension GlobalParameter {
         switch name {
         case Topology.clusterNameParameter:
             if case .string(let text) = value, (1...255).contains(text.utf8.count) { return nil }
-            return "\(name) has to be a text of 1 to 255 bytes"
+            return "\(name) must be a string of 1 to 255 bytes"
         case Topology.traceIntervalParameter:
             if case .int(let number) = value, number >= 0 { return nil }
-            return "\(name) has to be a whole number from 0"
+            return "\(name) must be an integer, 0 or greater"
         case Topology.copiedVirtualHostsParameter, Topology.protectedVirtualHostsParameter:
             if case .list(let names) = value, names.allSatisfy({ if case .string = $0 { true } else { false } }) {
                 return nil
             }
-            return "\(name) has to be a list of names"
+            return "\(name) must be a list of names"
         default: return nil
         }
     }

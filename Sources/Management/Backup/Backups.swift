@@ -33,7 +33,7 @@ struct Backups {
         group.get("queues/:vhost/:name/image/:id") { request, context in
             guard let id = UInt64(try context.part("id")),
                 let place = Int(request.query["from"] ?? "0")
-            else { throw HTTPError(.badRequest, message: "an image's id and place are numbers") }
+            else { throw HTTPError(.badRequest, message: "the image ID and the 'from' parameter must be numbers") }
             return try await read(id, from: place, of: try await queue(context))
         }
         group.post("queues/:vhost/:name/restore") { request, context in
@@ -41,7 +41,10 @@ struct Backups {
             let parameters = request.query
             guard let publisher = parameters["publisher"].flatMap({ UInt64($0) }),
                 let first = parameters["first"].flatMap({ UInt64($0) }), first <= CounterBound.stored
-            else { throw HTTPError(.badRequest, message: "messages need a publisher and the number of the first") }
+            else {
+                throw HTTPError(
+                    .badRequest, message: "the 'publisher' and 'first' parameters are required and must be numbers")
+            }
             let body = try await request.bytes(context, upTo: BackupMessages.partLimit)
             return try await restore(
                 Bytes([UInt8](body.readableBytesView)), from: PublishingID(publisher: publisher, number: first),
@@ -67,10 +70,11 @@ struct Backups {
         }
     }
 
-    private static let lostImage = "the image was given up: the queue has another leader, or another backup has begun"
+    private static let lostImage =
+        "the queue image was discarded, because the queue's leader changed or another backup started"
 
     private static func notLeading(_ queue: QueueRecord) -> HTTPError {
-        HTTPError(.misdirectedRequest, message: "this node does not lead queue '\(queue.name)'")
+        HTTPError(.misdirectedRequest, message: "this node is not the leader of queue '\(queue.name)'")
     }
 
     private func read(_ id: UInt64, from place: Int, of queue: QueueRecord) async throws -> ByteBuffer {
@@ -80,7 +84,9 @@ struct Backups {
                 case .part(let part): done(.success(part))
                 case .gone: done(.failure(HTTPError(.gone, message: Backups.lostImage)))
                 case .opened, .unreadable:
-                    done(.failure(HTTPError(.serviceUnavailable, message: "the image cannot be read now")))
+                    done(
+                        .failure(
+                            HTTPError(.serviceUnavailable, message: "the queue image cannot be read at the moment")))
                 }
             }
         }
@@ -104,7 +110,7 @@ struct Backups {
                     id: PublishingID(publisher: first.publisher, number: first.number + UInt64(place)))
             }
         } catch {
-            throw HTTPError(.badRequest, message: "these are no messages of a backup: \(error)")
+            throw HTTPError(.badRequest, message: "the body does not contain valid backup messages: \(error)")
         }
         let outcome: RestorationOutcome = try await view.ask(within: NodeView.changeLimit) { broker, done in
             guard let loop = broker.loop else { return done(.success(.unknown)) }
@@ -114,9 +120,10 @@ struct Backups {
         case .stored(let refused): return Restored(messages: messages.count, refused: refused)
         case .unknown:
             throw HTTPError(
-                .serviceUnavailable, message: "the queue did not say whether it has the messages; it may have them")
+                .serviceUnavailable,
+                message: "the queue did not confirm the messages; they may or may not have been stored")
         case .alarm(let reason):
-            throw HTTPError(.serviceUnavailable, message: "publishers have to wait: \(reason)")
+            throw HTTPError(.serviceUnavailable, message: "publishers are blocked: \(reason)")
         case .tooLarge(let limit):
             throw HTTPError(
                 .badRequest,

@@ -39,7 +39,7 @@ package struct BootDefinitions: Sendable {
         guard let handle = FileHandle(forReadingAtPath: file), let content = try? handle.read(upToCount: limit + 1)
         else { throw ConfigurationError("load_definitions = \(file): cannot be read") }
         guard content.count <= limit else {
-            throw ConfigurationError("load_definitions = \(file): has more than \(limit) bytes")
+            throw ConfigurationError("load_definitions = \(file): is larger than \(limit) bytes")
         }
         return content
     }
@@ -93,13 +93,12 @@ package struct BootDefinitions: Sendable {
                     return try await view.look { $0.awaitsDefinitions = false }
                 }
             } catch is ProposeFailure {
-                logger.warning("loading definitions again, as the cluster's metadata had no leader")
+                logger.warning("retrying to load definitions, because the cluster's metadata had no leader")
             } catch is NodeView.Timeout {
-                logger.warning("loading definitions again, as the cluster did not answer in time")
+                logger.warning("retrying to load definitions, because the cluster did not respond in time")
             } catch let refused as DefinitionsRefused {
                 throw ConfigurationError(
-                    "load_definitions = \(path): \(refused). With definitions.skip_unsupported = true the rest is "
-                        + "loaded"
+                    "load_definitions = \(path): \(refused). Set definitions.skip_unsupported = true to load the rest"
                 )
             } catch {
                 throw BootDefinitions.failure(path, error)
@@ -119,8 +118,8 @@ package struct BootDefinitions: Sendable {
             try await change(view) { [file] in $0.changes(noting: file, isNewest: true) }
             logger.warning(
                 """
-                definitions are not loaded: the cluster has some of what they define, and nothing says whether it was \
-                changed since. A start with definitions.skip_if_unchanged = false loads them
+                definitions were not loaded: the cluster already has some of these objects, and there is no record of \
+                whether they were changed since. To load them, start with definitions.skip_if_unchanged = false
                 """, metadata: ["path": "\(path)"])
         case .new:
             try await change(view) { [file] in $0.changes(beginning: file) }
@@ -128,7 +127,7 @@ package struct BootDefinitions: Sendable {
             try await change(view) { [file] in $0.changes(noting: file, isNewest: true) }
             for line in report.kept { logger.warning("\(line)", metadata: ["path": "\(path)"]) }
             for line in report.skipped {
-                logger.warning("definitions: left out: \(line)", metadata: ["path": "\(path)"])
+                logger.warning("definitions: skipped: \(line)", metadata: ["path": "\(path)"])
             }
             logger.info("definitions are loaded", metadata: ["path": "\(path)"])
         }

@@ -49,7 +49,7 @@ struct Definitions {
         try visitor.checkAdministrator()
         if let vhost { _ = try await view.look { try VirtualHosts.find(vhost, visitor, $0) } }
         let body = try await request.bytes(
-            context, upTo: ImportedDefinitions.sizeLimit, refusal: "definitions have at most")
+            context, upTo: ImportedDefinitions.sizeLimit, refusal: "definitions must not be larger than")
         var content = Data(body.readableBytesView)
         if let type = request.headers[.contentType], let form = MultipartForm(contentType: type) {
             guard let file = form.field("file", in: content) else {
@@ -65,7 +65,7 @@ struct Definitions {
         } catch let refused as DefinitionsRefused {
             // A single thing is soon mended. Whoever names the parameter may have done so by the command line's option.
             let cure = skips == nil ? "?\(Queries.skipping)=true" : Queries.skipping
-            let advice = refused.refusals.count > 1 ? ". With \(cure) everything else is taken" : ""
+            let advice = refused.refusals.count > 1 ? ". Use \(cure) to import everything else" : ""
             throw HTTPError(.badRequest, message: "\(refused)\(advice)")
         }
         // RabbitMQ's tools expect no body. A client that sends the parameter knows Warren's API and gets the report.

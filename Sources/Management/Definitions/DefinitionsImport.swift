@@ -95,7 +95,7 @@ struct DefinitionsImport {
             do {
                 guard let command = try step.command(broker, number: number, &refusals) else { return nil }
                 guard command.isReadable else {
-                    throw HTTPError(.badRequest, message: "a name or value is too long, or lists too many")
+                    throw HTTPError(.badRequest, message: "a name or value is too long, or has too many items")
                 }
                 return Change(step: step, portion: portion, command: command)
             } catch {

@@ -63,7 +63,9 @@ extension DefinitionsReader {
         }
         switch known {
         case .operatorPolicy:
-            guard case .object(var members) = value else { throw Refusals.validationFailed("the value is no policy") }
+            guard case .object(var members) = value else {
+                throw Refusals.validationFailed("the value is not a policy")
+            }
             members["name"] = .string(name)
             return try policy(.operator, DefinitionsSection.policies.form(.object(members)).item, vhost)
         case .limits:
@@ -86,7 +88,7 @@ extension DefinitionsReader {
             autoDelete: try item.flag("auto_delete") ?? false, isInternal: try item.flag("internal") ?? false,
             arguments: TopologyArguments(try arguments(item)), user: user)
         if record.arguments["alternate-exchange"] != nil && record.alternate == nil {
-            throw HTTPError(.badRequest, message: "'alternate-exchange' has to be a text")
+            throw HTTPError(.badRequest, message: "'alternate-exchange' must be a string")
         }
         if let problem = record.problem { throw HTTPError(.badRequest, message: problem) }
         return [.put(.declareExchange(record))]
@@ -134,7 +136,7 @@ extension DefinitionsReader {
 
     private func arguments(_ item: JSON) throws -> FieldTable {
         guard let table = (item["arguments"] ?? .null).fieldTable else {
-            throw HTTPError(.badRequest, message: "'arguments' has to be an object")
+            throw HTTPError(.badRequest, message: "'arguments' must be an object")
         }
         return table
     }

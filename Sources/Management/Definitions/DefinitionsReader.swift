@@ -67,7 +67,7 @@ struct DefinitionsReader {
         case nil, .null?: return []
         case .array(let elements)?: items = elements
         case _?:
-            refusals.append(DefinitionsRefusal("'\(section.rawValue)'", "has to be a list"))
+            refusals.append(DefinitionsRefusal("'\(section.rawValue)'", "must be a list"))
             return []
         }
         return items.enumerated().flatMap { index, given -> [DefinitionStep] in
@@ -93,7 +93,7 @@ struct DefinitionsReader {
     mutating func refuse(_ error: any Error) { refusals.append(DefinitionsRefusal(title, error)) }
 
     /// Notes that something of the item that is being read has no effect.
-    mutating func note(_ what: String) { warn("\(what) has no effect here") }
+    mutating func note(_ what: String) { warn("\(what) has no effect in Warren") }
 
     mutating func warn(_ sentence: String) { kept.append("\(title): \(sentence)") }
 
@@ -101,7 +101,9 @@ struct DefinitionsReader {
     func host(_ item: JSON) throws -> String {
         if let name = vhost ?? item["vhost"]?.string { return name }
         throw HTTPError(
-            .badRequest, message: "it names no virtual host: definitions of a single one are imported into one")
+            .badRequest,
+            message: "no virtual host is given; import the definitions of a single virtual host into a "
+                + "named virtual host")
     }
 
     // MARK: Users and virtual hosts

@@ -38,7 +38,7 @@ struct DefinitionsRefused: Error, CustomStringConvertible {
     /// One line that names all.
     var description: String {
         let lines = refusals.map(\.description).joined(separator: "; ")
-        return refusals.count == 1 ? lines : "\(refusals.count) things cannot be taken: \(lines)"
+        return refusals.count == 1 ? lines : "\(refusals.count) items cannot be imported: \(lines)"
     }
 }
 

@@ -29,10 +29,10 @@ package struct ImportedDefinitions: Hashable, Sendable {
         do {
             document = try JSONText.value(in: content)
         } catch {
-            throw HTTPError(.badRequest, message: "the definitions are no JSON: \(error)")
+            throw HTTPError(.badRequest, message: "the definitions are not valid JSON: \(error)")
         }
         guard case .object(let members) = document else {
-            throw HTTPError(.badRequest, message: "the definitions are no JSON object")
+            throw HTTPError(.badRequest, message: "the definitions are not a JSON object")
         }
         var reader = DefinitionsReader(document: members, vhost: vhost, user: user)
         stages = reader.stages()

@@ -56,7 +56,8 @@ package struct ListQuery: Sendable {
         let size = parameter("page_size") ?? "\(Page.defaultSize)"
         guard let number = Int(number), let size = Int(size), number > 0, (1...Page.largestSize).contains(size) else {
             throw HTTPError(
-                .badRequest, message: "a page has a number from 1 on, and page_size is 1 to \(Page.largestSize)")
+                .badRequest, message: "page must be at least 1, and page_size must be between 1 and \(Page.largestSize)"
+            )
         }
         page = Page(number: number, size: size, name: try ListQuery.filter(parameter))
     }
@@ -65,7 +66,7 @@ package struct ListQuery: Sendable {
         guard let name = parameter("name"), !name.isEmpty else { return nil }
         guard parameter("use_regex") == "true" else { return .text(name.lowercased()) }
         guard let pattern = PermissionPattern(ignoringCase: name) else {
-            throw HTTPError(.badRequest, message: "'name' is not a regular expression: \(name)")
+            throw HTTPError(.badRequest, message: "'name' is not a valid regular expression: \(name)")
         }
         return .pattern(pattern)
     }

@@ -41,7 +41,7 @@ struct Metrics {
         metrics.family(.gauge, "rabbitmq_queues", "Queues available", Double(queues.filter(\.isLeader).count))
         metrics.family(
             .gauge, "warren_queues_without_fault_tolerance",
-            "Replicated queues led here that would lose their majority if one more member failed",
+            "Replicated queues led by this node that would lose their quorum if one more replica failed",
             Double(queues.count { $0.isLeader && $0.isCritical }))
         metrics.traffic(node)
         metrics.endings(node)

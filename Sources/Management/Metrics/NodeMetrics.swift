@@ -19,7 +19,8 @@ extension Exposition {
                 )
             ])
         family(
-            .gauge, "rabbitmq_build_info", "The version whose behaviour clients may expect, and the product's",
+            .gauge, "rabbitmq_build_info",
+            "The RabbitMQ version that Warren is compatible with, and Warren's own version",
             [
                 (
                     [
@@ -111,7 +112,7 @@ extension Exposition {
             ),
             ("delivered_get_manual_ack", "delivered by basic.get with manual acknowledgement", \.gets),
             ("delivered_get_auto_ack", "delivered by basic.get with automatic acknowledgement", \.autoAckGets),
-            ("get_empty", "not there when basic.get asked for one", \.emptyGets),
+            ("get_empty", "requested by basic.get from an empty queue", \.emptyGets),
             ("redelivered", "redelivered", \.redelivered),
             ("acknowledged", "acknowledged by consumers", \.acknowledged),
         ]
@@ -139,9 +140,9 @@ extension Exposition {
     /// What became of messages that nobody acknowledged, under RabbitMQ's names as far as it has any.
     mutating func endings(_ node: NodeFigures) {
         let deaths: [(DeathReason, String, String)] = [
-            (.expired, "expired", "their time to live was over"), (.rejected, "rejected", "a consumer rejected them"),
-            (.maxlen, "maxlen", "their queue was over its length limit"),
-            (.deliveryLimit, "delivery_limit", "their deliveries failed too often"),
+            (.expired, "expired", "their TTL expired"), (.rejected, "rejected", "a consumer rejected them"),
+            (.maxlen, "maxlen", "their queue exceeded its length limit"),
+            (.deliveryLimit, "delivery_limit", "they reached the delivery limit"),
         ]
         for (reason, name, why) in deaths {
             family(
@@ -159,7 +160,7 @@ extension Exposition {
         }
         family(
             .counter, "rabbitmq_global_messages_dead_lettered_confirmed_total",
-            "Total number of dead letters that all their queues have",
+            "Total number of dead-lettered messages confirmed by all their target queues",
             [
                 (
                     [("queue_type", "rabbit_quorum_queue"), ("dead_letter_strategy", "at_least_once")],
@@ -172,7 +173,7 @@ extension Exposition {
         ]
         family(
             .counter, "warren_messages_dropped_total",
-            "Total number of messages that were purged, went with their queue, or would have gone round in a circle",
+            "Total number of messages that were purged, deleted with their queue, or dropped in a dead-letter cycle",
             others.map { ([("reason", $0)], Double($1)) })
     }
 
@@ -182,43 +183,48 @@ extension Exposition {
         if let confirms = node.confirms {
             histogram(
                 "warren_confirm_latency_seconds",
-                "From the arrival of a publish to its confirm, of one publish of each channel at a time", confirms,
+                "Time from receiving a publish to confirming it, sampled one publish per channel at a time", confirms,
                 unit: seconds)
         }
         histogram(
             "warren_commit_latency_seconds",
-            "From a leader's proposal to its commit, of one log entry of each queue at a time", node.times.commits,
+            "Time from proposing a log entry to committing it, sampled one entry per queue at a time",
+            node.times.commits,
             unit: seconds)
-        histogram("warren_log_sync_duration_seconds", "Write and fdatasync of the log", node.syncs, unit: seconds)
         histogram(
-            "warren_election_duration_seconds", "From this node's campaigns to its leaderships", node.times.elections,
+            "warren_log_sync_duration_seconds", "Time taken to write and fdatasync the log", node.syncs, unit: seconds)
+        histogram(
+            "warren_election_duration_seconds",
+            "Time from the start of an election on this node until it became leader", node.times.elections,
             unit: seconds)
         histogram(
             "warren_failover_duration_seconds",
-            "From the first queue here without a leader until all had one again", node.times.failovers, unit: seconds)
+            "Time from the first local queue losing its leader until all local queues had a leader again",
+            node.times.failovers, unit: seconds)
         family(.counter, "warren_log_written_bytes_total", "Bytes written to the log", Double(node.writtenBytes))
         family(
-            .gauge, "warren_queues_without_leader", "Replicas here that know no leader",
+            .gauge, "warren_queues_without_leader", "Replicas on this node that have no known leader",
             Double(node.leaderlessGroups))
         family(
             .counter, "warren_log_damaged_entries_total", "Log entries found damaged", Double(node.repairs.found))
         family(
-            .counter, "warren_log_repaired_entries_total", "Damaged log entries replaced by other nodes' copies",
+            .counter, "warren_log_repaired_entries_total", "Damaged log entries repaired from other replicas",
             Double(node.repairs.repaired))
         family(
-            .gauge, "warren_clock_error_seconds", "How far the node's clock is ahead of most nodes' clocks",
+            .gauge, "warren_clock_error_seconds",
+            "Offset of this node's clock from the majority of the nodes' clocks; positive if it is ahead",
             Double(node.clockError) / 1_000)
         // RabbitMQ's name, which Prometheus's own tool expects of no gauge.
         family(
-            .untyped, "rabbitmq_unreachable_cluster_peers_count", "Nodes of the cluster that this one has no link with",
+            .untyped, "rabbitmq_unreachable_cluster_peers_count", "Cluster nodes that this node is not connected to",
             Double(node.peers.count { $0.status.linked == nil }))
         family(
-            .gauge, "rabbitmq_raft_max_num_segments", "Files of the log that all queues of the node share",
+            .gauge, "rabbitmq_raft_max_num_segments", "Segment files in the log that all queues on this node share",
             [([("ra_system", "quorum_queues")], Double(node.segments))])
         let linked = node.peers.map { ([("peer", $0.name)], $0.status.linked == nil ? 0.0 : 1) }
-        family(.gauge, "warren_peer_connected", "Is 1 if there is a link to the other node", linked)
+        family(.gauge, "warren_peer_connected", "Is 1 if this node is connected to the peer", linked)
         family(
-            .gauge, "warren_peer_pending_bytes", "Bytes that wait for the link to the other node",
+            .gauge, "warren_peer_pending_bytes", "Bytes waiting to be sent to the peer",
             node.peers.map { ([("peer", $0.name)], Double($0.status.bufferedBytes)) })
     }
 }

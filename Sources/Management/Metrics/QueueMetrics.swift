@@ -49,9 +49,10 @@ struct QueueMetric {
         leaders(.gauge, "queue_messages_unacked_bytes", "Size in bytes of unacknowledged messages") {
             $0.details?.contents.unacknowledgedBytes ?? 0
         },
-        leaders(.gauge, "queue_messages_delayed", "Messages that wait for their time", \.status.messagesDelayed),
+        leaders(.gauge, "queue_messages_delayed", "Delayed messages that are not due yet", \.status.messagesDelayed),
         leaders(
-            .gauge, "queue_messages_dlx", "Messages that wait to be dead-lettered, or are parked", \.status.messagesDead
+            .gauge, "queue_messages_dlx", "Messages that are waiting to be dead-lettered or are parked",
+            \.status.messagesDead
         ),
         leaders(.counter, "queue_messages_published_total", "Messages published to a queue") {
             Int(clamping: $0.status.traffic.published)

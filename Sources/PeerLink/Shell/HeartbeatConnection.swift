@@ -56,7 +56,7 @@ final class HeartbeatConnection {
                 try SystemSocket.write(descriptor, buffer)
             }
             if sent == bytes.count || (sent == 0 && mayDrop) { return true }
-            trouble = "its socket is full"
+            trouble = "the socket's send buffer is full"
         } catch {
             note(error)
         }

@@ -59,6 +59,6 @@ extension HeartbeatService {
             }
             return shared.unknownNames.insert(name).inserted
         }
-        if isNews, let failure { logger.info("The peer name \(name) cannot be looked up: \(failure)") }
+        if isNews, let failure { logger.info("cannot resolve the peer host name \(name): \(failure)") }
     }
 }

@@ -32,7 +32,7 @@ extension HeartbeatThread {
             return
         }
         guard let address = SocketAddressBytes(resolving: place, numericOnly: true) else {
-            return failed(index, "\(place.host) is no address", now: now)
+            return failed(index, "\(place.host) is not an IP address", now: now)
         }
         do throws(SocketFailure) {
             let descriptor = try SystemSocket.connect(to: address, from: local)
@@ -80,7 +80,7 @@ extension HeartbeatThread {
         } catch {
             // Out of descriptors or memory: the connection stays in the queue, to be taken when there are some.
             listenerMutedUntil = MonotonicClock.now() + .milliseconds(100)
-            service.logger.error("Peer connections cannot be accepted: \(error)")
+            service.logger.error("cannot accept peer connections: \(error)")
         }
     }
 
@@ -140,7 +140,7 @@ extension HeartbeatThread {
             _ = handshake.start()
             connection.phase = .handshake(handshake)
         case nil:
-            service.logger.warning("A connection to the peer port did not open with the peer protocol; closed.")
+            service.logger.warning("closed a connection to the peer port that did not use the peer protocol")
             connection.close()
         }
     }
@@ -180,7 +180,7 @@ extension HeartbeatThread {
                 }
             }
         } catch {
-            service.logger.warning("A heartbeat connection is closed: \(error)")
+            service.logger.warning("closing a heartbeat connection: \(error)")
             connection.sayFarewell(.closing)
             dropLocally(connection, "\(error)")
         }
@@ -201,7 +201,7 @@ extension HeartbeatThread {
                 throw .payload(error)
             }
             guard heartbeat.node == peer.identity.node, heartbeat.incarnation == peer.identity.incarnation else {
-                throw .payload(.invalid("heartbeat of another process"))
+                throw .payload(.invalid("the heartbeat came from another process"))
             }
             let now = MonotonicClock.now()
             service.withShared { shared in
@@ -216,7 +216,7 @@ extension HeartbeatThread {
                 throw .payload(error)
             }
             if farewell == .stopping { service.stopping(peer.identity.node, peer.identity.incarnation) }
-            dropLocally(connection, "the peer said farewell: \(farewell)")
+            dropLocally(connection, "the peer closed the connection: \(farewell)")
         default:
             throw .unexpected(frame.kind)
         }
@@ -273,7 +273,7 @@ extension HeartbeatThread {
         if let current = peers[index].inbound?.peer, current.identity.incarnation == peer.identity.incarnation,
             current.attempt >= peer.attempt
         {
-            return PeerRefusal(.stale, "a newer connection of \(node) is open")
+            return PeerRefusal(.stale, "a newer connection from \(node) is open")
         }
         return nil
     }
@@ -354,7 +354,8 @@ extension HeartbeatThread {
         peers[index].dialAt = now + peers[index].backoff.pause()
         guard peers[index].lastTrouble != reason else { return }
         peers[index].lastTrouble = reason
-        service.logger.info("Heartbeats to \(peers[index].node) at \(peers[index].endpoint.address): \(reason)")
+        service.logger.info(
+            "heartbeat connection to \(peers[index].node) at \(peers[index].endpoint.address): \(reason)")
     }
 
     func drop(_ connection: inout HeartbeatConnection?, _ farewell: PeerFarewell) {

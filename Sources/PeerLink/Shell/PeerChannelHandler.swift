@@ -215,7 +215,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
         self.context = context
         let limit = owner.configuration.limits.handshakeTimeout
         timeout = context.eventLoop.assumeIsolated().scheduleTask(in: .nanoseconds(Int64(limit.nanoseconds))) {
-            if case .handshake = self.phase { self.fail(.closed, text: "the handshake took too long") }
+            if case .handshake = self.phase { self.fail(.closed, text: "the handshake timed out") }
         }
         if context.channel.isActive { begin() }
     }
@@ -248,7 +248,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
                 failure = error
             }
         }
-        if let failure { fail(.malformed(failure), text: "bytes that are no frames: \(failure)") }
+        if let failure { fail(.malformed(failure), text: "received invalid frames: \(failure)") }
     }
 
     private func process(_ input: UnsafeRawBufferPointer) throws(PeerFrameFailure) {
@@ -308,7 +308,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
 
     func channelInactive(context: ChannelHandlerContext) {
         switch farewell {
-        case .stopping: fail(.stopping, text: "the peer stops")
+        case .stopping: fail(.stopping, text: "the peer is shutting down")
         case .closing: fail(.closedByPeer, text: "closed by the peer")
         case nil:
             let text = trouble ?? "closed by the peer"

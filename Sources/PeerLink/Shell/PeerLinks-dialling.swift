@@ -19,7 +19,7 @@ extension PeerLinks {
         let handler = makeHandler(target: node, remoteHost: place.host)
         peers[index].attempt = handler
         guard let target = SocketAddressBytes(resolving: place, numericOnly: true), let address = target.socketAddress
-        else { return dialFailed(handler, "\(place.host) is no address") }
+        else { return dialFailed(handler, "\(place.host) is not an IP address") }
         let bound = NIOLoopBound((self, handler), eventLoop: eventLoop)
         let limits = configuration.limits
         var bootstrap = ClientBootstrap(group: eventLoop)
@@ -89,7 +89,7 @@ extension PeerLinks {
         guard let trouble = heartbeats.failed(endpoint.node, .data, reason) else { return dial(index) }
         if peers[index].trouble != trouble {
             peers[index].trouble = trouble
-            logger.info("No link to \(endpoint.node) at \(endpoint.address): \(trouble)")
+            logger.info("cannot connect to \(name(of: endpoint.node)) at \(endpoint.address): \(trouble)")
         }
         scheduleDial(index)
     }

@@ -6,7 +6,7 @@ extension PeerLinks {
     func handshakeFailed(_ handler: PeerChannelHandler, _ reason: String) {
         if handler.target != nil { return dialFailed(handler, reason) }
         strangers.removeAll { $0 === handler }
-        logger.warning("A peer connection from \(handler.remoteHost ?? "somewhere") was not opened: \(reason)")
+        logger.warning("a peer connection from \(handler.remoteHost ?? "an unknown address") failed: \(reason)")
     }
 
     /// Why an authenticated peer is not let in.
@@ -29,7 +29,7 @@ extension PeerLinks {
         if handler.target == nil, let current = peers[index].link?.peer,
             current.identity.incarnation == peer.identity.incarnation, current.attempt >= peer.attempt
         {
-            return PeerRefusal(.stale, "a newer connection of \(node) is open")
+            return PeerRefusal(.stale, "a newer connection from \(node) is open")
         }
         return nil
     }
@@ -55,6 +55,9 @@ extension PeerLinks {
         if refusal.isForOwner { delegate?.notAdmitted(refusal) }
     }
 
+    /// The node's name for log messages; its number until the delegate knows the name.
+    func name(of node: NodeID) -> String { delegate?.name(of: node) ?? "node \(node.rawValue)" }
+
     func linkOpened(_ handler: PeerChannelHandler, _ peer: AuthenticatedPeer, bootstrap: Bytes) {
         strangers.removeAll { $0 === handler }
         let node = peer.identity.node
@@ -69,7 +72,7 @@ extension PeerLinks {
         peers[index].trouble = nil
         peers[index].link = handler
         peers[index].linkedAt = MonotonicClock.now()
-        logger.info("Linked to \(peer.identity)")
+        logger.info("connected to \(name(of: node)) (\(peer.identity))")
         // The verdict on the new process precedes its link.
         heartbeats.connected(peer, handler.target == nil ? .accepted(from: handler.remoteHost) : .dialled)
         deliverVerdicts()
@@ -109,7 +112,7 @@ extension PeerLinks {
         // Nodes that do not understand each other take their time.
         if MonotonicClock.now() - peers[index].linkedAt >= .seconds(1) { peers[index].backoff.reset() }
         link.close(farewell)
-        logger.info("The link to \(node) is down: \(reason)")
+        logger.info("lost the connection to \(name(of: node)): \(reason)")
         delegate?.linkDown(node, reason: reason)
     }
 
@@ -123,7 +126,9 @@ extension PeerLinks {
         if let refusal = heartbeats.takeRefusal() { refused(refusal) }
         let verdicts = heartbeats.takeVerdicts()
         if verdicts.isEmpty { return }
-        for verdict in verdicts { logger.log(level: verdict.isTrouble ? .warning : .info, "\(verdict)") }
+        for verdict in verdicts {
+            logger.log(level: verdict.isTrouble ? .warning : .info, "\(verdict.message(naming: name(of:)))")
+        }
         delegate?.livenessChanged(verdicts)
         for verdict in verdicts {
             switch verdict {

@@ -145,7 +145,7 @@ package final class PeerLinks {
         var count = payload.count
         for part in parts { count += part.count }
         guard count <= configuration.limits.messageBytes else {
-            logger.error("A message of \(count) bytes to \(node) is longer than a link allows; not sent.")
+            logger.error("a message of \(count) bytes to \(name(of: node)) exceeds the size limit and was not sent")
             return false
         }
         if link.isBackedUp && link.bufferedBytes + count > configuration.limits.outboundBytes {

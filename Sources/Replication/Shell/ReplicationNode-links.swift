@@ -14,14 +14,14 @@ extension ReplicationNode: PeerLinksDelegate {
         guard FeatureLevel(bits: peer.features) >= shard.topology.featureLevel else {
             return PeerRefusal(
                 .retired,
-                "node \(node.rawValue) runs an older release than the cluster, whose nodes were all upgraded: start it "
-                    + "with the newer one")
+                "node \(node.rawValue) runs an older release than the rest of the cluster: start it with the "
+                    + "newer release")
         }
         hearFrames(of: peer.identity)
         let level = FeatureLevel(bits: peer.features)
         if peer.found == nil && level >= ClusterFeature.returningStores.level { shard.accepted(peer.identity) }
         if links?.isRewound(peer.identity) ?? false { shard.rewound(peer.identity) }
-        let older = "the data directory of node \(node.rawValue) is an older copy of itself"
+        let older = "the data directory of node \(node.rawValue) was rolled back to an older copy"
         switch shard.verdict(on: peer.identity, found: peer.found, knowing: level) {
         case .welcome, .awaitsHistory: return nil
         case .isOutrun(let known): return .outrun(peer.identity, by: known)
@@ -29,8 +29,8 @@ extension ReplicationNode: PeerLinksDelegate {
         case .isOlder:
             return PeerRefusal(
                 peer.found == nil ? .stale : .older,
-                "\(older), and there is no majority without it: start all other nodes. Only if their data are lost or "
-                    + "restored too, see 'warren recover --help'; recovery can lose confirmed messages")
+                "\(older), and there is no majority without it: start all other nodes. Only if their data is "
+                    + "lost or restored too, see 'warren recover --help'; recovery can lose confirmed messages")
         }
     }
 
@@ -57,17 +57,17 @@ extension ReplicationNode: PeerLinksDelegate {
             // It hands over what it still has to do with the metadata.
             if shard.votesOnMetadata(node) { return nil }
             return
-                "node \(node.rawValue) was taken out of the cluster. To let it in again, delete its data directory and "
-                + "start it"
+                "node \(node.rawValue) was removed from the cluster. To add it again, delete its data "
+                + "directory and start it"
         }
         guard !current.isAwaited, current != store else {
             return
-                "this data directory was given up by 'warren recover', and the cluster went on without it. Delete it "
-                + "and start the node: it comes back empty and gets everything from the others"
+                "this data directory was declared lost with 'warren recover' and can never rejoin. Delete it "
+                + "and start the node, which then copies all data from the other nodes"
         }
         return
-            "another data directory has taken this one's place: node \(node.rawValue) has store \(current) now, this "
-            + "is store \(store). Start the node with that directory, or with an empty one"
+            "this data directory was replaced: node \(node.rawValue) now uses directory ID \(current), and "
+            + "this directory has ID \(store). Start the node with that directory or with an empty one"
     }
 
     /// Who is in the cluster may talk to a node that does not know all of it yet. A node from outside is taken into the
@@ -101,11 +101,12 @@ extension ReplicationNode: PeerLinksDelegate {
         applications[node] = .now
         if let reason = shard.obstacle(to: .membership) {
             logger.notice(
-                "a node asks to join the cluster, which has to wait: \(reason)", metadata: ["node": "\(node)"])
+                "a node asked to join the cluster, but cannot be admitted yet: \(reason)", metadata: ["node": "\(node)"]
+            )
             return
         }
         logger.notice(
-            "a node asks to join the cluster", metadata: ["node": "\(node)", "address": "\(address)"])
+            "a node asked to join the cluster", metadata: ["node": "\(node)", "address": "\(address)"])
         _ = propose(
             .admitNode(
                 NodeRecord(
@@ -119,7 +120,8 @@ extension ReplicationNode: PeerLinksDelegate {
         shard.peers.haveChanged = false
         guard shard.topology.featureLevel <= .newest else {
             delegate?.failed(
-                "the metadata in \(configuration.directory) are those of a newer release: start the node with that one")
+                "the metadata in \(configuration.directory) was written by a newer release: start the node "
+                    + "with that release")
             return
         }
         // One that came back with its older release while the others left that behind.
@@ -142,6 +144,9 @@ extension ReplicationNode: PeerLinksDelegate {
         }
     }
 
+    /// The node's name in the cluster's metadata.
+    package func name(of node: NodeID) -> String? { shard.topology.node(node)?.name }
+
     /// A peer refuses this node.
     package func notAdmitted(_ refusal: PeerRefusal) {
         if refusal.code == .wentBack { return setAside(refusal.text) }
@@ -149,7 +154,7 @@ extension ReplicationNode: PeerLinksDelegate {
         // A member that some stranger refuses goes on; a node that is no member yet has nothing to go on with, and one
         // on a directory that was replaced must not.
         guard formation != nil || refusal.code == .retired else {
-            logger.error("a peer refuses this node: \(refusal.text)")
+            logger.error("a peer refused this node: \(refusal.text)")
             return
         }
         delegate?.failed(refusal.text)
@@ -159,7 +164,7 @@ extension ReplicationNode: PeerLinksDelegate {
     /// it: they must not go on by themselves.
     private func holdBack(_ reason: String) {
         guard !shard.isHeldBack else { return }
-        logger.error("this node has no vote before that is settled: \(reason)")
+        logger.error("this node will not vote until this is resolved: \(reason)")
         shard.holdBack(now: .now)
         setNeedsFlush()
     }
@@ -167,7 +172,8 @@ extension ReplicationNode: PeerLinksDelegate {
     /// What this data directory has acknowledged is not all in it: it counts for nothing any more. It is kept, as it
     /// may hold what is nowhere else, and the node starts on an empty one.
     private func setAside(_ reason: String) {
-        restart("\(reason): it is set aside, and the node gets everything from the others") {
+        restart("\(reason): the directory's contents are set aside, and the node copies all data from the other nodes")
+        {
             order, disk throws(DiskFailure) in
             _ = try order.orderSettingAside(on: disk)
         }
@@ -176,7 +182,7 @@ extension ReplicationNode: PeerLinksDelegate {
     /// The others know a later start of this node than this one: its clock was behind when the directory was made, or
     /// another directory had the node's place while this one was away.
     package func outrun(by known: Incarnation) {
-        restart("the others know a later start of this node: its clock is or was behind") {
+        restart("the peers have seen a later start of this node, so its clock is or was behind") {
             order, disk throws(DiskFailure) in
             var randomness = SystemRandomNumberGenerator()
             order.leastIncarnation = known.overtaken(using: &randomness)
@@ -207,7 +213,9 @@ extension ReplicationNode: PeerLinksDelegate {
                     act(on: decision)
                 }
             } catch {
-                logger.error("unreadable store report", metadata: ["node": "\(peer.node)", "reason": "\(error)"])
+                logger.error(
+                    "cannot decode a peer's report about its data directory",
+                    metadata: ["node": "\(peer.node)", "reason": "\(error)"])
             }
         }
         let level = FeatureLevel(bits: links?.features(of: peer.node) ?? 0)

@@ -20,14 +20,15 @@ package enum NodeStartFailure: Error, CustomStringConvertible {
     /// For the operator.
     package var description: String {
         switch self {
-        case .store(let directory, let failure): "the store in \(directory) cannot be used: \(failure)"
-        case .peers(let reason): "peers cannot be listened for: \(reason)"
+        case .store(let directory, let failure): "cannot use the data directory \(directory): \(failure)"
+        case .peers(let reason): "cannot listen for peer connections: \(reason)"
         case .clusterUnknown(let directory):
-            "the store in \(directory) has lost the record of its cluster; if there are other nodes with all their "
-                + "data, delete the directory and start this one: it comes back empty and gets everything from them"
+            "the data directory \(directory) has lost its cluster record. If the other nodes have all their "
+                + "data, delete this directory and start the node, which then copies all data from them"
         case .otherNode(let directory, let owner, let configured):
-            "the store in \(directory) is node \(owner.rawValue)'s, and the configuration says that this is node "
-                + "\(configured.rawValue): each node keeps its number in cluster_formation.classic_config.nodes.N"
+            "the data directory \(directory) belongs to node \(owner.rawValue), but this node is configured as "
+                + "node \(configured.rawValue): a node must keep its number in "
+                + "cluster_formation.classic_config.nodes.N"
         }
     }
 }
@@ -87,7 +88,7 @@ package struct OpenedStore: Sendable {
             if let name = order.setAside {
                 try order.setAside(on: disk)
                 logger.warning(
-                    "what this data directory held is set aside, and the node gets everything from the others",
+                    "the contents of this data directory were set aside; the node copies all data from the other nodes",
                     metadata: ["directory": "\(configuration.directory)/\(name)"])
             }
             var randomness = SystemRandomNumberGenerator()
@@ -99,7 +100,7 @@ package struct OpenedStore: Sendable {
             ) { progress in
                 guard Instant.now >= nextLine else { return }
                 nextLine = .now + OpenedStore.progressInterval
-                logger.info("opening the store", metadata: OpenedStore.metadata(progress))
+                logger.info("opening the data directory", metadata: OpenedStore.metadata(progress))
             }
             found =
                 order.acceptsOlderCopy
@@ -118,7 +119,8 @@ package struct OpenedStore: Sendable {
         }
         opening = StoreOpening(
             startedAt: startedAt, duration: .now - began, incarnation: recovered.incarnation, report: recovered.report)
-        logger.info("store opened", metadata: OpenedStore.metadata(opening, directory: configuration.directory))
+        logger.info(
+            "data directory opened", metadata: OpenedStore.metadata(opening, directory: configuration.directory))
     }
 
     /// Incarnations of a node grow from one data directory to the next, as those of one directory do, and none is used
@@ -217,10 +219,8 @@ extension ReplicationNode {
         let lost = shard.unreportedLosses
         if !lost.isEmpty {
             logger.warning(
-                """
-                'warren recover' has taken the majority from data directories that are lost for good: what only they \
-                had is lost
-                """, metadata: ["nodes": "\(lost)"])
+                "'warren recover' removed permanently lost nodes from the quorum; data that only they had is lost",
+                metadata: ["nodes": "\(lost)"])
         }
         if !shard.missingVerifiers.isEmpty {
             logger.warning(
@@ -232,12 +232,12 @@ extension ReplicationNode {
         }
         if recovery.tornBytes > 0 {
             logger.notice(
-                "the last write was interrupted and is dropped; it was confirmed to nobody",
+                "discarded an incomplete last write; it was never confirmed to a client",
                 metadata: ["directory": directory, "bytes": "\(recovery.tornBytes)"])
         }
         if recovery.damagedRecords + recovery.lostFrames + recovery.damagedFooters > 0 {
             logger.error(
-                "the store is damaged; other members are asked for what is needed",
+                "the data directory is damaged; repairing it from other replicas",
                 metadata: [
                     "directory": directory, "damaged_records": "\(recovery.damagedRecords)",
                     "lost_frames": "\(recovery.lostFrames)", "damaged_footers": "\(recovery.damagedFooters)",
@@ -246,9 +246,9 @@ extension ReplicationNode {
         guard !shard.mayVote else { return }
         logger.error(
             """
-            records of this store are lost, and with them perhaps votes that it gave: the node follows and serves \
-            clients, but never votes nor leads again. The cluster needs a majority without it. To cure it, stop the \
-            node, delete its data directory, and start it: it comes back empty and gets everything from the others
+            this data directory has lost records, possibly including votes. The node still follows and serves clients, \
+            but will never vote or lead again, so the cluster needs a majority without it. To fix this, stop the node, \
+            delete its data directory and start it; it then copies all data from the other nodes
             """, metadata: ["directory": directory])
     }
 
@@ -274,12 +274,15 @@ extension ReplicationNode {
         case .found where configuration.mayHaveJoiners && Instant.now - startedAt < ReplicationNode.joinersPatience:
             break
         case .found(let members):
-            logger.info("founding the cluster", metadata: ["members": "\(members.map(\.node))"])
+            logger.info("bootstrapping the cluster", metadata: ["members": "\(members.map(\.node))"])
             join(members)
         case .join(let founders):
             let isKnown = founders.contains { $0.node == configuration.node }
             logger.notice(
-                "this data directory is empty, and there is a cluster: it \(isKnown ? "rejoins" : "joins")",
+                """
+                this data directory is empty and the cluster already exists: the node \(isKnown ? "rejoins" : "joins") \
+                it
+                """,
                 metadata: ["directory": "\(configuration.directory)", "store": "\(shard.store)"])
             join(founders)
         }
@@ -342,7 +345,7 @@ final class LogInbox: Sendable {
         onNode { node in
             for problem in report.problems {
                 node.logger.error(
-                    "a sealed segment is damaged; what is live in it is moved",
+                    "a sealed log segment is damaged; moving its live entries to another segment",
                     metadata: [
                         "segment": "\(report.segment)", "offset": "\(problem.offset ?? 0)",
                         "problem": "\(problem.what)",
@@ -362,8 +365,8 @@ final class LogInbox: Sendable {
     func failed(_ reason: String) {
         onNode { node in
             node.delegate?.failed(
-                "the node log in \(node.configuration.directory) cannot be written: \(reason). What this disk kept is "
-                    + "not known: check it, then start the node again")
+                "cannot write the log in \(node.configuration.directory): \(reason). Recent writes may not "
+                    + "have reached the disk: check the disk, then start the node again")
         }
     }
 }

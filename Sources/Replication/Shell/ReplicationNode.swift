@@ -207,14 +207,14 @@ package final class ReplicationNode {
     func logSpaceChanged(_ space: LogSpace) {
         let metadata: Logger.Metadata = ["directory": "\(configuration.directory)"]
         switch space {
-        case .sufficient: logger.notice("the disk has room for the log again", metadata: metadata)
+        case .sufficient: logger.notice("the disk has space for the log again", metadata: metadata)
         case .short:
             logger.error(
-                "the disk is full: no room for another log segment; the log goes on in those that are ready",
+                "the disk is full: cannot allocate another log segment; writes continue in the preallocated segments",
                 metadata: metadata)
         case .exhausted:
             logger.error(
-                "the disk is full: the log waits for room, and nothing is stored here until there is some",
+                "the disk is full: this node stores nothing until space is freed",
                 metadata: metadata)
         }
         delegate?.take(.logSpaceChanged(space))
@@ -264,7 +264,7 @@ package final class ReplicationNode {
         if configuration.mayHaveJoiners { watchJoiners() }
         if !isTold.waiting, let formation, Instant.now - startedAt >= ReplicationNode.formationPatience {
             isTold.waiting = true
-            logger.notice("the cluster is not founded yet: \(formation.waitingFor)")
+            logger.notice("the cluster is not bootstrapped yet: \(formation.waitingFor)")
         }
         watchMajorities()
         for line in leaderships.takeDue(at: .now) { line.log(to: logger, of: shard, at: .now) }
@@ -282,9 +282,9 @@ package final class ReplicationNode {
         isTold.joiners = true
         logger.warning(
             """
-            the cluster has other nodes, and the configuration names none: add them to \
-            cluster_formation.classic_config.nodes, or this node founds a second cluster when it starts without its \
-            data while they are down
+            the cluster has other nodes, but the configuration lists none: add them to \
+            cluster_formation.classic_config.nodes. Otherwise this node bootstraps a second cluster if it starts \
+            without its data while they are down
             """)
     }
 
@@ -299,7 +299,7 @@ package final class ReplicationNode {
                 order.acceptsOlderCopy = false
                 try order.write(to: disk)
             } catch {
-                logger.warning("the file 'next-start' cannot be changed: \(error)")
+                logger.warning("cannot update the file 'next-start': \(error)")
             }
         }
     }
@@ -311,7 +311,7 @@ package final class ReplicationNode {
             do throws(DiskFailure) {
                 try DirectoryStamp.renew(on: disk)
             } catch {
-                logger.warning("the file 'stamp' cannot be written: \(error)")
+                logger.warning("cannot write the file 'stamp': \(error)")
             }
         }
     }
@@ -332,7 +332,7 @@ package final class ReplicationNode {
             do throws(DiskFailure) {
                 try KnownStores.write(known, to: disk)
             } catch {
-                logger.warning("how far the other nodes' data directories are cannot be noted: \(error)")
+                logger.warning("cannot save the peers' log positions: \(error)")
             }
         }
     }

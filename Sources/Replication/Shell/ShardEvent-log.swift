@@ -23,39 +23,44 @@ extension ShardEvent {
             let level: Logger.Level = group == .topology ? .info : .debug
             logger.log(level: level, "stepped down", metadata: shard.logMetadata(of: group, in: term))
         case .malformedMessage(let node, let reason):
-            logger.error("malformed message of a peer", metadata: ["node": "\(node)", "reason": "\(reason)"])
+            logger.error(
+                "malformed message from \(shard.name(of: node))", metadata: ["node": "\(node)", "reason": "\(reason)"])
         case .foreignStore(let node, let store):
             logger.error(
-                "a peer is on a data directory in whose place another has come; nothing it says counts",
+                "\(shard.name(of: node)) is running on a data directory that has been replaced; ignoring its messages",
                 metadata: ["node": "\(node)", "store": "\(store)"])
         case .awaitsSurvivors(let nodes):
             logger.warning(
                 """
-                'warren recover' was run here: all nodes that are left have to be heard before anything goes on. Start \
-                them, or run it again on all with --lost for those that are lost, too
+                'warren recover' was run on this node, which now waits for all surviving nodes. Start them. If some of \
+                them are lost too, run it again on every survivor and add those nodes with --lost
                 """, metadata: ["nodes": "\(nodes)"])
         case .wentBack(let node, let store):
             logger.error(
-                "a node lacks what it had acknowledged: its data directory was put back, or its disk has lied",
+                """
+                \(shard.name(of: node)) is missing writes that it acknowledged: its data directory was rolled back, or \
+                its disk lost synced data
+                """,
                 metadata: ["node": "\(node)", "store": "\(store)"])
         case .copyVerified: logger.notice("all nodes have confirmed that this copied data directory is up to date")
         case .historiesDiverged(let node):
             logger.error(
                 """
-                this node and a peer hold different histories, because some node was restored from an older copy \
-                while the nodes that knew better were down. They do not replicate to each other; the side without a \
-                majority will set its data aside
+                this node and \(shard.name(of: node)) have diverged histories, because a node was restored from an \
+                older copy while the nodes with newer data were down. They do not replicate to each other; the side \
+                without a majority will set its data aside
                 """, metadata: ["node": "\(node)"])
         // The restart has its own line.
         case .outrun, .historyAbandoned: break
         case .storeReplaced(let node, let store) where store.isAwaited:
-            logger.warning("the cluster goes on without the data directory of node \(node.rawValue), lost for good")
+            logger.warning(
+                "the cluster continues without the permanently lost data directory of \(shard.name(of: node))")
         case .storeReplaced(let node, let store):
             let isBack = shard.topology.stores(of: node).dropLast().contains { $0.store == store }
             logger.notice(
                 isBack
-                    ? "node \(node.rawValue) is back on an earlier data directory, which is still needed"
-                    : "node \(node.rawValue) lost its data directory and rejoins with another",
+                    ? "\(shard.name(of: node)) returned with an earlier data directory, which is still needed"
+                    : "\(shard.name(of: node)) lost its data directory and is rejoining with a new one",
                 metadata: ["store": "\(store)"])
         case .rejoined(let queues, let time):
             logger.notice(
@@ -63,7 +68,7 @@ extension ShardEvent {
                 metadata: ["ms": "\(time.nanoseconds / 1_000_000)"])
         case .featureLevelRaised(let level):
             let names = ClusterFeature.allCases.filter { $0.level == level }.map(\.rawValue).joined(separator: ", ")
-            logger.notice("all nodes run a release that knows these features: \(names)")
+            logger.notice("all nodes now support these features: \(names)")
         case .membersChanged(let group, let index):
             let (leader, term) = shard.leader(of: group)
             var metadata = shard.logMetadata(of: group, in: term)
@@ -73,23 +78,23 @@ extension ShardEvent {
         case .replicaCreated(let group): logger.debug("replica created", metadata: ["group": "\(group)"])
         case .replicaRemoved(let group): logger.debug("replica removed", metadata: ["group": "\(group)"])
         case .readFailed(let group, let reason):
-            logger.error("entries cannot be read", metadata: ["group": "\(group)", "reason": "\(reason)"])
+            logger.error("cannot read log entries", metadata: ["group": "\(group)", "reason": "\(reason)"])
         case .entryDamaged(let group, let index, let place):
             logger.error(
-                "an entry is damaged on this disk; other members are asked for it",
+                "a log entry is damaged on this disk; requesting it from other replicas",
                 metadata: [
                     "group": "\(group)", "index": "\(index)", "segment": "\(place?.segment ?? 0)",
                     "offset": "\(place?.offset ?? 0)",
                 ])
         case .recordDamaged(let record):
             logger.error(
-                "a record is damaged on this disk; it is written again",
+                "a record is damaged on this disk; rewriting it",
                 metadata: [
                     "kind": "\(record.kind)", "group": "\(record.group)", "segment": "\(record.segment)",
                     "offset": "\(record.offset)",
                 ])
         case .entryRepaired(let group, let index):
-            logger.notice("an entry was repaired", metadata: ["group": "\(group)", "index": "\(index)"])
+            logger.notice("a log entry was repaired", metadata: ["group": "\(group)", "index": "\(index)"])
         case .snapshotTaken(let group, let index):
             logger.debug("snapshot taken", metadata: ["group": "\(group)", "index": "\(index)"])
         case .snapshotInstalled(let group, let index, let leader):
@@ -97,7 +102,7 @@ extension ShardEvent {
                 "snapshot installed", metadata: ["group": "\(group)", "index": "\(index)", "from": "\(leader)"])
         case .snapshotRefused(let group, let leader, let reason):
             logger.error(
-                "a leader's snapshot cannot be read",
+                "cannot read the snapshot received from the leader",
                 metadata: ["group": "\(group)", "from": "\(leader)", "reason": "\(reason)"])
         case .snapshotTooLarge(let group):
             logger.error(
@@ -105,11 +110,11 @@ extension ShardEvent {
                 metadata: ["group": "\(group)", "limit": "\(SnapshotLimits.size)"])
         case .snapshotUnreadable(let group, let reason):
             logger.error(
-                "the snapshot on this disk cannot be read; the replica waits for a leader's",
+                "cannot read the snapshot on this disk; the replica waits for a snapshot from the leader",
                 metadata: ["group": "\(group)", "reason": "\(reason)"])
         case .violation(let group, let violation):
             logger.critical(
-                "a peer broke Raft's rules: its disk may have lost data",
+                "a peer violated the Raft protocol; its disk may have lost data",
                 metadata: ["group": "\(group)", "violation": "\(violation)"])
         }
     }
@@ -139,6 +144,9 @@ extension Logger.MetadataValue {
 }
 
 extension Shard {
+    /// The node's name for log messages; its number if the metadata has no name for it.
+    fileprivate func name(of node: NodeID) -> String { topology.node(node)?.name ?? "node \(node.rawValue)" }
+
     /// A group as people know it.
     fileprivate func logMetadata(of group: GroupID, in term: Term) -> Logger.Metadata {
         let queue = topology.queue(group: group)
