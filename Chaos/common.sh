@@ -1,11 +1,17 @@
 # Shared by the scripts of Chaos/: faults that last for a while, cuts between nodes, frozen disks. Sourced, not run.
 source "$(dirname "${BASH_SOURCE[0]}")/../Cluster/common.sh"
 
+# kill_node N PID: waits until the process is gone, so that a following Chaos/heal does not take it for a running node.
+kill_node() {
+    kill -9 "$2"
+    while [ "$(node_pid "$1")" = "$2" ]; do sleep 0.01; done
+}
+
 # --- Faults that last. A script that holds one notes its process, so that Chaos/heal can end it.
 
 require_seconds() {
     [[ ${1:-} =~ ^[0-9]{1,6}(\.[0-9]{1,3})?$ ]] && [[ $1 =~ [1-9] ]] ||
-        die "--for takes a number of seconds, not '${1:-}'"
+        die "--for must be a positive number of seconds, not '${1:-}'"
 }
 
 fault_note() { echo "$CLUSTER_DIR/fault-$1"; }
@@ -50,7 +56,7 @@ fault_holders() {
 require_packet_filter() {
     require_root "packets can be dropped"
     command -v iptables-restore >/dev/null || die "iptables is missing; on Debian and Ubuntu: apt-get install iptables"
-    as_root iptables-save -t filter >/dev/null 2>&1 || die "the packet filter cannot be read here (iptables-save fails)"
+    as_root iptables-save -t filter >/dev/null 2>&1 || die "cannot read the packet filter: iptables-save failed"
 }
 
 # The name under which a cluster's cuts are kept. A rule's comment has room for 255 characters.
@@ -75,7 +81,7 @@ remove_rules() {
     local rules
     rules=$(as_root iptables-save -t filter | grep -F -- "--comment \"$1" | sed 's/^-A/-D/' || true)
     [ -n "$rules" ] || { echo 0; return; }
-    change_rules <<<"$rules" || die "the packet filter's rules cannot be removed"
+    change_rules <<<"$rules" || die "cannot remove the packet filter rules"
     wc -l <<<"$rules"
 }
 

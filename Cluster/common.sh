@@ -8,7 +8,8 @@ CLUSTER_DIR=${WARREN_CLUSTER_DIR:-$ROOT/.cluster}
 PORT_OFFSET=${WARREN_PORT_OFFSET:-0}
 
 die() { echo "${0##*/}: $*" >&2; exit 1; }
-[[ $PORT_OFFSET =~ ^(0|[1-9][0-9]{0,4})$ && $PORT_OFFSET -le 30000 ]] || die "WARREN_PORT_OFFSET takes a number up to 30000"
+[[ $PORT_OFFSET =~ ^(0|[1-9][0-9]{0,4})$ && $PORT_OFFSET -le 30000 ]] ||
+    die "WARREN_PORT_OFFSET must be a number from 0 to 30000"
 
 # help_if_asked "$@": prints the comment block at the top of the calling script.
 help_if_asked() {
@@ -27,19 +28,97 @@ amqp_port() { echo $((5671 + $1 + PORT_OFFSET)); }
 amqps_port() { echo $((5660 + $1 + PORT_OFFSET)); }
 http_port() { echo $((15671 + $1 + PORT_OFFSET)); }
 peer_port() { echo $((25671 + $1 + PORT_OFFSET)); }
+http_address() { echo "http://127.0.0.1:$(http_port "$1")"; }
 node_dir() { echo "$CLUSTER_DIR/node-$1"; }
 
-# The numbers of the nodes that this cluster has, one per line.
-cluster_nodes() {
+# The numbers of all nodes that have a directory, including those that were removed from the cluster. One per line.
+configured_nodes() {
     local dir
     for dir in "$CLUSTER_DIR"/node-*/; do
-        [ -f "$dir/warren.conf" ] && basename "$dir" | sed 's/node-//'
+        [ ! -f "$dir/warren.conf" ] || basename "$dir" | sed 's/node-//'
     done | sort -n
 }
 
+# is_removed N: refresh_membership has found that the node is no longer a member.
+is_removed() { [ -e "$(node_dir "$1")/removed" ]; }
+
+# The numbers of the cluster's members, one per line. They need not be consecutive.
+cluster_nodes() {
+    local node
+    for node in $(configured_nodes); do is_removed "$node" || echo "$node"; done
+}
+
+require_cluster() { [ -n "$(cluster_nodes)" ] || die "there is no cluster; start one with Cluster/up"; }
+
 require_node() {
-    [[ ${1:-} =~ ^[1-9][0-9]*$ ]] || die "a node is named by its number, not '${1:-}'"
-    [ -f "$(node_dir "$1")/warren.conf" ] || die "there is no node $1; start the cluster with Cluster/up"
+    [[ ${1:-} =~ ^[1-9][0-9]*$ ]] || die "expected a node number, not '${1:-}'"
+    [ -f "$(node_dir "$1")/warren.conf" ] && return
+    require_cluster
+    die "there is no node $1; the cluster has nodes $(cluster_nodes | xargs)"
+}
+
+require_member() {
+    require_node "${1:-}"
+    ! is_removed "$1" || die "node $1 was removed from the cluster; the cluster has nodes $(cluster_nodes | xargs)"
+}
+
+# `warren failover` and `warren storm` identify a node by its position in their list of addresses, which differs from
+# its number once a lower node has been removed. A script that they run translates between the two. It clears the
+# variable, because it passes real numbers to the scripts that it runs in turn.
+NODES_BY_POSITION=${WARREN_NODES_BY_POSITION:-no}
+unset WARREN_NODES_BY_POSITION
+
+# Call this directly before executing one of those two commands.
+number_nodes_by_position() {
+    local nodes
+    mapfile -t nodes < <(cluster_nodes)
+    [ "${nodes[-1]}" -ne ${#nodes[@]} ] || return 0
+    export WARREN_NODES_BY_POSITION=yes
+    echo "The results refer to the cluster's nodes ${nodes[*]} as nodes $(seq -s ' ' ${#nodes[@]})." >&2
+}
+
+# node_argument WORD: the number of the node that the caller means.
+node_argument() {
+    if [[ $NODES_BY_POSITION = yes && $1 =~ ^[1-9]$ ]]; then cluster_nodes | sed -n "$1p"; else echo "$1"; fi
+}
+
+# node_result N: how the caller refers to node N.
+node_result() {
+    if [ "$NODES_BY_POSITION" = yes ]; then cluster_nodes | sed -n "/^$1\$/="; else echo "$1"; fi
+}
+
+# members_according_to N: the members that node N knows, one per line. Prints nothing if it does not answer.
+members_according_to() {
+    warren cluster status --format json --request-timeout 3 --node "$(http_address "$1")" 2>/dev/null |
+        grep -oE '"id": ?[0-9]+' | grep -oE '[0-9]+' | sort -n || true
+}
+
+# Asks a running node for the membership, and records which nodes 'warren cluster forget' has removed. The record lets
+# the scripts skip those nodes even while the cluster is down.
+refresh_membership() {
+    local asked pid members node attempt
+    for asked in $(cluster_nodes); do
+        pid=$(node_pid "$asked") && [ "$(process_state "$pid")" != T ] || continue
+        [ "$(members_according_to "$asked")" != "$(cluster_nodes)" ] || return 0
+        # A node that is starting or partitioned may know an old membership.
+        warren check ready --request-timeout 3 --node "$(http_address "$asked")" >/dev/null 2>&1 || continue
+        members=$(members_according_to "$asked")
+        [ -n "$members" ] || continue
+        for node in $(configured_nodes); do
+            # A process that is not a member is either about to join or about to exit.
+            for attempt in {1..20}; do
+                ! grep -qx "$node" <<<"$members" && node_pid "$node" >/dev/null || break
+                sleep 0.1
+                members+=$'\n'$(members_according_to "$asked")
+            done
+            if grep -qx "$node" <<<"$members"; then
+                rm -f "$(node_dir "$node")/removed"
+            elif ! node_pid "$node" >/dev/null; then
+                touch "$(node_dir "$node")/removed"
+            fi
+        done
+        return 0
+    done
 }
 
 # The pid of a running node; fails when it does not run.
@@ -67,6 +146,7 @@ node_state() { process_state "$(cat "$(node_dir "$1")/pid")"; }
 # --- A node's own disk: its data on a loop-mounted ext4, so that a script can fill or freeze it and nothing else.
 
 node_data() { echo "$(node_dir "$1")/data"; }
+has_data() { [ -e "$(node_data "$1")/store" ] || [ -e "$(node_image "$1")" ]; }
 node_image() { echo "$(node_dir "$1")/disk.img"; }
 has_own_disk() { mountpoint -q "$(node_data "$1")"; }
 
@@ -77,8 +157,8 @@ as_root() {
 
 can_be_root() { [ "$(id -u)" -eq 0 ] || { command -v sudo >/dev/null && sudo -n true 2>/dev/null; }; }
 
-# require_root WHAT: that can be done by root only.
-require_root() { can_be_root || die "$1 by root only; run it as root"; }
+# require_root WHAT: exits unless the script can act as root. WHAT is a clause such as "a disk can be frozen".
+require_root() { can_be_root || die "$1 only by root; run the script as root or with passwordless sudo"; }
 
 # Mounts the disk that a node was given, if it was given one. Nothing is left in the directory below: a node that starts
 # without the mount must find no older copy of its data.
@@ -87,7 +167,7 @@ mount_own_disk() {
     require_root "a node's disk can be mounted"
     rm -rf "$(node_data "$1")"
     mkdir "$(node_data "$1")"
-    as_root mount -o loop "$(node_image "$1")" "$(node_data "$1")" || die "the disk of node $1 cannot be mounted"
+    as_root mount -o loop "$(node_image "$1")" "$(node_data "$1")" || die "cannot mount the disk of node $1"
 }
 
 # Takes the mount away; the data stays in the image.
@@ -99,7 +179,7 @@ unmount_own_disk() {
         ! as_root umount "$(node_data "$1")" 2>/dev/null || return 0
         sleep 0.1
     done
-    die "$(node_data "$1") cannot be unmounted"
+    die "cannot unmount $(node_data "$1")"
 }
 
 # give_own_disk N: moves a node's data to a file system of its own, of 1 GiB, or of four times the data when that is
@@ -121,7 +201,7 @@ give_own_disk() {
     truncate -s "${size}M" "$image.new"
     mkfs.ext4 -q -F -m 0 "$image.new"
     mkdir "$dir/disk.mount"
-    as_root mount -o loop "$image.new" "$dir/disk.mount" || die "loop mounts do not work here"
+    as_root mount -o loop "$image.new" "$dir/disk.mount" || die "cannot mount a loop device on this machine"
     as_root rmdir "$dir/disk.mount/lost+found"
     as_root chown "$(id -u):$(id -g)" "$dir/disk.mount"
     cp -a "$data/." "$dir/disk.mount/"
@@ -132,14 +212,14 @@ give_own_disk() {
     sync -f "$image.new"
     mv "$image.new" "$image"
     mount_own_disk "$node"
-    echo "node $node: its data moved to a file system of its own, $size MiB in $image"
+    echo "Moved the data of node $node to its own file system ($size MiB, $image)."
     [ $was_running = no ] || "$ROOT/Cluster/node" "$node" start
 }
 
-# The HTTP addresses of all nodes, comma-separated: the command line asks the first that answers.
+# The HTTP addresses of all members, comma-separated, for the --node option.
 http_addresses() {
     local node list=
-    for node in $(cluster_nodes); do list+="${list:+,}http://127.0.0.1:$(http_port "$node")"; done
+    for node in $(cluster_nodes); do list+="${list:+,}$(http_address "$node")"; done
     echo "$list"
 }
 
@@ -150,7 +230,7 @@ warren_binary() {
         echo "$WARREN_BINARY"
         return
     fi
-    [ -x "$ROOT/.build/release/warren" ] || die "warren is not built; Cluster/up builds it"
+    [ -x "$ROOT/.build/release/warren" ] || die "warren has not been built; run Cluster/build or Cluster/up"
     echo "$ROOT/.build/release/warren"
 }
 
@@ -194,5 +274,5 @@ install_packages() {
     echo "installing packages: ${missing[*]}" >&2
     "${sudo[@]}" apt-get update -qq >&2 &&
         DEBIAN_FRONTEND=noninteractive "${sudo[@]}" apt-get install -y -qq --no-install-recommends "${missing[@]}" >&2 ||
-        die "packages could not be installed; run: apt-get install -y ${missing[*]}"
+        die "cannot install the missing packages; run: apt-get install -y ${missing[*]}"
 }

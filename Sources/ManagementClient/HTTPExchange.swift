@@ -88,12 +88,12 @@ enum HTTPExchangeFailure: Error, CustomStringConvertible {
     var description: String {
         switch self {
         case .notAccepted(let reason): "does not accept: \(reason)"
-        case .notAsked(let reason): "was not asked: \(reason)"
+        case .notAsked(let reason): "was not contacted: \(reason)"
         case .silent(let limit): "accepted and has not answered for \(HTTPExchangeFailure.seconds(limit)) s"
-        case .closed: "closed the connection without an answer"
-        case .cancelled: "was not waited for"
-        case .tooLong: "answers with more than \(HTTPExchange.answerLimit) bytes"
-        case .broken(let reason): "gives no answer: \(reason)"
+        case .closed: "closed the connection without a response"
+        case .cancelled: "had not responded when the request was cancelled"
+        case .tooLong: "sent a response of more than \(HTTPExchange.answerLimit) bytes"
+        case .broken(let reason): "did not respond: \(reason)"
         }
     }
 

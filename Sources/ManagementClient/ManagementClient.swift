@@ -178,7 +178,27 @@ package actor ManagementClient {
         return try await ManagementClient.decode(ask(.GET, path, query: query, .change))
     }
 
-    /// Has the next node be asked first from now on: the one that answers cannot help.
+    /// The nodes, in the order in which they are asked.
+    var addresses: [NodeAddress] { nodes }
+
+    /// Asks this node first from now on. Those before it come last, as they may be back when the others fail.
+    func prefer(_ node: NodeAddress) {
+        if let place = nodes.firstIndex(of: node) { nodes = Array(nodes[place...] + nodes[..<place]) }
+    }
+
+    /// Reads a path from one particular node, without changing which node is asked first.
+    func get(_ path: [String], at node: NodeAddress, within limit: Duration) async throws(ManagementFailure) -> JSON {
+        let exchange = HTTPExchange(
+            method: .GET, path: try ManagementClient.path(path), headers: ["authorization": authorization],
+            body: ByteBuffer())
+        switch await inquiry(exchange, silenceLimit: min(limit, silenceLimit)).run([node]) {
+        case .failed(let reasons): throw .unreachable(reasons)
+        case .answered(_, let answer, _):
+            return try ManagementClient.decode(ManagementClient.content(of: answer, from: node, to: exchange))
+        }
+    }
+
+    /// Asks the next node first from now on, because the current one cannot help.
     func passOver() { nodes = Array(nodes.dropFirst() + nodes.prefix(1)) }
 
     /// A client for each node that this one asks.
@@ -283,26 +303,31 @@ package actor ManagementClient {
 
     /// - Throws: for an empty part: without it the path would name something else.
     private static func path(_ path: [String], query: String = "") throws(ManagementFailure) -> String {
-        guard !path.contains("") else { throw .refused(status: 400, reason: "a name is empty") }
+        guard !path.contains("") else { throw .refused(status: 400, reason: "a name must not be empty") }
         return "/api/" + path.map(\.escaped).joined(separator: "/") + (query.isEmpty ? "" : "?" + query)
     }
 
-    private func run(_ exchange: HTTPExchange, _ effect: Effect) async throws(ManagementFailure) -> [UInt8] {
+    private func inquiry(_ exchange: HTTPExchange, silenceLimit: Duration) -> NodeInquiry {
         let tls = Result { nodes.contains(where: \.isEncrypted) ? try context() : nil }
         let limit = TimeAmount(silenceLimit)
-        let inquiry = NodeInquiry(
+        return NodeInquiry(
             ask: { node async throws(HTTPExchangeFailure) in
                 var context: NIOSSLContext?
                 if node.isEncrypted {
                     do { context = try tls.get() } catch { throw .notAsked("\(error)") }
                 }
                 return try await exchange.run(at: node, tls: context, silence: limit, on: ManagementClient.loop)
-            }, patience: effect.patience, onSilence: onSilence)
+            })
+    }
+
+    private func run(_ exchange: HTTPExchange, _ effect: Effect) async throws(ManagementFailure) -> [UInt8] {
+        var inquiry = inquiry(exchange, silenceLimit: silenceLimit)
+        inquiry.patience = effect.patience
+        inquiry.onSilence = onSilence
         switch await inquiry.run(nodes) {
         case .failed(let reasons): throw .unreachable(reasons)
         case .answered(let node, let answer, let mayBeRepeated):
-            // Those before it come last: they may be back when the others fail.
-            if let place = nodes.firstIndex(of: node) { nodes = Array(nodes[place...] + nodes[..<place]) }
+            prefer(node)
             // What another node has deleted before its answer came is what was asked for.
             if mayBeRepeated && exchange.method == .DELETE && answer.status == 404 { return [] }
             return try ManagementClient.content(of: answer, from: node, to: exchange)

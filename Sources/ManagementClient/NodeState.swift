@@ -1,37 +1,40 @@
 import ManagementFormat
 
-/// What a node is good for at the moment, as `/api/nodes` tells it.
+/// The state of a node according to `/api/nodes`.
 enum NodeState: Hashable {
     case up, down
+    /// The node that was asked does not reach it, but it may be running. See `ClusterView.state(of:)`.
+    case unreachable
     case drained
-    /// It lost its data directory: so many of so many queues have a copy on it again.
+    /// It lost its data directory, and has restored its replicas of `whole` queues so far.
     case rejoining(whole: Int64, of: Int64)
-    /// It runs, as these do, and there is no link between them.
-    case unlinked([String])
-    /// Another reason, which is in `not_ready`.
+    /// It has no connection to some other running node.
+    case unlinked
+    /// It cannot serve for another reason, which is in `not_ready`.
     case unready
 
     init(_ node: JSON) {
-        guard node["running"]?.bool == true else { self = .down; return }
+        guard node.isRunning else { self = .down; return }
         if node["being_drained"]?.bool == true {
             self = .drained
         } else if let progress = node["rejoining"], progress != .null {
             self = .rejoining(whole: progress["whole"]?.integer ?? 0, of: progress["queues"]?.integer ?? 0)
-        } else if let others = node["not_linked"]?.array, !others.isEmpty {
-            self = .unlinked(others.map(\.text))
+        } else if node["not_linked"]?.array?.isEmpty == false {
+            self = .unlinked
         } else {
             self = node["not_ready"]?.string == nil ? .up : .unready
         }
     }
 
-    /// For a column of a table.
+    /// The text in a table's state column.
     var text: String {
         switch self {
         case .up: "up"
         case .down: "down"
-        case .drained: "out of service"
-        case .rejoining(let whole, let queues): "rejoining, \(whole) of \(queues) queues"
-        case .unlinked(let others): "not linked with \(others.joined(separator: ", "))"
+        case .unreachable: "unreachable"
+        case .drained: "drained"
+        case .rejoining(let whole, let queues): "rejoining \(whole)/\(queues)"
+        case .unlinked: "link down"
         case .unready: "not ready"
         }
     }

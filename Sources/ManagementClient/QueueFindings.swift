@@ -21,7 +21,7 @@ package struct QueueFindings: Sendable {
         // A node that does not know the question answers as for a queue that is not there.
         _ = try await client.get(path)
         throw .refused(
-            status: 501, reason: "the node that was asked runs an older release, which cannot say why; ask a newer one")
+            status: 501, reason: "this node runs an older release that cannot diagnose queues; ask an upgraded node")
     }
 
     /// A line for each finding, the gravest first, in this machine's time.

@@ -2,24 +2,24 @@ package import ManagementFormat
 
 /// Queues as `warren queue list` prints them.
 package enum QueueListing {
-    /// A row for each queue of `/api/queues`; with the course of its length where it has samples.
-    package static func table(_ queues: [JSON]) -> String {
-        let courses = queues.map { QueuePage.course(of: $0)?.text() }
-        var table = TextTable([
-            "queue", "vhost", "type", "leader", "online", "ready", "unacked", "consumers", "state",
-            courses.contains { $0 != nil } ? QueuePage.heading(width: QueuePage.courseWidth) : "",
-        ])
-        for (queue, course) in zip(queues, courses) {
+    /// A row for each queue of `/api/queues`, with a sparkline of its length if it has samples.
+    ///
+    /// - Parameters:
+    ///   - names: how leaders are named; in full by default.
+    ///   - width: the sparklines are shortened or left out to fit in this many columns.
+    package static func table(_ queues: [JSON], names: NodeNames = NodeNames([]), width: Int = .max) -> String {
+        var table = TextTable(["queue", "vhost", "type", "leader", "online", "ready", "unacked", "consumers", "state"])
+        for queue in queues {
             let members = queue["members"]?.array?.count ?? 0
             let online = queue["online"]?.array?.count ?? 0
             table.append([
                 queue["name"]?.text ?? "", queue["vhost"]?.text ?? "", queue["type"]?.text ?? "",
-                (queue["leader"] ?? queue["node"])?.text ?? "", members == 0 ? "" : "\(online)/\(members)",
+                names[(queue["leader"] ?? queue["node"])?.text ?? ""], members == 0 ? "" : "\(online)/\(members)",
                 queue["messages_ready"]?.text ?? "", queue["messages_unacknowledged"]?.text ?? "",
-                queue["consumers"]?.text ?? "", queue["state"]?.text ?? "", course ?? "",
+                queue["consumers"]?.text ?? "", queue["state"]?.text ?? "",
             ])
         }
-        return table.text
+        return QueuePage.addingCourses(of: queues, to: table, width: width).joined(separator: "\n")
     }
 
     /// A row for each member of one object.

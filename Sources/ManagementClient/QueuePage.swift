@@ -69,14 +69,21 @@ package struct QueuePage: Sendable {
         return QueuePage(answer["items"]?.array ?? [], place: wish)
     }
 
-    /// How many messages a queue had; nil from a node that keeps no history.
-    static func course(of queue: JSON) -> Sparkline? { Sparkline(queue["messages_details"], step: step) }
-
-    /// What stands above courses of so many characters.
-    static func heading(width: Int) -> String { "last \(width * step / 60) min" }
-
-    /// The characters of a whole course.
-    static var courseWidth: Int { Sparkline.age / step }
+    /// The lines of a table of `queues`, each followed by a sparkline of the queue's length. The sparklines cover as
+    /// many whole minutes as fit in `width`, and are left out if the node keeps no history.
+    static func addingCourses(of queues: [JSON], to table: TextTable, width: Int) -> [String] {
+        let lines = table.text.split(separator: "\n", omittingEmptySubsequences: false).map(String.init)
+        let courses = queues.map { Sparkline($0["messages_details"], step: step) }
+        let start = (lines.map(\.count).max() ?? 0) + 2
+        let minute = 60 / step
+        let room = min(Sparkline.age / step, (width - start) / minute * minute)
+        let heading = "last \(room / minute) min"
+        guard room >= heading.count, courses.contains(where: { $0 != nil }) else { return lines }
+        let cells: [String] = [heading] + courses.map { $0?.text(width: room) ?? "" }
+        return zip(lines, cells).map { (line: String, cell: String) -> String in
+            cell.allSatisfy { $0 == " " } ? line : line + String(repeating: " ", count: start - line.count) + cell
+        }
+    }
 }
 
 extension TopView.Order {

@@ -36,10 +36,10 @@ package struct RecoveryListing: Sendable {
             + "\(number("scrub", "bytes")) bytes; \(number("scrub", "damaged_segments")) segments damaged"
         let damage =
             "\(number("scrub", "damaged_entries")) entries found, \(number("scrub", "repaired_entries")) repaired, "
-            + "\(number("scrub", "rewritten_records")) other records written again"
+            + "\(number("scrub", "rewritten_records")) other records rewritten"
         let isClean = json["store"]?["clean_stop"]?.bool == true
-        let past =
-            json["incarnation"]?.integer == 1 ? "on new data" : isClean ? "behind an orderly stop" : "behind a crash"
+        let isFirst = json["incarnation"]?.integer == 1
+        let past = isFirst ? "with a new data directory" : isClean ? "after a clean shutdown" : "after a crash"
         return """
             \(number("node")), start \(number("incarnation")), \(past)
             store   opened in \(number("open_milliseconds")) ms: \(store)
@@ -55,7 +55,7 @@ package struct RecoveryListing: Sendable {
     /// A row for the metadata, where a queue's name would stand, and one for each queue.
     package var table: String {
         var table = TextTable([
-            "queue", "vhost", "entries", "bytes", "snapshot", "its bytes", "replayed", "missing", "damaged",
+            "queue", "vhost", "entries", "bytes", "snapshot", "snapshot bytes", "replayed", "missing", "damaged",
             "repaired", "caught up", "leader",
         ])
         for row in rows {
@@ -76,6 +76,6 @@ package struct RecoveryListing: Sendable {
         let behind = rows.filter { $0["caught_up"]?.bool != true }
         guard !behind.isEmpty else { return "everything found is applied" }
         let named = behind.prefix(10).map { $0["vhost"]?.string == "" ? "(metadata)" : $0["name"]?.text ?? "" }
-        return "\(behind.count) behind: " + named.joined(separator: ", ") + (behind.count > 10 ? ", …" : "")
+        return "\(behind.count) still catching up: " + named.joined(separator: ", ") + (behind.count > 10 ? ", …" : "")
     }
 }

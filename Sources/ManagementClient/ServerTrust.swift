@@ -30,5 +30,5 @@ package enum ServerTrust: Hashable, Sendable {
 struct UnreadableAuthorities: Error, CustomStringConvertible {
     let file: String
 
-    var description: String { "no certificates in \(file)" }
+    var description: String { "cannot read any certificate from \(file)" }
 }

@@ -38,6 +38,8 @@ package struct TopSample: Sendable {
 
     /// The node that was asked: only counters of the same one can be compared.
     var node: JSON? { overview["node"] }
+
+    var view: ClusterView { ClusterView(observer: node?.string ?? "", nodes: nodes) }
 }
 
 /// How much a counter grew in a second, from one sample to the next.

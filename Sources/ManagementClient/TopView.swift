@@ -62,7 +62,8 @@ package struct TopView: Sendable {
     /// What stands above the queues.
     private func head(_ sample: TopSample, height: Int) -> [Line] {
         let blank = [Line(text: "")]
-        let lines: [Line] = [Line(text: title(sample))] + blank + nodes(sample) + blank
+        let caveat: [Line] = sample.view.caveat.map { [Line(text: $0 + ".")] } ?? []
+        let lines: [Line] = [Line(text: title(sample))] + caveat + blank + nodes(sample) + blank
         guard let table = ClusterCourse.table(sample.overview) else { return lines }
         let longer: [Line] = lines + TopView.lines(table) + blank
         return height - longer.count >= TopView.leastRoom ? longer : lines
@@ -130,7 +131,7 @@ package struct TopView: Sendable {
             let link = links.first { $0["name"] == node["name"] }
             func flow(_ name: String) -> String { link.flatMap { rates.rate($0, name) }.map(TopView.bytes) ?? "" }
             table.append([
-                NodeState(node).text,
+                sample.view.state(of: node).text,
                 "\(sample.leaders.leads[node["name"]?.text ?? ""] ?? 0)".right(7),
                 TopView.bytes(node["mem_used"]).right(9), TopView.bytes(node["disk_free"]).right(9),
                 flow("recv_bytes").right(9), flow("send_bytes").right(10),
@@ -141,8 +142,7 @@ package struct TopView: Sendable {
     }
 
     private static func alarms(_ node: JSON) -> String {
-        (node["mem_alarm"]?.bool == true ? "  memory alarm" : "")
-            + (node["disk_free_alarm"]?.bool == true ? "  disk alarm" : "")
+        ClusterReport.alarms(node).map { "  \($0) alarm" }.joined()
     }
 
     // MARK: Queues
@@ -181,9 +181,10 @@ package struct TopView: Sendable {
         var table = TextTable([
             "ready".right(9), "unacked".right(9), "in/s".right(8), "out/s".right(8), "leader", "queue",
         ])
-        let leaders = TopView.shortNames(sample)
+        // A page needs short names to fit in 80 columns.
+        let names = NodeNames(sample.page.place == nil ? [] : sample.nodes)
         for row in shown {
-            let leader = row.queue["leader"]?.string.map { leaders[$0] ?? $0 }
+            let leader = row.queue["leader"]?.string.map { names[$0] }
             let vhost = row.queue["vhost"]?.text ?? "/"
             table.append([
                 (row.queue["messages_ready"]?.text ?? "").right(9),
@@ -192,28 +193,8 @@ package struct TopView: Sendable {
                 leader ?? "none", row.name + (vhost == "/" ? "" : "  in \(vhost)"),
             ])
         }
-        return TopView.adding(shown.map { QueuePage.course(of: $0.queue) }, to: TopView.lines(table), width: width)
-    }
-
-    /// The nodes' names without their hosts, where that tells them apart: a page needs the room on 80 columns.
-    private static func shortNames(_ sample: TopSample) -> [String: String] {
-        guard sample.page.place != nil else { return [:] }
-        var names: [String: String] = [:]
-        for name in sample.nodes.compactMap({ $0["name"]?.string }) { names[name] = String(name.prefix { $0 != "@" }) }
-        return Set(names.values).count == names.count ? names : [:]
-    }
-
-    /// Puts the queues' courses behind their lines: as many whole minutes as the names leave room for.
-    private static func adding(_ courses: [Sparkline?], to lines: [Line], width: Int) -> [Line] {
-        let start = (lines.map(\.text.count).max() ?? 0) + 2
-        let minute = 60 / QueuePage.step
-        let room = min(QueuePage.courseWidth, (width - start) / minute * minute)
-        let heading = QueuePage.heading(width: room)
-        guard room >= heading.count, courses.contains(where: { $0 != nil }) else { return lines }
-        let cells: [String] = [heading] + courses.map { $0?.text(width: room) ?? "" }
-        return zip(lines, cells).map { (line: Line, cell: String) -> Line in
-            let gap = String(repeating: " ", count: start - line.text.count)
-            return cell.allSatisfy({ $0 == " " }) ? line : Line(text: line.text + gap + cell, isHeading: line.isHeading)
+        return QueuePage.addingCourses(of: shown.map(\.queue), to: table, width: width).enumerated().map {
+            Line(text: $0.element, isHeading: $0.offset == 0)
         }
     }
 

@@ -4,15 +4,17 @@ import ManagementClient
 struct CheckCommand: NodeCommand {
     static let configuration = CommandConfiguration(
         commandName: "check",
-        abstract: "Checks a node's health. Exit 0 when the check passes, 1 when not, 69 when the node is unreachable.",
+        abstract: "Runs one health check on a node.",
         discussion: """
-            alive   the node answers
-            ready   clients can be served, and a node that lost its data has all of it again
-            quorum  every queue has a leader, and none would lose its majority if this node stopped
-            alarms  no resource alarm is in effect
-            ports   the node listens on all its ports
+            alive   The node responds.
+            ready   The node can serve clients and has restored any data that it lost.
+            quorum  Every queue has a leader and would keep its majority without this node.
+            alarms  No memory or disk alarm is active.
+            ports   The node is listening on all of its ports.
 
-            Who works on one node after the other waits for ready on the node just started and for quorum on the next.
+            The exit status is 0 if the check passes, 1 if it fails, and 69 if the node is unreachable. A failed check \
+            prints the reason. During a rolling restart, wait for 'ready' on the restarted node, then for 'quorum' \
+            on the next one.
             """)
 
     enum Check: String, ExpressibleByArgument, CaseIterable {
@@ -21,7 +23,7 @@ struct CheckCommand: NodeCommand {
 
     @OptionGroup var connection: NodeOptions
 
-    @Argument(help: "alive, ready, quorum, alarms or ports.")
+    @Argument(help: "The check to run.")
     var check: Check
 
     var concernsOneNode: Bool { true }

@@ -5,29 +5,33 @@ import ManagementFormat
 
 struct ClusterCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "cluster", abstract: "The cluster's nodes.",
+        commandName: "cluster", abstract: "Shows and changes the cluster's membership.",
         subcommands: [Status.self, Join.self, Forget.self, Transfer.self])
 
     struct Status: NodeCommand {
         static let configuration = CommandConfiguration(
-            commandName: "status", abstract: "Shows the nodes. Exit 0 only when every node is up.")
+            commandName: "status", abstract: "Lists the nodes. The exit status is 0 only if every node is up.")
 
         @OptionGroup var connection: NodeOptions
         @OptionGroup var format: FormatOption
 
+        var explainsItsView: Bool { true }
+
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
             let report = try await ClusterReport(client, showing: .noQueues)
+            if let caveat = report.caveat { StandardError.write(caveat) }
             print(format.isJSON ? report.nodesJSON.description : report.nodeTable)
-            return report.downNodes.isEmpty
+            return report.reachesAllNodes
         }
     }
 
     struct Join: NodeCommand {
         static let configuration = CommandConfiguration(
-            commandName: "join", abstract: "Waits until a node is in the cluster and up.",
+            commandName: "join", abstract: "Waits until a new node has joined the cluster and is up.",
             discussion: """
-                A node joins by itself: start it with an empty data directory, the cluster's secret, and the addresses \
-                of members. This command says when that is done. Exit 1 when it is not done in time.
+                This command only waits. A node joins by itself when you start it with an empty data directory, the \
+                cluster's secret and the addresses of existing members. The exit status is 1 if the node has not \
+                joined within the timeout.
                 """)
 
         @Argument(help: "The node's name or number.")
@@ -41,21 +45,34 @@ struct ClusterCommand: AsyncParsableCommand {
         var silenceLimit: Duration { .seconds(max(timeout, 1)) }
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            let isUp = try await Patience.wait(seconds: timeout) { () async throws(ManagementFailure) in
-                let nodes = try await client.get(["nodes"]).array ?? []
+            var nodes: [JSON] = []
+            _ = try await Patience.wait(seconds: timeout) { () async throws(ManagementFailure) in
+                nodes = try await client.get(["nodes"]).array ?? []
                 return nodes.contains { $0.isNode(name) && $0["running"]?.bool == true }
             }
-            if !isUp { complain("node '\(name)' is not in the cluster after \(timeout) s; its log says why") }
-            return isUp
+            guard let node = nodes.first(where: { $0.isNode(name) }) else {
+                complain("node '\(name)' has not joined the cluster after \(timeout) s; see that node's log")
+                return false
+            }
+            let shown = NodeNames(nodes)[node["name"]?.text ?? name]
+            guard node["running"]?.bool == true else {
+                complain("\(shown) is a member of the cluster, but is still unreachable after \(timeout) s")
+                return false
+            }
+            print("\(shown) is a member of the cluster and is up.")
+            print(ClusterCommand.membership(nodes))
+            print("To spread existing queues over all nodes, run 'warren queue rebalance'.")
+            return true
         }
     }
 
     struct Forget: NodeCommand {
         static let configuration = CommandConfiguration(
-            commandName: "forget", abstract: "Moves every queue off a node and takes the node out of the cluster.",
+            commandName: "forget", abstract: "Moves all replicas off a node and removes the node from the cluster.",
             discussion: """
-                The node may be up or lost. Queues get members on other nodes first, so that no message has fewer \
-                copies than before. Its data directory never counts again: delete it before the node joins anew.
+                The node may be running or permanently lost. Its queues first get replicas on other nodes, if there \
+                are enough of them. A running node exits once it has been removed. Its data directory can never be \
+                used again: delete it before you add the node back.
                 """)
 
         @Argument(help: "The node's name or number.")
@@ -67,36 +84,56 @@ struct ClusterCommand: AsyncParsableCommand {
         @OptionGroup var connection: NodeOptions
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            guard (try await client.get(["nodes"]).array ?? []).contains(where: { $0.isNode(name) }) else {
+            let nodes = try await client.get(["nodes"]).array ?? []
+            guard let node = nodes.first(where: { $0.isNode(name) }) else {
                 complain("there is no node '\(name)' in the cluster")
                 return false
             }
             var reason = ""
+            var moved: Int64 = 0
+            var short: Int64 = 0
             let isDone = try await Patience.wait(seconds: timeout) { () async throws(ManagementFailure) in
                 do throws(ManagementFailure) {
                     try await client.delete(["nodes", name])
                     return true
                 } catch .refused(status: 404, _) {
-                    // Its end came before its answer, and the next node knows it no more.
+                    // The removed node exited before it responded, and the next node no longer knows it.
                     return true
                 } catch {
                     // It still has queues.
                     guard case .refused(400, let text) = error else { throw error }
                     reason = text
-                    // New ones may come until it is gone.
-                    _ = try await client.post(["rebalance", "queues"], ["without": [.string(name)]])
+                    // New queues may be placed on the node until it is gone.
+                    let plan = try await client.post(["rebalance", "queues"], ["without": [.string(name)]])
+                    moved += plan["queues"]?.integer ?? 0
+                    short = plan["short"]?.integer ?? 0
                     return false
                 }
             }
-            if !isDone { complain("node '\(name)' is still in the cluster: \(reason)") }
-            return isDone
+            guard isDone else {
+                complain("node '\(name)' is still in the cluster after \(timeout) s: \(reason)")
+                return false
+            }
+            let shown = NodeNames(nodes)[node["name"]?.text ?? name]
+            if moved > 0 { print("Reassigned the replicas or the leader of \(Forget.queues(moved)).") }
+            print("Removed \(shown) from the cluster. Delete its data directory before you add it again.")
+            print(ClusterCommand.membership(nodes.filter { $0 != node }))
+            if short > 0 { print("Too few nodes remain to fully replicate \(Forget.queues(short)).") }
+            return true
         }
+
+        private static func queues(_ count: Int64) -> String { count == 1 ? "1 queue" : "\(count) queues" }
+    }
+
+    private static func membership(_ nodes: [JSON]) -> String {
+        let names = NodeNames(nodes).list(nodes.compactMap { $0["name"]?.string })
+        return "The cluster has \(nodes.count) \(nodes.count == 1 ? "node" : "nodes"): \(names)."
     }
 
     struct Transfer: NodeCommand {
         static let configuration = CommandConfiguration(
             commandName: "transfer",
-            abstract: "Hands the leaderships of the node that is asked to others; its clients stay.")
+            abstract: "Transfers a node's leaderships to other nodes. Its clients stay connected.")
 
         @OptionGroup var connection: NodeOptions
 
@@ -112,9 +149,11 @@ struct ClusterCommand: AsyncParsableCommand {
 struct DrainCommand: NodeCommand {
     static let configuration = CommandConfiguration(
         commandName: "drain",
-        abstract:
-            "Takes the node that is asked out of service: hands its leaderships over and closes its clients (320).",
-        discussion: "It takes no clients and leads nothing until `warren revive`, or until it is started again.")
+        abstract: "Takes a node out of service for maintenance.",
+        discussion: """
+            The node transfers its leaderships and closes its client connections with reply code 320. It accepts no \
+            clients and leads no queues until you run 'warren revive' or restart it.
+            """)
 
     @OptionGroup var connection: NodeOptions
 
@@ -128,7 +167,7 @@ struct DrainCommand: NodeCommand {
 
 struct ReviveCommand: NodeCommand {
     static let configuration = CommandConfiguration(
-        commandName: "revive", abstract: "Takes the node that is asked into service again after `warren drain`.")
+        commandName: "revive", abstract: "Returns a node to service after 'warren drain'.")
 
     @OptionGroup var connection: NodeOptions
 

@@ -8,7 +8,7 @@ struct FormatOption: ParsableArguments {
         case table, json
     }
 
-    @Option(help: "table or json.")
+    @Option(help: "Output format.")
     var format = Format.table
 
     var isJSON: Bool { format == .json }
@@ -19,20 +19,21 @@ struct NodeOptions: ParsableArguments {
     @Option(
         name: .customLong("node"),
         help: ArgumentHelp(
-            "HTTP addresses of nodes; the first that answers is asked.",
+            "Management addresses of one or more nodes.",
             discussion: """
-                Those of a local cluster unless told, and its first node alone where the command is about the node \
-                that is asked.
+                A command about the cluster prefers a node in the majority, and defaults to the local cluster's \
+                first three nodes. A command about one node uses the first address that answers, and defaults to the \
+                local cluster's first node.
                 """, valueName: "url[,url…]"))
     var nodes: NodeList?
 
     @Option(
         help: ArgumentHelp(
-            "How long a node that accepts the connection may take to answer.",
-            discussion: "600 unless told; 10 for a check.", valueName: "seconds"))
+            "How long to wait for a response after connecting.",
+            discussion: "The default is 600 for most commands, and 10 for check and top.", valueName: "seconds"))
     var requestTimeout: Double?
 
-    @Option(help: "A user with a management tag.")
+    @Option(help: "User name. The user needs a management tag.")
     var user = "guest"
 
     @Option(help: "The user's password.")
@@ -40,16 +41,16 @@ struct NodeOptions: ParsableArguments {
 
     @Option(
         help: ArgumentHelp(
-            "The authorities whose certificates are believed at https addresses, PEM; the system's unless told.",
+            "PEM file with the CA certificates to trust for https addresses (default: the system's).",
             valueName: "file"))
     var cacert: String?
 
-    @Flag(help: "Believes every certificate: anybody on the way can read the password.")
+    @Flag(help: "Skip TLS certificate verification. An attacker on the network can then read the password.")
     var insecure = false
 
     func validate() throws {
         guard (0.001...1e9).contains(requestTimeout ?? 1) else {
-            throw ValidationError("--request-timeout takes seconds, above 0.")
+            throw ValidationError("--request-timeout must be a positive number of seconds.")
         }
     }
 
@@ -92,9 +93,11 @@ extension ParsableCommand {
 /// A command that asks a node. Exit codes: 0 fine, 1 the answer is no, 64 usage, 69 node unreachable (sysexits).
 protocol NodeCommand: AsyncParsableCommand {
     var connection: NodeOptions { get }
-    /// Whether it is about the node that is asked: unless told, no other may stand for it.
+    /// Whether the command is about the node that is asked, so that no better connected node may answer instead.
     var concernsOneNode: Bool { get }
-    /// How long a node that has accepted may be silent, unless told.
+    /// Whether the command's own output says when it comes from a node outside the majority.
+    var explainsItsView: Bool { get }
+    /// The default of `--request-timeout`.
     var silenceLimit: Duration { get }
     /// Whether a line on standard error may say that a node has not answered yet.
     var saysThatItWaits: Bool { get }
@@ -105,15 +108,15 @@ protocol NodeCommand: AsyncParsableCommand {
 
 extension NodeCommand {
     var concernsOneNode: Bool { false }
+    var explainsItsView: Bool { false }
     var silenceLimit: Duration { ManagementClient.silenceLimit }
-    /// For whoever sits there and wonders.
     var saysThatItWaits: Bool { isatty(STDERR_FILENO) == 1 }
 
     private var client: ManagementClient {
         let local = concernsOneNode ? Array(LocalCluster.addresses.prefix(1)) : LocalCluster.addresses
         let note: @Sendable ([NodeAddress]) -> Void = { nodes in
             let names = nodes.map(\.description).joined(separator: " and ")
-            StandardError.write("warren: still waiting for an answer of \(names)")
+            StandardError.write("warren: still waiting for a response from \(names)")
         }
         return ManagementClient(
             nodes: connection.nodes?.addresses ?? local, user: connection.user, password: connection.password,
@@ -123,10 +126,13 @@ extension NodeCommand {
 
     func run() async throws {
         let client = client
+        let caveat = concernsOneNode ? nil : await client.preferMajority()?.wrapped(to: 100)
+        if let caveat, !explainsItsView { StandardError.write(caveat) }
         let isFine: Bool
         do {
             isFine = try await run(client)
         } catch {
+            if let caveat, explainsItsView { StandardError.write(caveat) }
             complain(error.description)
             if case .unreachable = error { throw ExitCode(EX_UNAVAILABLE) }
             throw ExitCode.failure

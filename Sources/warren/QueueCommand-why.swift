@@ -6,8 +6,11 @@ extension QueueCommand {
     struct Why: NodeCommand {
         static let configuration = CommandConfiguration(
             commandName: "why",
-            abstract: "Says why messages pile up in a queue or vanish from it. Exit 1 when there is no such queue.",
-            discussion: "A sentence for each finding, the gravest first, with local times.")
+            abstract: "Explains why messages accumulate in a queue or disappear from it.",
+            discussion: """
+                Prints one line per finding, the most serious first, with times in the local time zone. The exit \
+                status is 1 if the queue does not exist.
+                """)
 
         @OptionGroup var queue: Name
         @OptionGroup var connection: NodeOptions

@@ -5,29 +5,31 @@ import ManagementFormat
 struct StatusCommand: NodeCommand {
     static let configuration = CommandConfiguration(
         commandName: "status",
-        abstract: "Shows nodes, leaders and queues. Exit 0 only when all is well.",
+        abstract: "Shows the cluster's nodes, queues and health.",
         discussion: """
-            All is well when every node is up, linked with all others and has its copies of the queues, and every \
-            queue has a leader. The last line says what is wrong. The table has one page of the queues, and all are \
-            judged.
+            The last two lines give the remaining fault tolerance and a summary. The exit status is 0 only if the \
+            cluster is healthy: every node is up, connected to all others and has its replicas, and every queue has \
+            a leader. This covers all queues, although the table shows only one page. Resource alarms are reported, \
+            but do not change the exit status.
             """)
 
     @OptionGroup var connection: NodeOptions
 
     @Flag(
         help: """
-            Shows what the last start of the node that is asked read for each queue, and how long it took. Exit 0 only \
-            when every queue has caught up.
+            Show what one node read from disk for each queue at its last start, and how long that took. The exit \
+            status is 0 only if every queue has caught up.
             """)
     var recovery = false
 
     @Option(
         help: ArgumentHelp(
-            "Which page of the queues is shown.", discussion: "The first unless told; JSON has all queues unless told.",
+            "Page of queues to show.",
+            discussion: "By default, the table shows the first page and JSON has all queues.",
             valueName: "number"))
     var page: Int?
 
-    @Option(help: ArgumentHelp("Queues on a page.", valueName: "count"))
+    @Option(help: ArgumentHelp("Number of queues per page.", valueName: "count"))
     var pageSize = 100
 
     @OptionGroup var format: FormatOption
@@ -35,6 +37,7 @@ struct StatusCommand: NodeCommand {
     func validate() throws { try QueuePage.Wish.validate(number: page, size: pageSize) }
 
     var concernsOneNode: Bool { recovery }
+    var explainsItsView: Bool { true }
 
     func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
         if recovery {
@@ -44,6 +47,7 @@ struct StatusCommand: NodeCommand {
         }
         let wish = QueuePage.Wish(number: page ?? 1, size: pageSize)
         let report = try await ClusterReport(client, showing: format.isJSON && page == nil ? .allQueues : .page(wish))
+        if format.isJSON, let caveat = report.caveat { StandardError.write(caveat) }
         print(format.isJSON ? report.json.description : report.text)
         return report.isHealthy
     }
@@ -52,7 +56,9 @@ struct StatusCommand: NodeCommand {
 extension QueuePage.Wish {
     /// Refuses what `--page` and `--page-size` cannot be.
     static func validate(number: Int?, size: Int) throws {
-        guard number ?? 1 >= 1 else { throw ValidationError("Pages are counted from 1.") }
-        guard (1...largestSize).contains(size) else { throw ValidationError("A page has 1 to \(largestSize) queues.") }
+        guard number ?? 1 >= 1 else { throw ValidationError("--page must be at least 1.") }
+        guard (1...largestSize).contains(size) else {
+            throw ValidationError("--page-size must be between 1 and \(largestSize).")
+        }
     }
 }

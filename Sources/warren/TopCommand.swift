@@ -8,40 +8,41 @@ extension TopView.Order: ExpressibleByArgument {}
 struct TopCommand: NodeCommand {
     static let configuration = CommandConfiguration(
         commandName: "top",
-        abstract: "Shows nodes and queues with their rates, again and again.",
+        abstract: "Shows a live view of nodes, queues and message rates.",
         discussion: """
-            Keys: s sorts the queues by the next of rate, ready, unacked and name; n and p, or the arrows, turn the \
-            pages, g and G go to the first and the last; q ends. Where standard output is no terminal, one screen is \
-            printed.
+            Keys: s changes the sort order (rate, ready, unacked, name); n and p, or the arrow keys, show the next and \
+            previous page; g and G show the first and last page; q quits. If standard output is not a terminal, the \
+            command prints one screen and exits.
             """)
 
     @OptionGroup var connection: NodeOptions
 
-    @Flag(help: "Prints one screen, whole, and ends.")
+    @Flag(help: "Print one complete screen and exit.")
     var once = false
 
-    @Option(help: "By what the queues are sorted: rate, ready, unacked or name.")
+    @Option(help: "Sort order of the queues.")
     var sort = TopView.Order.rate
 
-    @Option(help: ArgumentHelp("Time from one look to the next.", valueName: "seconds"))
+    @Option(help: ArgumentHelp("Time between updates.", valueName: "seconds"))
     var interval = 1.0
 
     @Option(
         help: ArgumentHelp(
-            "The page of queues to begin with.", discussion: "One screen that is printed has all queues unless told.",
+            "Page of queues to show first.", discussion: "By default, a printed screen lists all queues.",
             valueName: "number"))
     var page: Int?
 
-    @Option(help: ArgumentHelp("Queues on a page that is printed; a terminal has as many as fit.", valueName: "count"))
+    @Option(help: ArgumentHelp("Queues per printed page. A terminal shows as many as fit.", valueName: "count"))
     var pageSize = 100
 
     /// The last line of the screen says why nothing new comes.
     var silenceLimit: Duration { .seconds(10) }
     var saysThatItWaits: Bool { false }
+    var explainsItsView: Bool { true }
 
     func validate() throws {
         guard interval >= 0.1 && interval <= 3_600 else {
-            throw ValidationError("The interval is 0.1 to 3600 seconds.")
+            throw ValidationError("--interval must be between 0.1 and 3600 seconds.")
         }
         try QueuePage.Wish.validate(number: page, size: pageSize)
     }

@@ -152,7 +152,7 @@ def test_a_queue_without_another_copy_is_named(alone):
     wait_for(lambda: "1 of 2 queues are whole here again" in (check("ready", 3) or ""), what="all but one copy")
     assert "put the old directory back, or delete them: queue 'alone' in vhost '/'" in check("ready", 3)
     status = warren("status", node=1, check=False)
-    assert status.returncode == 1 and "rejoining, 1 of 2 queues" in status.stdout
+    assert status.returncode == 1 and "rejoining 1/2" in status.stdout
     warren("queue", "delete", "alone", node=1)
     until("ready", 3, seconds=20)
     wait_for(lambda: warren("status", node=1, check=False).returncode == 0, what="a healthy cluster")
@@ -226,7 +226,8 @@ def test_a_node_has_a_certificate_that_the_others_do_not_know(encrypted):
     # Without the others it does not know their names.
     assert re.search(r"not linked with (node|warren)-1", check("ready", 3))
     status = warren("status", node=1, check=False)
-    assert status.returncode == 1 and "not linked: warren-1@" in status.stdout.splitlines()[-1], status.stdout
+    assert status.returncode == 1, status.stdout
+    assert "warren-1 and warren-3 are not connected" in status.stdout.splitlines()[-1], status.stdout
 
     # Both authorities everywhere: the nodes read that by themselves.
     with open(encrypted / "authorities.pem", "a") as authorities:

@@ -66,7 +66,7 @@ def test_a_witness_sets_its_history_aside_after_a_block_level_restore(alone, ele
     after(1, offset, "node 1 has all of its")
     aside = pathlib.Path(directory(1)) / "set-aside-1"
     assert any(b"00000019" + b"." * 92 in segment.read_bytes() for segment in aside.glob("segment-*"))
-    assert "It may hold confirmed messages" in warren("status", check=False).stdout
+    assert "messages may exist only there" in " ".join(warren("status", check=False).stdout.split())
     assert not any(pathlib.Path(directory(node), "set-aside-1").exists() for node in (2, 3))
     for stopped in NODES:
         run("Cluster/node", stopped, "stop")

@@ -61,17 +61,17 @@ import Testing
     @Test func isHealthyWhenAllNodesAreUpAndAllQueuesAreLed() {
         let healthy = report(nodes: [("a", true), ("b", true)], queues: [("q", "quorum", "b"), ("t", "classic", nil)])
         #expect(healthy.isHealthy)
-        #expect(healthy.verdict == "2 nodes up, every queue has a leader")
+        #expect(healthy.verdict == "2 nodes are up and every queue has a leader")
         #expect(report(nodes: [("a", true)], queues: []).isHealthy)
         #expect(!report(nodes: [], queues: []).isHealthy)
     }
 
     @Test func namesWhatIsWrong() {
         let down = report(nodes: [("a", true), ("b", false)], queues: [("p", "quorum", "a")])
-        #expect(!down.isHealthy && down.verdict == "down: b")
+        #expect(!down.isHealthy && down.verdict == "b is down")
         // A leader on a node that is down leads nothing.
         let stale = report(nodes: [("a", true), ("b", false)], queues: [("p", "quorum", "b"), ("q", "classic", nil)])
-        #expect(!stale.isHealthy && stale.verdict == "down: b; 2 without a leader: p, q")
+        #expect(!stale.isHealthy && stale.verdict == "b is down; 2 without a leader: p, q")
     }
 
     @Test func tellsWhoIsOutOfService() {
@@ -83,9 +83,9 @@ import Testing
                 }, queues: [])
         }
         let one = report(drained: [false, true])
-        #expect(one.isHealthy && one.verdict == "2 nodes up (out of service: 1), no queues")
+        #expect(one.isHealthy && one.verdict == "2 nodes are up (1 is drained) and there are no queues")
         let all = report(drained: [true, true])
-        #expect(!all.isHealthy && all.verdict == "every node is out of service")
+        #expect(!all.isHealthy && all.verdict == "every node is drained")
     }
 
     /// Heard is not enough: a node that is not linked or has not its copies of the queues may not be counted on.
@@ -102,16 +102,17 @@ import Testing
             ["name": "warren-1", "running": true, "not_linked": []],
             ["name": "warren-2", "running": true, "not_linked": ["warren-3"]],
             ["name": "warren-3", "running": true, "not_linked": ["warren-2"]])
-        #expect(!unlinked.isHealthy && unlinked.verdict == "not linked: warren-2 with warren-3")
-        #expect(states(unlinked) == ["up", "not linked with warren-3", "not linked with warren-2"])
+        #expect(!unlinked.isHealthy && unlinked.verdict == "warren-2 and warren-3 are not connected")
+        #expect(states(unlinked) == ["up", "link down", "link down"])
         let rejoining = report(
             ["name": "warren-1", "running": true],
             [
                 "name": "warren-2", "running": true, "not_ready": "it rejoins",
                 "rejoining": ["queues": .integer(22), "whole": .integer(19)],
             ])
-        #expect(!rejoining.isHealthy && rejoining.verdict == "warren-2: it rejoins")
-        #expect(states(rejoining) == ["up", "rejoining, 19 of 22 queues"])
+        #expect(!rejoining.isHealthy && rejoining.verdict == "warren-2 is not ready")
+        #expect(rejoining.text.contains("\nwarren-2 is not ready: it rejoins.\n"))
+        #expect(states(rejoining) == ["up", "rejoining 19/22"])
         #expect(states(report(["name": "warren-1", "running": true, "not_ready": "why"])) == ["not ready"])
     }
 
@@ -124,7 +125,7 @@ import Testing
             ],
             queues: [])
         #expect(report.isHealthy)
-        #expect(report.text.contains("\na has set /data/set-aside-1 aside, its former data"))
+        #expect(report.text.contains("\na moved its former data to /data/set-aside-1."))
     }
 
     @Test func showsAlarms() {
@@ -137,12 +138,15 @@ import Testing
         let lines = report.nodeTable.split(separator: "\n")
         #expect(lines[0].hasSuffix("alarms") && lines[1].hasSuffix("memory, disk"))
         #expect(!lines[2].contains("memory") && report.isHealthy)
+        #expect(
+            report.text.hasSuffix(
+                "\nWarning: 2 nodes are up and there are no queues; memory alarm on a; disk alarm on a."))
     }
 
     @Test func printsTablesAndTheSameForPrograms() throws {
         let report = report(nodes: [("a", true)], queues: [("q", "quorum", "a")])
-        #expect(report.text.hasPrefix("cluster local, as a sees it\n\nnode"))
-        #expect(report.text.hasSuffix("1 nodes up, every queue has a leader"))
+        #expect(report.text.hasPrefix("Cluster local, as seen by a\n\nnode"))
+        #expect(report.text.hasSuffix("\nHealthy: 1 node is up and every queue has a leader."))
         let text = report.json.description
         let json = try JSONDecoder().decode(JSON.self, from: Data(text.utf8))
         #expect(json["healthy"]?.bool == true && json["queues"]?.array?.count == 1)
@@ -175,11 +179,12 @@ import Testing
             "queues": [row("q", "/", after: 20), row("p", "/", after: nil)],
         ])
         let lines = listing.text.split(separator: "\n")
-        #expect(lines[0] == "a, start 4, behind a crash")
+        #expect(lines[0] == "a, start 4, after a crash")
         #expect(lines[1].hasPrefix("store   opened in 12 ms: 3 segments, 2 of them sealed"))
         #expect(lines[5].hasPrefix("(metadata)") && lines[6].hasPrefix("q ") && lines[6].hasSuffix("20 ms      b"))
         #expect(lines[7].hasSuffix("not yet"))
-        #expect(!listing.isCaughtUp && listing.verdict == "1 behind: p" && lines.last == "1 behind: p")
+        #expect(!listing.isCaughtUp && listing.verdict == "1 still catching up: p")
+        #expect(lines.last == "1 still catching up: p")
         let whole = RecoveryListing(["node": "a", "queues": [row("q", "/", after: 20)]])
         #expect(whole.isCaughtUp && whole.verdict == "everything found is applied")
     }

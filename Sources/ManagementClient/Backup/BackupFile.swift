@@ -78,7 +78,7 @@ package struct BackupFile {
         guard try read(BackupFile.magic.count) == BackupFile.magic else { throw BackupFailure(path, "is no backup") }
         let version: UInt32 = try decode(try read(4)) { try $0.read() }
         guard version == BackupFile.version else {
-            throw BackupFailure(path, "is a backup of version \(version): a newer release reads it")
+            throw BackupFailure(path, "has backup format \(version) and needs a newer release")
         }
     }
 
@@ -166,7 +166,7 @@ package struct BackupFile {
         }
     }
 
-    private var damaged: BackupFailure { BackupFailure(path, "is damaged behind byte \(offset)") }
+    private var damaged: BackupFailure { BackupFailure(path, "is damaged after byte \(offset)") }
 
     private mutating func write(_ bytes: Bytes) throws(BackupFailure) {
         do {
@@ -184,7 +184,7 @@ package struct BackupFile {
         }
         if data.isEmpty && mayEnd { return Bytes() }
         guard data.count == count else {
-            throw BackupFailure(path, "ends in the middle: the backup was interrupted, or is not all here")
+            throw BackupFailure(path, "ends in the middle: the backup was interrupted or the file is truncated")
         }
         offset += UInt64(count)
         return data.withUnsafeBytes { Bytes(copying: $0) }

@@ -115,7 +115,7 @@ package struct ClusterBackup: Sendable {
         var place: UInt64 = 0
         repeat {
             let part = Bytes(try await patiently { try await leader.image(image, from: place) })
-            guard part.count >= 8 else { throw ManagementFailure.malformed("no part of an image") }
+            guard part.count >= 8 else { throw ManagementFailure.malformed("a part of a queue image is too short") }
             place = part.withUnsafeBytes { UInt64(littleEndian: $0.loadUnaligned(as: UInt64.self)) }
             if part.count > 8 { try file.append(.messages(part[8..<part.count])) }
         } while place != 0
@@ -151,7 +151,7 @@ package struct ClusterBackup: Sendable {
         let content = try check(path)
         if let attempt {
             guard RestoreAttempt(attempt).isMeant(for: content.checksum) else {
-                throw BackupFailure(path, "is not the backup that attempt \(attempt) has begun with")
+                throw BackupFailure(path, "is not the backup that attempt \(attempt) started with")
             }
         } else {
             try await checkQueues(content.queues)
@@ -162,7 +162,7 @@ package struct ClusterBackup: Sendable {
             return try await putAll(from: path, name)
         } catch {
             throw BackupFailure(
-                description: "\(error). This goes on from there: warren restore \(path) --continue \(name)")
+                description: "\(error). To resume, run: warren restore \(path) --continue \(name)")
         }
     }
 
@@ -176,7 +176,7 @@ package struct ClusterBackup: Sendable {
             switch section {
             case .definitions(let text):
                 guard case .object(var definitions) = try ManagementClient.decode([UInt8](text.toArray())) else {
-                    throw BackupFailure(path, "has no definitions")
+                    throw BackupFailure(path, "contains no definitions")
                 }
                 let users = definitions["users"]?.array ?? []
                 own = users.first { $0["name"]?.string == client.user }
@@ -224,7 +224,7 @@ package struct ClusterBackup: Sendable {
             case .end: isComplete = true
             }
         }
-        guard isComplete else { throw BackupFailure(path, "has no end: the backup was interrupted") }
+        guard isComplete else { throw BackupFailure(path, "is incomplete: the backup was interrupted") }
         return (queues, file.checksum)
     }
 
@@ -248,7 +248,7 @@ package struct ClusterBackup: Sendable {
                 description: problems.filter { !$0.0.isEmpty }.map { queues, problem in
                     queues.map(\.description).joined(separator: ", ") + " \(queues.count > 1 ? "have" : "has") "
                         + problem
-                }.joined(separator: "; ") + ", or restore elsewhere")
+                }.joined(separator: "; ") + ", or restore into another cluster")
         }
     }
 }

@@ -1,0 +1,92 @@
+import ManagementFormat
+
+extension ClusterReport {
+    /// The number of columns that the text fits in, unless names are long.
+    private static let width = 100
+
+    /// Tables, notes, the remaining fault tolerance and, in the last line, the verdict.
+    package var text: String {
+        let title = "Cluster \(overview["cluster_name"]?.text ?? ""), as seen by \(view.names[view.observer])"
+        var sections = [title.printable, nodeTable]
+        sections += (readinessNotes + setAsideNotes + clockNotes).map { $0.printable.wrapped(to: Self.width) }
+        if let course = ClusterCourse.table(overview) { sections.append(course.text) }
+        if !page.queues.isEmpty {
+            sections.append(QueueListing.table(page.queues, names: view.names, width: Self.width))
+        }
+        if let place = page.place, case let pages = place.pages(for: leaders.count), pages > 1 {
+            sections.append("page \(place.number) of \(pages), of \(leaders.count) queues; --page shows another")
+        }
+        let label = !isHealthy ? "Unhealthy" : alarmClauses.isEmpty ? "Healthy" : "Warning"
+        sections.append("\(toleranceLine)\n\(label): \(verdict).")
+        return sections.joined(separator: "\n\n")
+    }
+
+    /// The nodes, with the number of queues that each leads.
+    package var nodeTable: String {
+        var table = TextTable(["node", "state", "leads", "AMQP", "HTTP", "peers", "metadata", "alarms"])
+        for node in nodes {
+            table.append([
+                view.names[node.nodeName], view.state(of: node).text, "\(leaders.leads[node.nodeName] ?? 0)",
+                node["client_address"]?.text ?? "", node["management_address"]?.text ?? "",
+                node["peer_address"]?.text ?? "", node["cluster_leader"]?.bool == true ? "leader" : "",
+                ClusterReport.alarms(node).joined(separator: ", "),
+            ])
+        }
+        return table.text
+    }
+
+    private var toleranceLine: String {
+        guard let spare = faultTolerance else { return "Fault tolerance: unknown from this node." }
+        guard spare > 0 else { return "Fault tolerance: none. The next node failure can make queues unavailable." }
+        let scope = page.queues.count < leaders.count ? "a queue on this page" : "a queue"
+        return
+            "Fault tolerance: \(spare) \(spare == 1 ? "node" : "nodes") can fail without making \(scope) unavailable."
+    }
+
+    private var readinessNotes: [String] {
+        nodes.compactMap { node in
+            node["not_ready"]?.string.map { "\(view.names[node.nodeName]) is not ready: \($0)." }
+        }
+    }
+
+    private var setAsideNotes: [String] {
+        nodes.flatMap { node in
+            (node["set_aside"]?.array ?? []).map { directory in
+                "\(view.names[node.nodeName]) moved its former data to \(directory.text). If that data was a "
+                    + "rolled-back copy, the cluster has all of it. If the cluster continued without it, confirmed "
+                    + "messages may exist only there. The node's log says which happened. Delete the directory once "
+                    + "you know that no message is missing."
+            }
+        }
+    }
+
+    /// Smaller differences between clocks have no noticeable effect.
+    private static let clockToleranceMilliseconds: Int64 = 2_000
+
+    private var clockNotes: [String] {
+        // An isolated node compares its clock with outdated readings of the others.
+        guard !view.isIsolated else { return [] }
+        return nodes.compactMap { node in
+            guard let error = node["clock_error"]?.integer, error.magnitude >= Self.clockToleranceMilliseconds else {
+                return nil
+            }
+            return "The clock of \(node.nodeName) is \(error.magnitude / 1_000) s \(error > 0 ? "ahead" : "behind"). "
+                + "TTLs and delays follow the majority's clocks."
+        }
+    }
+}
+
+extension String {
+    /// The text broken at spaces into lines of at most `width` characters. A longer word gets a line of its own.
+    package func wrapped(to width: Int) -> String {
+        var lines: [String] = []
+        for word in split(separator: " ") {
+            if let last = lines.last, last.count + 1 + word.count <= width {
+                lines[lines.count - 1] += " \(word)"
+            } else {
+                lines.append(String(word))
+            }
+        }
+        return lines.joined(separator: "\n")
+    }
+}

@@ -1,0 +1,98 @@
+import ManagementFormat
+
+// A node on the minority side of a partition answers requests too, but describes a total outage.
+extension ManagementClient {
+    private static let readinessPath = ["health", "checks", "ready-to-serve-clients"]
+    /// A ready node answers at once, whereas one without a leader first waits for an election.
+    private static let readinessTimeout = Duration.milliseconds(300)
+    /// Longer than a node waits for its peers or for an election.
+    private static let surveyTimeout = Duration.seconds(2)
+
+    /// What one node revealed about its place in the cluster.
+    private struct Standing: Sendable {
+        var address: NodeAddress
+        var isInMajority = false
+        /// The number of nodes that it is in contact with; 0 if it does not say.
+        var reach = 0
+        var caveat: String?
+    }
+
+    /// Directs the following requests to a node in the majority, if one of the addresses belongs to such a node. In a
+    /// healthy cluster this costs one readiness check.
+    ///
+    /// - Returns: a warning for the user if the best node that answers has no majority.
+    package func preferMajority() async -> String? {
+        for address in addresses {
+            do throws(ManagementFailure) {
+                _ = try await get(ManagementClient.readinessPath, at: address, within: Self.readinessTimeout)
+            } catch .unreachable, .refused(status: 503, _) {
+                continue
+            } catch {
+                // The command's own request reports other errors better.
+            }
+            prefer(address)
+            return nil
+        }
+        return await preferBestConnected()
+    }
+
+    /// Asks all nodes whom they reach, and directs the following requests to the best connected one.
+    ///
+    /// - Returns: as for `preferMajority()`.
+    @discardableResult
+    func preferBestConnected() async -> String? {
+        let addresses = addresses
+        let standings = await withTaskGroup(of: Standing?.self) { group -> [Standing] in
+            defer { group.cancelAll() }
+            for address in addresses { group.addTask { await self.standing(of: address) } }
+            var standings: [Standing] = []
+            for await case let standing? in group {
+                if standing.isInMajority { return [standing] }
+                standings.append(standing)
+            }
+            return addresses.compactMap { address in standings.first { $0.address == address } }
+        }
+        guard let best = standings.max(by: { $0.reach < $1.reach }) else { return nil }
+        prefer(best.address)
+        return best.caveat
+    }
+
+    /// Nil if the node does not answer.
+    private func standing(of address: NodeAddress) async -> Standing? {
+        do throws(ManagementFailure) {
+            let nodes = try await get(["nodes"], at: address, within: Self.surveyTimeout).array ?? []
+            // The overview is expensive, and the node's name only matters if it has lost peers.
+            var observer = ""
+            if !nodes.allSatisfy(\.isRunning) {
+                observer = try await get(["overview"], at: address, within: Self.surveyTimeout)["node"]?.string ?? ""
+            }
+            let view = ClusterView(observer: observer, nodes: nodes)
+            return Standing(
+                address: address, isInMajority: view.isInMajority, reach: view.answeringCount,
+                caveat: view.caveat.map { $0 + "." })
+        } catch .refused(let status, _) {
+            // Listing nodes needs the monitoring tag. A node refuses logins with 503 until it has the metadata.
+            return await readiness(of: address, lacksMetadata: status == 503)
+        } catch {
+            return nil
+        }
+    }
+
+    private func readiness(of address: NodeAddress, lacksMetadata: Bool) async -> Standing? {
+        do throws(ManagementFailure) {
+            _ = try await get(ManagementClient.readinessPath, at: address, within: Self.surveyTimeout)
+            return Standing(address: address, isInMajority: true)
+        } catch .refused(status: 503, let reason) {
+            let caveat =
+                lacksMetadata
+                ? "The node at \(address) is running, but has not reached a majority of the cluster since it started. "
+                    + "Start the other nodes, or restore the network to them; they may still be serving. "
+                    + "The node reports: \(reason.printable)."
+                : "The node at \(address) is not ready; other nodes may still be serving. "
+                    + "It reports: \(reason.printable)."
+            return Standing(address: address, caveat: caveat)
+        } catch {
+            return nil
+        }
+    }
+}

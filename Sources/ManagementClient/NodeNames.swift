@@ -1,0 +1,22 @@
+package import ManagementFormat
+
+/// Node names for display: without the host part, unless that would make two of them equal.
+package struct NodeNames: Sendable {
+    private var short: [String: String] = [:]
+
+    /// - Parameter nodes: the answer to `/api/nodes`.
+    package init(_ nodes: [JSON]) {
+        for name in nodes.map(\.nodeName) { short[name] = String(name.prefix { $0 != "@" }) }
+        if Set(short.values).count < short.count { short = [:] }
+    }
+
+    /// The display name of a node.
+    package subscript(name: String) -> String { (short[name] ?? name).printable }
+
+    /// An enumeration such as "a, b and c".
+    package func list(_ names: [String], _ conjunction: String = "and") -> String {
+        let shown = names.map { self[$0] }
+        guard let last = shown.last, shown.count > 1 else { return shown.joined() }
+        return shown.dropLast().joined(separator: ", ") + " \(conjunction) \(last)"
+    }
+}

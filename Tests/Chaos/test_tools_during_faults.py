@@ -1,0 +1,128 @@
+"""The command line and the local scripts describe faults correctly, repair them, and follow membership changes."""
+
+import json
+import os
+
+import pytest
+
+from conftest import OFFSET, ROOT, ask, run, wait_for
+from test_faults import needs_root
+
+BINARY = os.environ.get("WARREN_BINARY", str(ROOT / ".build/release/warren"))
+CAVEAT = "warren-1 cannot reach warren-2 or warren-3; they may still be serving."
+
+
+def warren(*arguments, node=None):
+    """Runs a command with its default addresses, or with the address of one node."""
+    address = ["--node", f"127.0.0.1:{15671 + node + OFFSET}"] if node else []
+    return run(BINARY, *arguments, *address, check=False)
+
+
+def reached_by(node):
+    return {one["id"] for one in ask("nodes", node) if one["running"]}
+
+
+def started(*arguments):
+    """The nodes that Cluster/up lists."""
+    lines = run("Cluster/up", *arguments).stdout.splitlines()
+    return [int(line.split()[0]) for line in lines if line[0].isdigit()]
+
+
+def await_health():
+    wait_for(lambda: run("Cluster/status", check=False).returncode == 0, what="a healthy cluster")
+
+
+@pytest.fixture
+def healed(queue):
+    """A queue, in a cluster that is healed afterwards."""
+    yield queue
+    run("Chaos/heal")
+
+
+@needs_root
+def test_commands_prefer_the_majority(healed):
+    run("Chaos/partition", 1)
+    # Node 1 may not have noticed the partition yet.
+    assert "warren-1 is down" in run("Cluster/status", check=False).stdout.splitlines()[-1]
+    wait_for(lambda: ask(f"queues/%2F/{healed}").get("leader", "").startswith(("warren-2", "warren-3")))
+    assert run("Cluster/leader", healed).stdout.split()[0] in ("2", "3")
+    state = warren("queue", "show", healed, "--field", "state")
+    assert (state.stdout, state.stderr) == ("running\n", "")
+    assert json.loads(warren("queue", "why", healed, "--format", "json").stdout)["cause"] != "minority"
+    assert warren("queue", "purge", healed).returncode == 0
+    assert warren("check", "ready").returncode == 1, "a check is about the first node alone"
+
+
+@needs_root
+def test_a_partitioned_node_says_whose_view_it_shows(healed):
+    run("Chaos/partition", 1)
+    wait_for(lambda: reached_by(1) == {1})
+    status = warren("status", node=1)
+    assert status.returncode == 1 and status.stdout.splitlines()[-1] == f"Unhealthy: {CAVEAT}"
+    assert max(map(len, status.stdout.splitlines())) <= 100
+    for command in (["status"], ["cluster", "status"], ["queue", "list"], ["queue", "why", healed]):
+        done = warren(*command, "--format", "json", node=1)
+        assert json.loads(done.stdout) and done.stderr == CAVEAT + "\n"
+    assert CAVEAT in warren("top", "--once", "--interval", 0.1, node=1).stdout
+
+
+@needs_root
+def test_a_node_behind_one_cut_link_is_not_down(healed):
+    run("Chaos/partition", 1, "--from", 3)
+    wait_for(lambda: reached_by(1) == {1, 2})
+    expected = "warren-3 is reachable from warren-2 but not from warren-1"
+    wait_for(lambda: expected in warren("status", node=1).stdout, what="the cut link in the summary")
+
+
+def test_status_explains_a_node_that_restarted_without_a_majority(cluster):
+    run("Cluster/down")
+    run("Cluster/node", 1, "start", "--no-wait")
+    wait_for(lambda: warren("check", "alive").returncode == 0, what="a node that responds")
+    status = warren("status")
+    assert status.returncode == 1 and "has not reached a majority" in status.stderr
+
+
+@pytest.mark.parametrize("victims", [[2], [1, 2, 3]])
+def test_heal_restarts_killed_nodes(cluster, victims):
+    for node in victims:
+        run("Chaos/kill-node", node)
+    lines = run("Chaos/heal").stdout.splitlines()
+    assert [line.split(" (")[0] for line in lines] == [f"Restarted node {node}" for node in victims]
+    assert all(warren("check", "ready", node=node).returncode == 0 for node in victims)
+
+
+def test_heal_leaves_stopped_nodes_down(cluster):
+    run("Cluster/node", 3, "stop")
+    run("Cluster/node", 2, "kill")
+    said = run("Chaos/heal").stdout
+    assert "Restarted node 2" in said and "Node 3 is still down" in said
+    run("Cluster/down")
+    assert "nothing to heal" in run("Chaos/heal").stdout
+
+
+@pytest.mark.parametrize("gone", [1, 3, 5])
+def test_scripts_follow_the_membership(alone, gone):
+    rest = [node for node in range(1, 6) if node != gone]
+    run("Cluster/up", "--nodes", 5)
+    assert warren("queue", "declare", "q").returncode == 0
+    forgotten = warren("cluster", "forget", gone).stdout
+    assert f"Removed warren-{gone} from the cluster" in forgotten and "The cluster has 4 nodes" in forgotten
+    assert started() == started("--nodes", 4) == rest
+    await_health()
+    assert run("Cluster/rolling-restart").stdout.splitlines() == [f"Restarted node {node}." for node in rest]
+    wait_for(lambda: run("Chaos/kill-leader", "q", check=False).returncode == 0, what="a leader to kill")
+    assert run("Chaos/heal").stdout.count("Restarted") == 1
+    assert "was removed" in run("Chaos/pause-node", gone, "--for", 1, check=False).stderr
+    assert "has 4 nodes" in run("Cluster/up", "--nodes", 3, check=False).stderr
+    run("Cluster/down")
+    assert started("--nodes", 5) == [1, 2, 3, 4, 5]
+    assert "The cluster has 5 nodes" in warren("cluster", "join", gone).stdout
+    await_health()
+
+
+def test_a_removal_is_noticed_after_all_nodes_were_killed(alone):
+    run("Cluster/up", "--nodes", 4)
+    assert warren("cluster", "forget", 2).returncode == 0
+    for node in (1, 2, 3, 4):
+        run("Chaos/kill-node", node, check=False)
+    assert started() == [1, 3, 4]
