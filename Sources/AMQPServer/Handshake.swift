@@ -92,7 +92,11 @@ package struct Handshake: Sendable {
             "product": .string(configuration.product),
             "version": .string(configuration.version),
         ]
-        if let build = configuration.build { properties["build"] = .string(build.rawValue) }
+        // Only a real server has a build. A simulated one sends the same bytes in every release.
+        if let build = configuration.build {
+            properties["build"] = .string(build.rawValue)
+            properties["warren_version"] = .string(NodeBroker.version)
+        }
         return ConnectionStart(
             versionMajor: 0, versionMinor: 9, serverProperties: properties,
             mechanisms: Bytes(mechanisms.map(\.rawValue).joined(separator: " ")), locales: Bytes("en_US"))

@@ -16,34 +16,42 @@ package struct ComparisonRow: Sendable {
         let name: String
         let title: String
         let digits: Int
+        /// The fewest confirms for which the figure means anything.
+        var samples: UInt64 = 0
         let value: @Sendable (LoadReport) -> Double?
 
-        /// In the order of a table's columns.
+        static let confirmed = Figure(name: "confirmed_per_s", title: "confirmed messages/s", digits: 0) {
+            $0.options.declaresOnly ? nil : $0.confirmRate
+        }
+        static let medianLatency = latency("confirm_p50_ms", "median", \.p50, samples: 1)
+
+        /// In the order of a table's rows.
         static let all = [
-            Figure(name: "confirmed_per_s", title: "confirmed/s", digits: 0) {
-                $0.options.declaresOnly ? nil : $0.confirmRate
+            confirmed,
+            Figure(name: "drained_per_s", title: "drained messages/s", digits: 0) { $0.drainRate },
+            medianLatency,
+            latency("confirm_p99_ms", "p99", \.p99, samples: 100),
+            latency("confirm_p999_ms", "p99.9", \.p999, samples: 1_000),
+            Figure(name: "server_cpu_s_per_million", title: "CPU seconds per million messages", digits: 2) {
+                $0.serverCPUPerMillion
             },
-            Figure(name: "drained_per_s", title: "drained/s", digits: 0) { $0.drainRate },
-            latency("confirm_p50_ms", "confirm p50 ms", \.p50),
-            latency("confirm_p99_ms", "p99 ms", \.p99),
-            latency("confirm_p999_ms", "p99.9 ms", \.p999),
-            Figure(name: "server_cpu_s_per_million", title: "CPU s/million", digits: 2) { $0.serverCPUPerMillion },
-            Figure(name: "idle_resident_mib", title: "resident MiB before", digits: 0) {
+            Figure(name: "idle_resident_mib", title: "memory before the run (MiB)", digits: 0) {
                 $0.idleResidentBytes.map { Double($0) / Double(1 << 20) }
             },
-            Figure(name: "server_resident_mib", title: "resident MiB", digits: 0) {
+            Figure(name: "server_resident_mib", title: "memory after the run (MiB)", digits: 0) {
                 $0.serverResidentBytes.map { Double($0) / Double(1 << 20) }
             },
-            Figure(name: "declare_ms", title: "ms a declaration", digits: 2, value: \.declareMilliseconds),
-            Figure(name: "resident_kib_per_queue", title: "KiB a queue and process", digits: 1) {
+            Figure(name: "declare_ms", title: "time per declaration (ms)", digits: 2, value: \.declareMilliseconds),
+            Figure(name: "resident_kib_per_queue", title: "memory per queue and process (KiB)", digits: 1) {
                 $0.residentBytesPerQueue.map { $0 / 1_024 }
             },
         ]
 
         private static func latency(
-            _ name: String, _ title: String, _ percentile: any KeyPath<LatencySummary, Interval> & Sendable
+            _ name: String, _ title: String, _ percentile: any KeyPath<LatencySummary, Interval> & Sendable,
+            samples: UInt64
         ) -> Figure {
-            Figure(name: name, title: title, digits: 2) {
+            Figure(name: name, title: "\(title) confirm latency (ms)", digits: 2, samples: samples) {
                 $0.confirmLatency.count > 0 ? $0.confirmLatency[keyPath: percentile].inMilliseconds : nil
             }
         }
@@ -74,27 +82,6 @@ package struct ComparisonReport: Sendable {
 
     /// No load was lost, duplicated or reordered anywhere.
     package var isClean: Bool { rows.allSatisfy { $0.reports.allSatisfy { $0.allSatisfy(\.isClean) } } }
-
-    /// A Markdown table.
-    package var text: String {
-        let figures = ComparisonRow.Figure.all.filter { figure in rows.contains { $0.median(figure, of: 0) != nil } }
-        var lines = ["| load | broker | " + figures.map(\.title).joined(separator: " | ") + " |"]
-        lines.append("|---|---|" + String(repeating: "---|", count: figures.count))
-        for row in rows {
-            for broker in row.reports.indices {
-                let cells = figures.map { figure in row.median(figure, of: broker)?.fixed(figure.digits) ?? "–" }
-                lines.append(
-                    "| \(row.scenario.title) | \(row.reports[broker].last?.server.text ?? "") | "
-                        + cells.joined(separator: " | ") + " |")
-            }
-            guard row.reports.count == 2 else { continue }
-            let cells = figures.map { row.ratio($0).map { "× \($0.fixed($0 < 0.995 ? 3 : 1))" } ?? "–" }
-            lines.append("| | ratio | " + cells.joined(separator: " | ") + " |")
-        }
-        let runs = rows.first?.reports.first?.count ?? 0
-        let verdict = isClean ? "nothing lost, duplicated or reordered" : "NOT CLEAN: see the single runs"
-        return lines.joined(separator: "\n") + "\nmedians of \(runs) runs; \(verdict)"
-    }
 
     /// All of it, the single runs included, as a JSON document on one line.
     package var json: String {
@@ -127,29 +114,5 @@ package struct ComparisonReport: Sendable {
 
     private func ratios(_ row: ComparisonRow) -> [(String, JSONValue)] {
         ComparisonRow.Figure.all.compactMap { figure in row.ratio(figure).map { (figure.name, .number($0)) } }
-    }
-
-    /// The rates as bars, one pair for each load.
-    package var svg: String {
-        let figure = ComparisonRow.Figure.all[0]
-        let (left, width, step) = (330, 820, 22)
-        let most = rows.flatMap { row in row.reports.indices.compactMap { row.median(figure, of: $0) } }.max() ?? 1
-        var shapes = SVG.text("confirmed messages a second", x: 20, y: 28, size: 16)
-        var y = 48
-        for row in rows where row.median(figure, of: 0) != nil {
-            shapes += SVG.text(row.scenario.title, x: left - 10, y: y + 15, size: 12, anchor: "end")
-            for broker in row.reports.indices {
-                let rate = row.median(figure, of: broker) ?? 0
-                let server = row.reports[broker].last?.server.text ?? ""
-                let length = max(1, Int(rate * Double(width - left - 190) / max(most, 1)))
-                shapes += SVG.rectangle(
-                    x: left, y: y, width: length, height: step - 4, fill: broker == 0 ? "#d9722e" : "#7a8ca3",
-                    title: "\(server): \(rate.fixed(0))")
-                shapes += SVG.text("\(rate.fixed(0))  \(server)", x: left + length + 6, y: y + 14, size: 11)
-                y += step
-            }
-            y += 10
-        }
-        return SVG.document(width: width, height: y + 10, shapes)
     }
 }

@@ -35,9 +35,21 @@ package struct Integrity: Hashable, Sendable {
     /// The broker kept its promises.
     package var isClean: Bool { lost == 0 && duplicatesUnexplained == 0 && reordered == 0 && corrupt == 0 }
 
-    /// `lost L, duplicates D, reordered R`, and what else is wrong.
+    /// Messages that were delivered at least once.
+    package var firstDeliveries: UInt64 { deliveries - min(deliveries, duplicatesFlagged + duplicatesUnflagged) }
+
+    /// The broken guarantees as noun phrases, such as `2 lost messages`.
+    package var violations: [String] {
+        let counts = [
+            (lost, "lost message"), (duplicatesUnexplained, "unexplained duplicate"), (reordered, "reordered message"),
+            (corrupt, "corrupt message"),
+        ]
+        return counts.filter { $0.0 > 0 }.map { $0.0.counted($0.1) }
+    }
+
+    /// `lost L, unexplained duplicates D, reordered R`, followed by any other failed check.
     package var verdict: String {
-        var text = "lost \(lost), duplicates \(duplicatesUnexplained), reordered \(reordered)"
+        var text = "lost \(lost), unexplained duplicates \(duplicatesUnexplained), reordered \(reordered)"
         if corrupt > 0 { text += ", corrupt \(corrupt)" }
         if unconfirmed > 0 { text += ", unconfirmed \(unconfirmed)" }
         return text

@@ -49,12 +49,21 @@ package struct LatencySummary: Hashable, Sendable {
     /// Of nothing.
     package init() {}
 
-    /// One line.
-    package var text: String {
-        """
-        p50 \(p50.text)  p90 \(p90.text)  p99 \(p99.text)  p99.9 \(p999.text)  max \(maximum.text) ms  \
-        (n \(count), mean \(mean.text))
-        """
+    /// The percentiles that the sample is large enough for, and the maximum. In a smaller sample a percentile is only
+    /// the maximum under another name.
+    package var supported: [(name: String, value: Interval)] {
+        let all: [(String, Interval, UInt64)] = [
+            ("median", p50, 1), ("p90", p90, 10), ("p99", p99, 100), ("p99.9", p999, 1_000), ("max", maximum, 1),
+        ]
+        return all.filter { count >= $0.2 }.map { ($0.0, $0.1) }
+    }
+
+    /// The supported percentiles as bars.
+    package func chart(_ caption: String, width: Int) -> Chart {
+        let bars = supported.map {
+            Chart.Bar($0.name, [Chart.Segment("", .blue, $0.value.inMilliseconds)], note: $0.value.phrase)
+        }
+        return .bars("\(caption) (\(count.counted("sample")))", bars, unit: "ms", width: width)
     }
 
     package var json: JSONValue {

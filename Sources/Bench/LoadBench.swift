@@ -78,7 +78,7 @@ private final class LoadRun: @unchecked Sendable {
     func measure() async throws -> LoadReport {
         let idle = ProcessUsage.total(options.processes)
         guard options.processes.isEmpty || idle != nil else {
-            throw BenchError.setupFailed("no such process among \(options.processes)")
+            throw BenchError.setupFailed("at least one of the processes \(options.processes) does not exist")
         }
         report.idleResidentBytes = idle?.residentBytes
         if options.declaresOnly {

@@ -30,7 +30,7 @@ package struct LoadComparison: Sendable {
         _ broker: ComparedBroker, with other: ComparedBroker? = nil, scenarios: [LoadScenario], runs: Int,
         seconds: Double? = nil
     ) throws(BenchError) {
-        guard (1...100).contains(runs) else { throw .invalidOption("runs: 1 to 100") }
+        guard (1...100).contains(runs) else { throw .invalidOption("--runs must be between 1 and 100") }
         brokers = [broker] + (other.map { [$0] } ?? [])
         self.scenarios = scenarios
         self.runs = runs
@@ -44,9 +44,12 @@ package struct LoadComparison: Sendable {
         return options
     }
 
-    /// Runs all of it.
+    /// The number of runs of all loads on all brokers.
+    package var runCount: Int { scenarios.count * runs * brokers.count }
+
+    /// Runs every load.
     ///
-    /// - Parameter progress: is told of each run.
+    /// - Parameter progress: is called after each run.
     /// - Throws: as `LoadBench.run`.
     package func run(progress: @Sendable (LoadReport) -> Void) async throws -> ComparisonReport {
         var rows: [ComparisonRow] = []

@@ -17,7 +17,7 @@ package struct LoadOptions: Hashable, Sendable {
     /// Consumers, each with its connection; 0 to 1,000. With fewer than queues, each consumes from several. Without
     /// any, nothing can be said about losses.
     package var consumers = 1
-    /// Octets of a body; at least 16.
+    /// Bytes of a body; at least 16.
     package var bodySize = 1024
     /// `delivery_mode` 2.
     package var isPersistent = true
@@ -50,38 +50,49 @@ package struct LoadOptions: Hashable, Sendable {
     /// The required option; the rest are properties.
     package init(addresses: [ClientSettings]) { self.addresses = addresses }
 
-    /// What the load is, in a line.
+    /// A description of the load.
     var summary: String {
-        if declaresOnly { return "\(queues) queues declared one by one" }
-        return """
-            \(queues) queues, \(publishers) publishers, \(consumers) consumers, \(bodySize) octets, \
-            \(confirmWindow == 0 ? "no confirms" : "window \(confirmWindow)")\
-            \(rate > 0 ? ", \(rate.fixed(0))/s due" : "")\(backlog > 0 ? ", backlog \(backlog)" : "")
-            """
+        if declaresOnly { return "\(queues.counted("queue")) declared one by one" }
+        var parts = [
+            queues.counted(queueType.isEmpty ? "queue" : queueType + " queue"), publishers.counted("publisher"),
+            consumers.counted("consumer"), "\(bodySize.grouped)-byte messages",
+            confirmWindow == 0 ? "no confirms" : "confirm window \(confirmWindow.grouped)",
+        ]
+        if !isPersistent { parts.append("transient") }
+        if noAck { parts.append("automatic acknowledgements") }
+        if rate > 0 { parts.append("\(rate.grouped) messages per second") }
+        if backlog > 0 { parts.append("backlog \(backlog.grouped)") }
+        return parts.joined(separator: ", ")
     }
 
     /// Checks the options.
     ///
     /// - Throws: `invalidOption`.
     package func validate() throws(BenchError) {
-        guard !addresses.isEmpty else { throw .invalidOption("no AMQP address") }
-        guard (1...10_000).contains(queues) else { throw .invalidOption("queues: 1 to 10000") }
-        guard (1...1_000).contains(publishers) else { throw .invalidOption("publishers: 1 to 1000") }
-        guard (0...1_000).contains(consumers) else { throw .invalidOption("consumers: 0 to 1000") }
+        guard !addresses.isEmpty else { throw .invalidOption("no AMQP address was given") }
+        guard (1...10_000).contains(queues) else { throw .invalidOption("--queues must be between 1 and 10000") }
+        guard (1...1_000).contains(publishers) else { throw .invalidOption("--publishers must be between 1 and 1000") }
+        guard (0...1_000).contains(consumers) else { throw .invalidOption("--consumers must be between 0 and 1000") }
         guard (MessageBody.minimumSize...16 << 20).contains(bodySize) else {
-            throw .invalidOption("size: \(MessageBody.minimumSize) octets to 16 MiB")
+            throw .invalidOption("--size must be between \(MessageBody.minimumSize) bytes and 16 MiB")
         }
-        guard (0...1_000_000).contains(confirmWindow) else { throw .invalidOption("confirm window: 0 to 1000000") }
-        guard rate >= 0 && rate <= 1e8 else { throw .invalidOption("rate: 0 to 100000000 a second") }
+        guard (0...1_000_000).contains(confirmWindow) else {
+            throw .invalidOption("--window must be between 0 and 1000000")
+        }
+        guard rate >= 0 && rate <= 1e8 else { throw .invalidOption("--rate must be between 0 and 100000000") }
         guard backlog <= 1_000_000_000, backlog % UInt64(publishers) == 0 else {
-            throw .invalidOption("backlog: 0 to 1000000000, the same for each publisher")
+            throw .invalidOption("--backlog must be at most 1000000000 and a multiple of --publishers")
         }
         guard acknowledgeEvery >= 1, noAck || prefetch == 0 || acknowledgeEvery <= Int(prefetch) else {
-            throw .invalidOption("ack-every: 1 up to the prefetch, or the server waits for acks that never come")
+            throw .invalidOption("--ack-every must be between 1 and --prefetch; otherwise deliveries would stop")
         }
         for duration in [warmup, drainTimeout] {
-            guard duration >= 0 && duration <= 86_400 else { throw .invalidOption("durations: 0 to 86400 s") }
+            guard duration >= 0 && duration <= 86_400 else {
+                throw .invalidOption("--warmup must be between 0 and 86400 seconds")
+            }
         }
-        guard seconds > 0 && seconds <= 86_400 else { throw .invalidOption("seconds: above 0, up to 86400") }
+        guard seconds > 0 && seconds <= 86_400 else {
+            throw .invalidOption("--seconds must be greater than 0 and at most 86400")
+        }
     }
 }

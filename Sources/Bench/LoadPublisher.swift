@@ -24,7 +24,7 @@ final class PublisherSide: @unchecked Sendable {
 
 /// One publisher: as fast as its window allows, or each message at its time. It lives on its event loop.
 final class LoadPublisher: @unchecked Sendable {
-    /// Octets that gather before they are written in the middle of a turn.
+    /// Bytes that gather before they are written in the middle of a turn.
     private static let writeSize = 256 << 10
     /// Messages of one turn, so that a publisher without confirms does not keep the loop.
     private static let turnLimit = 1024

@@ -18,9 +18,9 @@ package struct LoadReport: Sendable {
     package var drainRate: Double?
     /// Of queues declared one by one: milliseconds for each.
     package var declareMilliseconds: Double?
-    /// Octets that each of them takes in a server process; nil without processes.
+    /// Bytes that each of them takes in a server process; nil without processes.
     package var residentBytesPerQueue: Double?
-    /// Octets resident in the server processes before the run's first message; nil without processes.
+    /// Bytes resident in the server processes before the run's first message; nil without processes.
     package var idleResidentBytes: UInt64?
     /// Confirmed in each of its seconds; published, without confirms.
     package var confirmedPerSecond: [UInt64] = []
@@ -41,7 +41,7 @@ package struct LoadReport: Sendable {
     package var serverCPUSeconds: Double?
     /// The same per million messages confirmed (published, without confirms) in that time.
     package var serverCPUPerMillion: Double?
-    /// Octets resident in the server processes at the end; with a backlog, when it was complete.
+    /// Bytes resident in the server processes at the end; with a backlog, when it was complete.
     package var serverResidentBytes: UInt64?
     /// User and system seconds of this program in that time.
     package var clientCPUSeconds = 0.0
@@ -58,41 +58,6 @@ package struct LoadReport: Sendable {
 
     /// Nothing was lost, invented, reordered or left unconfirmed, and nothing broke.
     package var isClean: Bool { failure == nil && integrity.isClean && integrity.unconfirmed == nacked }
-
-    /// A few lines.
-    package var text: String {
-        var lines: [String] = []
-        lines.append(options.summary + (server.name.isEmpty ? "" : ", \(server.text)"))
-        if BuildKind.current != .full { lines.append("the load generator is a \(BuildKind.current) build") }
-        if let declareMilliseconds {
-            var line = "declared in \(declareMilliseconds.fixed(2)) ms each"
-            if let residentBytesPerQueue {
-                line += ", resident \((residentBytesPerQueue / 1_024).fixed(1)) KiB for each in a process"
-            }
-            return (lines + [line]).joined(separator: "\n")
-        }
-        lines.append(
-            """
-            confirmed \(confirmRate.fixed(0))/s, delivered \(deliverRate.fixed(0))/s, published \
-            \(publishRate.fixed(0))/s over \(measured.inSeconds.fixed(1)) s
-            """)
-        if let drainRate { lines.append("drained \(drainRate.fixed(0))/s") }
-        if confirmLatency.count > 0 { lines.append("confirm     \(confirmLatency.text)") }
-        if deliveryLatency.count > 0 { lines.append("end to end  \(deliveryLatency.text)") }
-        var gaps = "longest gap: confirms \(longestConfirmGap.text), deliveries \(longestDeliveryGap.text) ms"
-        if options.rate > 0 { gaps += "; written at most \(worstLag.text) ms after due" }
-        lines.append(gaps)
-        if let serverCPUSeconds {
-            var line = "server CPU \(serverCPUSeconds.fixed(2)) s"
-            if let serverCPUPerMillion { line += ", \(serverCPUPerMillion.fixed(2)) s per million messages" }
-            if let serverResidentBytes { line += ", resident \(serverResidentBytes >> 20) MiB" }
-            lines.append(line + "; client CPU \(clientCPUSeconds.fixed(2)) s")
-        }
-        if blockedCount > 0 { lines.append("blocked by the server \(blockedCount) times") }
-        if let failure { lines.append("ended early: \(failure)") }
-        lines.append(integrity.verdict)
-        return lines.joined(separator: "\n")
-    }
 
     /// All of it as a JSON document on one line.
     package var json: String { document.text }

@@ -38,14 +38,14 @@ package struct LoadScenario: Sendable {
     /// backlog, declarations.
     package static let suite = [
         LoadScenario("w1000", "1 queue, 1 publisher, 1 consumer, 1 KiB, window 1,000") { $0.confirmWindow = 1_000 },
-        LoadScenario("w100", "the same, window 100") { $0.confirmWindow = 100 },
+        LoadScenario("w100", "1 queue, 1 publisher, 1 consumer, 1 KiB, window 100") { $0.confirmWindow = 100 },
         LoadScenario("followers", "window 100, clients on followers") {
             $0.confirmWindow = 100
             let addresses = $0.addresses
             $0.publisherAddresses = [addresses[1 % addresses.count]]
             $0.consumerAddresses = [addresses[2 % addresses.count]]
         },
-        LoadScenario("small", "window 1,000, 16 octets") {
+        LoadScenario("small", "window 1,000, 16 bytes") {
             $0.confirmWindow = 1_000
             $0.bodySize = 16
         },
@@ -55,15 +55,15 @@ package struct LoadScenario: Sendable {
             $0.consumers = 10
         },
         LoadScenario("w1", "window 1") { $0.confirmWindow = 1 },
-        LoadScenario("open", "open loop, 2,000 a second") {
+        LoadScenario("open", "open loop, 2,000 messages per second") {
             $0.confirmWindow = 2_000
             $0.rate = 2_000
         },
-        LoadScenario("backlog", "publish 500,000, window 1,000; then drain") {
+        LoadScenario("backlog", "publish 500,000 messages with window 1,000, then drain them") {
             $0.confirmWindow = 1_000
             $0.backlog = 500_000
         },
-        LoadScenario("declare", "1,000 queues declared one by one; memory half a minute later") {
+        LoadScenario("declare", "1,000 queues declared one by one, memory measured 30 seconds later") {
             $0.queues = 1_000
             $0.declaresOnly = true
         },

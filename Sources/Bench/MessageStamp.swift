@@ -27,18 +27,18 @@ package struct MessageStamp: Hashable, Sendable {
 
 /// The bodies of a run: a stamp with its checksum, then filler that every body shares and that is compared on arrival.
 ///
-/// Octets: run 4, publisher 4, sequence 8, time 8, CRC32C of these 4, zero 4, filler; numbers little-endian. A body of
-/// less than 32 octets has the short stamp: sequence 36 bits, publisher 12, run 16, microseconds modulo 2^32 4 octets,
+/// Bytes: run 4, publisher 4, sequence 8, time 8, CRC32C of these 4, zero 4, filler; numbers little-endian. A body of
+/// less than 32 bytes has the short stamp: sequence 36 bits, publisher 12, run 16, microseconds modulo 2^32 4 bytes,
 /// CRC32C of these 4.
 package struct MessageBody: Sendable {
-    /// Octets of the short stamp, and so of the smallest body.
+    /// Bytes of the short stamp, and so of the smallest body.
     package static let minimumSize = 16
-    /// Octets of the stamp with every field in full.
+    /// Bytes of the stamp with every field in full.
     package static let fullSize = 32
     private static let checked = 24
     private static let shortChecked = 12
 
-    /// Octets.
+    /// Bytes.
     package let size: Int
     private let template: [UInt8]
 
@@ -47,7 +47,7 @@ package struct MessageBody: Sendable {
     private var isShort: Bool { size < Self.fullSize }
     private var stampSize: Int { isShort ? Self.minimumSize : Self.fullSize }
 
-    /// Bodies of `size` octets, at least `minimumSize`.
+    /// Bodies of `size` bytes, at least `minimumSize`.
     package init(size: Int) {
         precondition(size >= Self.minimumSize)
         self.size = size
@@ -84,7 +84,7 @@ package struct MessageBody: Sendable {
         buffer.storeBytes(of: checksum.littleEndian, toByteOffset: Self.shortChecked, as: UInt32.self)
     }
 
-    /// The stamp of a body, or nil when one octet of it is not what was sent.
+    /// The stamp of a body, or nil when one byte of it is not what was sent.
     /// - Parameter now: the present, within an hour of the stamp's time.
     package func read(_ body: UnsafeRawBufferPointer, now: @autoclosure () -> Instant = .now()) -> MessageStamp? {
         guard body.count == size else { return nil }

@@ -8,7 +8,7 @@
 struct ProcessUsage: Hashable, Sendable {
     /// User and system time of all its threads, in seconds.
     var cpuSeconds: Double
-    /// Resident octets.
+    /// Resident bytes.
     var residentBytes: UInt64
 
     /// Nil when there is no such process.

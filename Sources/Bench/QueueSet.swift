@@ -75,7 +75,7 @@ package struct QueueSet: Sendable {
             await connection.close()
             return count
         } catch {
-            throw .setupFailed("cannot look at the queues: \(error)")
+            throw .setupFailed("cannot read the lengths of the queues: \(error)")
         }
     }
 

@@ -13,10 +13,13 @@ package struct ServerIdentity: Sendable {
     }
 
     init(_ properties: FieldTable) {
-        name = [properties["product"]?.text, properties["version"]?.text].compactMap(\.self).joined(separator: " ")
+        let product = properties["product"]?.text
+        // Warren's `version` is the RabbitMQ version that it is compatible with, not its own.
+        let version = properties[product == "Warren" ? "warren_version" : "version"]?.text
+        name = [product, version].compactMap(\.self).joined(separator: " ")
         build = properties["build"]?.text
     }
 
-    /// The name with the kind of build, such as `Warren 4.3.0 (quick build)`.
-    var text: String { build.map { "\(name) (\($0) build)" } ?? name }
+    /// The name with the kind of build, such as `Warren 0.2.0 (quick build)`.
+    package var text: String { build.map { "\(name) (\($0) build)" } ?? name }
 }

@@ -28,7 +28,7 @@ package struct ChildCommand: Sendable {
 
     private static func runBlocking(_ arguments: [String], seconds: Double) throws(BenchError) -> ChildCommand {
         var ends: [Int32] = [-1, -1]
-        guard pipe(&ends) == 0 else { throw .commandFailed("no pipe: \(errorText(errno))") }
+        guard pipe(&ends) == 0 else { throw .commandFailed("cannot create a pipe: \(errorText(errno))") }
         defer { close(ends[0]) }
         let started = Result { () throws(BenchError) in try spawn(arguments, output: ends[1]) }
         // The command alone holds this end now: its end shows.
@@ -39,7 +39,7 @@ package struct ChildCommand: Sendable {
     /// Starts a command with these ends of pipes; without an input it reads nothing. A Ctrl-C at the terminal reaches
     /// the probe alone, which sees to its commands itself.
     static func spawn(_ arguments: [String], input: Int32? = nil, output: Int32) throws(BenchError) -> pid_t {
-        guard let program = arguments.first else { throw .commandFailed("no command") }
+        guard let program = arguments.first else { throw .commandFailed("no command was given") }
         var actions = posix_spawn_file_actions_t()
         posix_spawn_file_actions_init(&actions)
         defer { posix_spawn_file_actions_destroy(&actions) }
@@ -61,7 +61,7 @@ package struct ChildCommand: Sendable {
         defer { for word in words { free(word) } }
         var child: pid_t = 0
         let failure = posix_spawnp(&child, program, &actions, &attributes, words, environ)
-        guard failure == 0 else { throw .commandFailed("\(program): \(errorText(failure))") }
+        guard failure == 0 else { throw .commandFailed("cannot run \(program): \(errorText(failure))") }
         return child
     }
 
@@ -90,6 +90,6 @@ package struct ChildCommand: Sendable {
 
     /// The last line that says something, for error messages.
     package var lastLine: String {
-        output.split(separator: "\n").last.map(String.init) ?? "it printed nothing"
+        output.split(separator: "\n").last.map(String.init) ?? "the command printed nothing"
     }
 }

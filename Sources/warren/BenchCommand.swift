@@ -5,140 +5,151 @@ import Foundation
 struct BenchCommand: MeasuringCommand {
     static let configuration = CommandConfiguration(
         commandName: "bench",
-        abstract: "Drives a broker with publishers and consumers and measures rates, latencies and CPU.",
+        abstract: "Measure the throughput, latency and CPU use of a broker under load.",
         discussion: """
-            Exit 1 on one lost, duplicated or reordered message.
+            With --compare, the same load runs alternately on this broker and another one, --runs times, and the \
+            report gives medians and ratios. --suite runs a set of loads: one queue and ten, several confirm windows \
+            and message sizes, clients on followers, a fixed rate, a backlog, and queue declarations.
 
-            With --compare the same load runs against another broker in turn, --runs times, and the table tells \
-            medians and ratios. --suite runs a set of loads: one queue and ten, windows, sizes, clients on \
-            followers, an open loop, a backlog, declarations.
+            The exit status is 1 if a message is lost, duplicated or reordered.
             """)
 
     @Option(
         help: ArgumentHelp(
-            "AMQP addresses; queue, publisher and consumer i use the i-th, round and round.", valueName: "url[,url…]"))
+            "AMQP addresses. Queues, publishers and consumers are assigned to them in rotation.",
+            valueName: "url[,url…]"))
     var amqp = AMQPAddresses.local
 
-    @Option(help: ArgumentHelp("Where publishers connect, if elsewhere.", valueName: "url[,url…]"))
+    @Option(help: ArgumentHelp("Addresses for publishers, instead of --amqp.", valueName: "url[,url…]"))
     var publishTo: AMQPAddresses?
 
-    @Option(help: ArgumentHelp("Where consumers connect, if elsewhere.", valueName: "url[,url…]"))
+    @Option(help: ArgumentHelp("Addresses for consumers, instead of --amqp.", valueName: "url[,url…]"))
     var consumeFrom: AMQPAddresses?
 
-    @Option(help: "Queues, declared for the run and deleted after it.")
+    @Option(help: "Number of queues. They are declared for the run and deleted afterwards.")
     var queues = 1
 
-    @Option(help: "Their x-queue-type; empty for none.")
+    @Option(help: "The x-queue-type of the queues; empty to omit the argument.")
     var queueType = "quorum"
 
-    @Option(help: "Publishers, each with its connection.")
+    @Option(help: "Number of publishers, each with its own connection.")
     var publishers = 1
 
-    @Option(help: "Consumers, each with its connection.")
+    @Option(help: "Number of consumers, each with its own connection.")
     var consumers = 1
 
-    @Option(help: "Octets of a body.")
+    @Option(help: "Size of a message body in bytes.")
     var size = 1024
 
-    @Flag(inversion: .prefixedNo, help: "delivery_mode 2.")
+    @Flag(inversion: .prefixedNo, help: "Publish persistent messages (delivery mode 2).")
     var persistent = true
 
-    @Option(help: "Unconfirmed messages of a publisher; 0 is no confirms at all.")
+    @Option(help: "Maximum unconfirmed messages per publisher; 0 turns confirms off.")
     var window = 100
 
-    @Option(help: "Messages a second of all publishers together; 0 is as fast as the window allows.")
+    @Option(help: "Total messages per second of all publishers; 0 publishes as fast as the window allows.")
     var rate = 0.0
 
-    @Option(help: "Unacknowledged messages of a consumer; 0 is no limit.")
+    @Option(help: "Maximum unacknowledged messages per consumer; 0 for no limit.")
     var prefetch: UInt16 = 1_000
 
-    @Option(help: "Deliveries per acknowledgement.")
+    @Option(help: "Number of deliveries per acknowledgement.")
     var ackEvery = 1
 
-    @Flag(help: "The server takes deliveries as acknowledged.")
+    @Flag(help: "Consume with automatic acknowledgements.")
     var noAck = false
 
-    @Option(help: "Messages published before consumers come and drain them; 0 is both at the same time.")
+    @Option(help: "Publish this many messages first, then drain them; 0 publishes and consumes concurrently.")
     var backlog: UInt64 = 0
 
-    @Flag(help: "Only declares the queues, one after the other, and looks at memory half a minute later.")
+    @Flag(help: "Only declare the queues, one by one, and measure memory 30 seconds later.")
     var declareOnly = false
 
-    @Option(help: "Measured seconds. (default: 10)")
+    @Option(help: "Duration of the measurement in seconds. (default: 10)")
     var seconds: Double?
 
-    @Option(help: "Seconds before them that do not count.")
+    @Option(help: "Seconds of load before the measurement starts.")
     var warmup = 2.0
 
     @Option(
         name: .customLong("pid"), parsing: .upToNextOption,
-        help: "Server processes whose CPU and memory are measured.")
+        help: "IDs of the server processes whose CPU time and memory are measured.")
     var processes: [Int32] = []
 
-    @Flag(help: "A set of loads instead of the one that the options describe.")
+    @Flag(help: "Run the standard set of loads instead of the load that the options describe.")
     var suite = false
 
     @Option(
         parsing: .upToNextOption,
         help: ArgumentHelp(
-            "Loads of the suite to run: \(LoadScenario.names).",
+            "Run only these loads of the suite: \(LoadScenario.names).",
             valueName: "load"))
     var only: [String] = []
 
-    @Option(help: ArgumentHelp("Another broker that the same runs against, in turn.", valueName: "url[,url…]"))
+    @Option(help: ArgumentHelp("Addresses of another broker to measure with the same load.", valueName: "url[,url…]"))
     var compare: AMQPAddresses?
 
     @Option(
         name: .customLong("compare-pid"), parsing: .upToNextOption,
-        help: "The other broker's server processes.")
+        help: "IDs of the other broker's server processes.")
     var comparedProcesses: [Int32] = []
 
-    @Option(help: "How often each load runs against each broker.")
+    @Option(help: "Number of runs of each load on each broker.")
     var runs = 1
 
-    @Option(help: "Said again in the report.")
+    @Option(help: "Label to include in the JSON and HTML reports.")
     var label = ""
 
-    @Option(help: ArgumentHelp("Writes everything measured to this file.", valueName: "file"))
+    @OptionGroup var output: ReportOptions
+
+    @Option(help: ArgumentHelp("Write all measurements to this file as JSON.", valueName: "file"))
     var json: String?
 
-    @Option(help: ArgumentHelp("Draws the rates of a comparison into this file.", valueName: "file"))
+    @Option(help: ArgumentHelp("Write a throughput chart of a comparison to this file.", valueName: "file"))
     var svg: String?
 
     private var isSingle: Bool { !suite && compare == nil && runs == 1 }
 
     func validate() throws {
         if suite && isDescribingLoad {
-            throw ValidationError("--suite has its own loads; of the options of a load it takes --seconds.")
+            throw ValidationError("--suite defines its own loads; the only load option that it accepts is --seconds.")
         }
-        if !only.isEmpty && !suite { throw ValidationError("--only goes with --suite.") }
-        if !comparedProcesses.isEmpty && compare == nil { throw ValidationError("--compare-pid goes with --compare.") }
-        if svg != nil && isSingle { throw ValidationError("--svg goes with --suite, --compare or --runs.") }
-        if !label.isEmpty && !isSingle { throw ValidationError("--label goes with a single run.") }
+        if !only.isEmpty && !suite { throw ValidationError("--only requires --suite.") }
+        if !comparedProcesses.isEmpty && compare == nil { throw ValidationError("--compare-pid requires --compare.") }
+        if svg != nil && isSingle { throw ValidationError("--svg requires --suite, --compare or --runs.") }
+        if !label.isEmpty && !isSingle { throw ValidationError("--label applies only to a single run.") }
     }
 
     func measure() async throws -> Bool {
-        guard isSingle else { return try await measureSeveral() }
-        let report = try await LoadBench(options: options).run()
-        print(report.text)
+        let environment = try output.begin(alsoWriting: [json, svg])
+        guard isSingle else { return try await measureSeveral(environment) }
+        let bench = try LoadBench(options: options)
+        let report = try await MeasuringOutput.counting("measuring") { try await bench.run() }
+        MeasuringOutput.print(report.text)
         if let json { try ReportFile.write(report.json + "\n", to: json) }
+        try output.write(report.html(environment))
         return report.isClean
     }
 
-    private func measureSeveral() async throws -> Bool {
+    private func measureSeveral(_ environment: RunEnvironment) async throws -> Bool {
         let known = LoadScenario.suite
         for name in only where !known.contains(where: { $0.name == name }) {
-            throw BenchError.invalidOption("--only: no load '\(name)'; the loads are \(LoadScenario.names)")
+            throw BenchError.invalidOption(
+                "--only names the unknown load '\(name)'; the loads are \(LoadScenario.names)")
         }
         let scenarios = suite ? known.filter { only.isEmpty || only.contains($0.name) } : [LoadScenario(options)]
         let comparison = try LoadComparison(
             ComparedBroker(addresses: amqp.addresses, processes: processes),
             with: compare.map { ComparedBroker(addresses: $0.addresses, processes: comparedProcesses) },
             scenarios: scenarios, runs: runs, seconds: seconds)
-        let report = try await comparison.run { print($0.text + "\n") }
-        print(report.text)
+        MeasuringOutput.print("Starting \(comparison.runCount.counted("run")):")
+        let report = try await MeasuringOutput.counting("measuring") {
+            try await comparison.run { MeasuringOutput.print($0.progressText) }
+        }
+        MeasuringOutput.print("\n" + report.text)
         if let json { try ReportFile.write(report.json + "\n", to: json) }
         if let svg { try ReportFile.write(report.svg, to: svg) }
+        try output.write(report.html(environment))
         return report.isClean
     }
 

@@ -5,142 +5,255 @@ import Foundation
 import ManagementClient
 import Primitives
 
-extension FailoverFault: ExpressibleByArgument {}
 extension ClientPlacement: ExpressibleByArgument {}
+
+/// Faults separated by commas, or `all`.
+struct FailoverFaults: ExpressibleByArgument {
+    var faults: [FailoverFault] = []
+    let defaultValueDescription: String
+
+    init(_ fault: FailoverFault) {
+        faults = [fault]
+        defaultValueDescription = fault.rawValue
+    }
+
+    init?(argument: String) {
+        defaultValueDescription = argument
+        if argument == "all" { faults = FailoverFault.allCases }
+        for name in argument.split(separator: ",", omittingEmptySubsequences: false) where argument != "all" {
+            guard let fault = FailoverFault(rawValue: String(name)), !faults.contains(fault) else { return nil }
+            faults.append(fault)
+        }
+    }
+}
+
+/// The options that describe a second cluster.
+struct ComparedClusterOptions: ParsableArguments {
+    @Option(
+        help: ArgumentHelp(
+            "AMQP addresses of another cluster on this machine, such as RabbitMQ, to measure with the same client.",
+            valueName: "url[,url…]"))
+    var compare: AMQPAddresses?
+
+    @Option(
+        help: ArgumentHelp(
+            "Management API addresses of its nodes, in the same order. They are used to find the leader's process.",
+            valueName: "url[,url…]"))
+    var compareNode: NodeList?
+
+    @Option(
+        parsing: .upToNextOption,
+        help: ArgumentHelp("Like --leader-command; an alternative to --compare-node.", valueName: "word"))
+    var compareLeaderCommand: [String] = []
+
+    @Option(
+        parsing: .upToNextOption,
+        help: ArgumentHelp(
+            "Command that starts one of its nodes after kill or stop. The node's number and 'start' are appended.",
+            valueName: "word"))
+    var compareRestartCommand: [String] = []
+
+    @Option(parsing: .upToNextOption, help: ArgumentHelp("Like --fault-command, for that cluster.", valueName: "word"))
+    var compareFaultCommand: [String] = []
+
+    func validate() throws {
+        guard let compare else {
+            let commands = compareLeaderCommand + compareRestartCommand + compareFaultCommand
+            if compareNode != nil || !commands.isEmpty {
+                throw ValidationError("The --compare-… options require --compare.")
+            }
+            return
+        }
+        guard (compareNode != nil) == compareLeaderCommand.isEmpty else {
+            throw ValidationError("--compare requires either --compare-node or --compare-leader-command.")
+        }
+        if let compareNode, compareNode.addresses.count != compare.addresses.count {
+            throw ValidationError("--compare and --compare-node must each list every node, in the same order.")
+        }
+    }
+
+    /// The same load as `own`, directed at the compared cluster.
+    func options(like own: FailoverOptions) -> FailoverOptions? {
+        guard let compare else { return nil }
+        var options = own
+        options.isCompared = true
+        options.addresses = compare.addresses
+        options.leaderCommand = compareLeaderCommand
+        options.restartCommand = compareRestartCommand
+        options.faultCommand = compareFaultCommand
+        options.observer = nil
+        options.directory = compareNode.map { FailoverDirectory(nodes: $0.addresses, amqp: compare.addresses) }
+        return options
+    }
+}
 
 struct FailoverCommand: MeasuringCommand {
     static let configuration = CommandConfiguration(
         commandName: "failover",
-        abstract: "Measures failover as clients see it, and checks that nothing is lost, duplicated or reordered.",
+        abstract: "Measure failover as clients see it, and check that no message is lost, duplicated or reordered.",
         discussion: """
-            Per trial: one message a millisecond, a fault on the node that leads the queue, the time until messages \
-            sent after the fault are confirmed and delivered, the fault's end, and a reconciliation of everything \
-            confirmed with everything delivered. The surviving nodes tell when they noticed, when there was a leader \
-            and when it had committed something. Exit 1 on one lost, duplicated or reordered message, and on a \
-            regression against the baseline.
+            Each trial publishes one message per millisecond, injects a fault into the node that leads the queue, and \
+            measures how long clients receive no confirms or deliveries. It then ends the fault and compares the \
+            confirmed messages with the delivered ones. With --node, the outage is divided into detection, election \
+            and recovery. For the local cluster, Chaos/failover supplies the addresses and commands.
+
+            The exit status is 1 if a message is lost, duplicated or reordered, or if the run is slower than the \
+            baseline allows.
             """)
 
-    @Option(help: ArgumentHelp("AMQP addresses of the nodes in order of their numbers.", valueName: "url[,url…]"))
+    @Option(help: ArgumentHelp("AMQP addresses of the nodes, in the order of their numbers.", valueName: "url[,url…]"))
     var amqp: AMQPAddresses
 
     @Option(
         name: .customLong("node"),
         help: ArgumentHelp(
-            "HTTP addresses of the nodes in order of their numbers; all must serve before the first trial.",
+            "HTTP addresses of the nodes, in the same order. All nodes must be ready before the first trial.",
             valueName: "url[,url…]"))
     var nodes: NodeList?
 
-    @Option(help: "A user with a management tag, for what the nodes tell.")
+    @Option(help: "User with a management tag, for reading the nodes' event journals.")
     var user = "guest"
 
-    @Option(help: "The user's password.")
+    @Option(help: "Password of that user.")
     var password = "guest"
 
     @Option(
         parsing: .upToNextOption,
-        help: "Prints the number and the process of the node that leads the queue given as its last argument.")
+        help: ArgumentHelp(
+            "Command that prints the node number and process ID of a queue's leader. The queue's name is appended.",
+            valueName: "word"))
     var leaderCommand: [String]
 
     @Option(
-        parsing: .upToNextOption, help: "Brings a node back: its number and 'start' are the last arguments.")
+        parsing: .upToNextOption,
+        help: ArgumentHelp(
+            "Command that starts a node unless it is running. The node's number and 'start' are appended.",
+            valueName: "word"))
     var restartCommand: [String]
 
     @Option(
         parsing: .upToNextOption,
         help: ArgumentHelp(
-            "Makes the faults partition and stall; the fault and the node's number are the last arguments.",
+            "Command that injects the faults partition and stall. The fault and the node's number are appended.",
             discussion: """
-                It prepares, prints 'armed', makes the fault when it is sent a line, prints 'struck', and undoes the \
-                fault when its input ends.
-                """))
+                It must prepare the fault and print 'armed', inject the fault when it reads a line and print \
+                'struck', and undo the fault when its input ends.
+                """, valueName: "word"))
     var faultCommand: [String] = []
 
-    @Option(help: "What happens to the leader: kill, pause, partition, stop or stall.")
-    var fault = FailoverFault.kill
+    @Option(
+        parsing: .upToNextOption,
+        help: ArgumentHelp(
+            "Command that prepares the cluster before the trials of each fault. The fault is appended.",
+            discussion: "If it fails, --fault all skips the fault and reports the command's last line as the reason.",
+            valueName: "word"))
+    var prepareCommand: [String] = []
 
-    @Option(help: "Where the clients are: survivor or leader.")
+    @Option(help: "Fault to inject: kill, pause, partition, stop or stall; several separated by commas; or all.")
+    var fault = FailoverFaults(.kill)
+
+    @Option(help: "Connect the clients to surviving nodes or to the leader.")
     var clients = ClientPlacement.survivor
 
-    @Option(help: "How often.")
+    @Option(help: "Number of trials for each fault.")
     var trials = 1
 
-    @Option(help: "Queues that fail over at the same time: the one that is measured, and idle ones.")
+    @Option(help: "Number of queues in the cluster during a trial. One is measured and the others are idle.")
     var queues = 1
 
-    @Option(help: "Seconds that a fault lasts at least; 3 for a stall, which is noticed after one.")
+    @Option(help: "Minimum duration of a fault in seconds. (default: 3 for stall, otherwise 0)")
     var hold: Double?
 
-    @Option(help: "Seconds after which clients on the leader that hear nothing take the next address.")
+    @Option(help: "Seconds without a response after which clients on the leader connect to the next node.")
     var patience = 1.0
 
-    @Option(help: "Octets of a body.")
+    @Option(help: "Size of a message body in bytes.")
     var size = 64
 
     @Option(help: "Milliseconds between messages.")
     var interval = 1.0
 
-    @Option(help: ArgumentHelp("Writes everything measured to this file.", valueName: "file"))
+    @OptionGroup var output: ReportOptions
+
+    @Option(help: ArgumentHelp("Write all measurements to this file as JSON.", valueName: "file"))
     var json: String?
 
-    @Option(help: ArgumentHelp("Writes the histogram and the stages to this file.", valueName: "file"))
+    @Option(help: ArgumentHelp("Write charts of the distribution and the stages to this file.", valueName: "file"))
     var svg: String?
 
-    @Option(help: ArgumentHelp("Compares with this earlier --json file.", valueName: "file"))
+    @Option(help: ArgumentHelp("Check for a regression against this earlier --json file.", valueName: "file"))
     var baseline: String?
 
     @Option(
         help: """
-            Percent that the median may be above the baseline's, besides 5 ms; the 99th percentile may be twice as \
-            many above it, besides 20 ms.
+            Percentage by which the median may exceed the baseline's, plus 5 ms. The worst trial (the 99th \
+            percentile from 100 trials) may exceed it by twice the percentage, plus 20 ms.
             """)
     var tolerance = 25.0
 
+    @OptionGroup(title: "Comparing with another cluster") var other: ComparedClusterOptions
+
     func validate() throws {
-        // Further limits are the probe's own.
-        guard interval > 0 && interval <= 60_000 else { throw ValidationError("--interval: above 0, up to 60000") }
-        guard (1...100_000).contains(queues) else { throw ValidationError("--queues: 1 to 100000") }
-        guard tolerance >= 0 && tolerance <= 1_000 else { throw ValidationError("--tolerance: 0 to 1000") }
+        // The probe checks the other limits.
+        guard interval > 0 && interval <= 60_000 else {
+            throw ValidationError("--interval must be greater than 0 and at most 60000.")
+        }
+        guard (1...100_000).contains(queues) else { throw ValidationError("--queues must be between 1 and 100000.") }
+        guard tolerance >= 0 && tolerance <= 1_000 else {
+            throw ValidationError("--tolerance must be between 0 and 1000.")
+        }
     }
 
     func measure() async throws -> Bool {
+        let suite = suite
+        let earlier = try baseline.map(FailoverCommand.baselines)
+        try suite.validate()
+        let environment = try output.begin(alsoWriting: [json, svg])
+        try await awaitService()
+        let report = try await suite.run { progress in
+            switch progress {
+            case .step(let text): MeasuringOutput.status(text)
+            case .line(let text): MeasuringOutput.print(text)
+            }
+        }
+        MeasuringOutput.print(report.text)
+        if let json { try ReportFile.write(report.json + "\n", to: json) }
+        if let svg { try ReportFile.write(report.svg, to: svg) }
+        try output.write(report.html(environment))
+        if let failure = report.failure { throw failure }
+        guard let earlier else { return report.isClean }
+        let comparisons = try FailoverComparison.all(of: report, with: earlier, tolerance: .init(percent: tolerance))
+        for comparison in comparisons { MeasuringOutput.print("\n" + comparison.text) }
+        return report.isClean && comparisons.allSatisfy(\.isFine)
+    }
+
+    private var suite: FailoverSuite {
         var options = FailoverOptions(
             addresses: amqp.addresses, leaderCommand: leaderCommand, restartCommand: restartCommand)
-        options.fault = fault
         options.clients = clients
         options.trials = trials
         options.idleQueues = queues - 1
         options.faultCommand = faultCommand
-        options.hold = hold ?? (fault == .stall ? 3 : 0)
         options.patience = patience
-        options.observer = nodes.map {
-            FailoverObserver(addresses: $0.addresses, user: user, password: password)
-        }
-        let earlier = try baseline.map(FailoverCommand.baseline)
+        options.observer = nodes.map { FailoverObserver(addresses: $0.addresses, user: user, password: password) }
         options.bodySize = size
         options.interval = Interval(nanoseconds: UInt64(interval * 1e6))
-        let probe = try FailoverProbe(options: options) { line in
-            print(line)
-            fflush(nil)
-        }
-        try await awaitService()
-        let report = try await probe.run()
-        print("\n" + report.text)
-        if let json { try ReportFile.write(report.json + "\n", to: json) }
-        if let svg { try ReportFile.write(report.svg, to: svg) }
-        guard let earlier else { return report.isClean }
-        let comparison = try FailoverComparison(
-            report, with: earlier, tolerance: FailoverComparison.Tolerance(percent: tolerance))
-        print("\n" + comparison.text)
-        return report.isClean && comparison.isFine
+        var suite = FailoverSuite(faults: fault.faults, cluster: options)
+        suite.compared = other.options(like: options)
+        suite.prepareCommand = prepareCommand
+        suite.hold = hold
+        suite.skipsUnavailable = fault.defaultValueDescription == "all"
+        return suite
     }
 
-    private static func baseline(_ path: String) throws -> FailoverBaseline {
+    private static func baselines(_ path: String) throws -> [FailoverBaseline] {
         do {
-            return try JSONDecoder().decode(FailoverBaseline.self, from: Data(contentsOf: URL(filePath: path)))
+            return try JSONDecoder().decode(FailoverBaseline.File.self, from: Data(contentsOf: URL(filePath: path)))
+                .runs
         } catch is DecodingError {
-            throw BenchError.invalidOption("\(path) is no report of 'warren failover --json'")
+            throw BenchError.invalidOption("\(path) is not a file written by 'warren failover --json'")
         } catch {
-            throw BenchError.invalidOption("\(path) cannot be read")
+            throw BenchError.invalidOption("cannot read \(path)")
         }
     }
 

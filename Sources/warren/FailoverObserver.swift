@@ -17,7 +17,7 @@ struct FailoverObserver: ClusterObserver {
 
     func events(of node: Int, after sequence: UInt64) async throws -> NodeEvents {
         guard addresses.indices.contains(node - 1) else {
-            throw BenchError.invalidOption("there is no HTTP address of node \(node)")
+            throw BenchError.invalidOption("--node has no address for node \(node)")
         }
         let answer = try await client(addresses[node - 1]).get(["warren", "events"], query: "after=\(sequence)")
         guard let name = answer["node"]?.string, let next = answer["next_sequence"]?.integer,
@@ -44,13 +44,13 @@ struct FailoverObserver: ClusterObserver {
         return BrokerEvent(microseconds: UInt64(time), kind: kind)
     }
 
-    func unheardNodes() async -> [String] {
+    func unreachableNodes() async -> [String] {
         var missing: [String] = []
         for address in addresses {
             do {
                 let nodes = try await client(address).get(["nodes"]).array ?? []
                 for node in nodes where node["running"]?.bool != true {
-                    missing.append("\(address) does not hear \(node["name"]?.text ?? "a node")")
+                    missing.append("\(address) cannot reach \(node["name"]?.text ?? "a node")")
                 }
             } catch {
                 missing.append("\(address): \(error)")

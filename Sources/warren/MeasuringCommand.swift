@@ -35,6 +35,7 @@ extension MeasuringCommand {
         do {
             guard try await untilSignalled({ try await measure() }) else { throw ExitCode.failure }
         } catch let error as BenchError {
+            MeasuringOutput.status("")
             complain("\(error)")
             switch error {
             case .invalidOption: throw ExitCode(EX_USAGE)
@@ -42,6 +43,7 @@ extension MeasuringCommand {
             case .commandFailed, .faultFailed, .leaderMoved, .fileFailed: throw ExitCode.failure
             }
         } catch is CancellationError {
+            MeasuringOutput.status("")
             throw ExitCode(130)
         }
     }

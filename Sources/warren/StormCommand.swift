@@ -35,72 +35,75 @@ struct StormFeatures: ExpressibleByArgument {
 struct StormCommand: MeasuringCommand {
     static let configuration = CommandConfiguration(
         commandName: "storm",
-        abstract: "Makes random faults on a cluster under load, and checks every message.",
+        abstract: "Inject random faults into a cluster under load, and check every message.",
         discussion: """
-            Publishers with confirms and consumers with manual acks on all nodes, which reconnect and send again what \
-            was not confirmed. Then everything is healed, restarted and drained. Exit 1 on one confirmed message lost, \
-            one delivery too many that was not flagged, one out of the order of its publisher's connection, one back \
-            after its ack, or a node that ended by itself. Chaos/storm calls this with a local cluster's addresses.
+            Publishers with confirms and consumers with manual acknowledgements connect to all nodes. They reconnect \
+            after a failure, and publishers resend unconfirmed messages. Other clients create and delete virtual \
+            hosts, policies and bindings, each time through a different node. At the end, all faults are healed, all \
+            nodes are restarted and the queues are drained. For the local cluster, Chaos/storm supplies the addresses.
 
-            Meanwhile virtual hosts, policies and bindings are made and unmade, each time through another node. Exit 1 \
-            when one is not as the last answer said, or when its messages are gone.
+            The exit status is 1 if a confirmed message is lost, a duplicate lacks the redelivered flag, the messages \
+            of one connection are reordered, an acknowledged message is delivered again, metadata differs from its \
+            last confirmed state or loses its messages, or a node exits unexpectedly.
             """)
 
-    @Option(help: ArgumentHelp("AMQP addresses of the nodes in order of their numbers.", valueName: "url[,url…]"))
+    @Option(help: ArgumentHelp("AMQP addresses of the nodes, in the order of their numbers.", valueName: "url[,url…]"))
     var amqp: AMQPAddresses
 
     @Option(
         name: .customLong("node"),
         help: ArgumentHelp(
             """
-            HTTP addresses of the nodes in order of their numbers, for virtual hosts and policies; the first AMQP \
-            address's user has to be an administrator.
+            HTTP addresses of the nodes, in the same order, for changing virtual hosts and policies. The user of the \
+            first AMQP address must be an administrator.
             """, valueName: "url[,url…]"))
     var nodes: NodeList?
 
-    @Option(help: ArgumentHelp("The directory that holds Cluster/ and Chaos/.", valueName: "directory"))
+    @Option(help: ArgumentHelp("Directory that contains Cluster/ and Chaos/.", valueName: "directory"))
     var scripts: String
 
-    @Option(name: .customLong("for"), help: "Seconds of faults.")
+    @Option(name: .customLong("for"), help: "Number of seconds for which faults are injected.")
     var seconds = 60.0
 
-    @Option(help: "What the faults are drawn from; random unless given.")
+    @Option(help: "Seed that determines the sequence of faults. (default: random)")
     var seed: UInt64?
 
     @Option(
         help: ArgumentHelp(
-            "Kinds of faults, all unless given: \(StormFaultKind.allCases.map(\.rawValue).joined(separator: ", ")).",
+            "Faults to inject (default: all): \(StormFaultKind.allCases.map(\.rawValue).joined(separator: ", ")).",
             valueName: "kind[,kind…]"))
     var faults: StormFaults?
 
     @Option(
         help: ArgumentHelp(
             """
-            Also a queue with each of these, and the checks that go with it: all, or some of \
+            Add a queue with each of these features and check its behaviour: all, or any of \
             \(StormFeature.allCases.map(\.rawValue).joined(separator: ", ")).
             """, valueName: "feature[,feature…]"))
     var features: StormFeatures?
 
-    @Option(help: "Queues, declared for the run and deleted after it.")
+    @Option(help: "Number of queues. They are declared for the run and deleted afterwards.")
     var queues = 4
 
-    @Option(help: "Publishers, each with its connection.")
+    @Option(help: "Number of publishers, each with its own connection.")
     var publishers = 6
 
-    @Option(help: "Consumers, each with its connection.")
+    @Option(help: "Number of consumers, each with its own connection.")
     var consumers = 6
 
-    @Option(help: "Messages a second of all publishers together.")
+    @Option(help: "Total messages per second of all publishers.")
     var rate = 2_000.0
 
     @Option(
         help: """
-            Virtual hosts, policies and bindings that are made and unmade meanwhile, 0 for none; bindings only without \
-            --node.
+            Number of virtual hosts, policies and bindings to create and delete repeatedly; 0 for none. Without \
+            --node, all are bindings.
             """)
     var metadata = 6
 
-    @Option(help: ArgumentHelp("Writes everything counted to this file.", valueName: "file"))
+    @OptionGroup var output: ReportOptions
+
+    @Option(help: ArgumentHelp("Write all counts to this file as JSON.", valueName: "file"))
     var json: String?
 
     func measure() async throws -> Bool {
@@ -116,17 +119,16 @@ struct StormCommand: MeasuringCommand {
         options.metadata = metadata
         if let nodes {
             guard nodes.addresses.count == amqp.addresses.count else {
-                throw BenchError.invalidOption("--node and --amqp: an address of each node in both")
+                throw BenchError.invalidOption("--node and --amqp must each list every node")
             }
             options.management = StormManagement(nodes.addresses, as: amqp.addresses[0])
         }
-        let storm = try Storm(options: options) { line in
-            print(line)
-            fflush(nil)
-        }
-        let report = try await storm.run()
-        print(report.text)
+        let storm = try Storm(options: options) { MeasuringOutput.print($0) }
+        let environment = try output.begin(alsoWriting: [json])
+        let report = try await MeasuringOutput.counting("storm running") { try await storm.run() }
+        MeasuringOutput.print("\n" + report.text)
         if let json { try ReportFile.write(report.json + "\n", to: json) }
+        try output.write(report.html(environment))
         return report.isClean
     }
 }

@@ -42,12 +42,12 @@ import Testing
     }
 
     @Test func whatItSaysLastIsTheReason() async throws {
-        await #expect(throws: BenchError.faultFailed("the command for the fault is not armed: no root")) {
+        await #expect(throws: BenchError.faultFailed("the fault command did not print 'armed': no root")) {
             _ = try await arm("echo no root; exit 1")
         }
         let refusing = try await arm("echo armed; read -r _; echo no rules; exit 1")
         try refusing.strike()
-        await #expect(throws: BenchError.faultFailed("the command for the fault is not struck: no rules")) {
+        await #expect(throws: BenchError.faultFailed("the fault command did not print 'struck': no rules")) {
             try await refusing.confirm()
         }
         await #expect(throws: BenchError.faultFailed("the fault was not undone: no rules")) { try await refusing.end() }

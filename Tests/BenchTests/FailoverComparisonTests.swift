@@ -40,9 +40,9 @@ import Testing
         let run = report([20, 30, 40])
         let comparison = try compare(run, with: run)
         #expect(comparison.isFine)
-        #expect(comparison.text.hasPrefix("compared with the baseline; tolerance p50 25 % + 5 ms, p99 50 % + 20 ms\n"))
-        #expect(comparison.text.contains("unavailable p50: 30.0 ms before, 30.0 ms now (+0 %), limit 42.5 ms"))
-        #expect(!comparison.text.contains("REGRESSION") && !comparison.text.contains("led"))
+        #expect(comparison.text.hasPrefix("Fault kill compared with the baseline (tolerance for the median: 25 % + 5 ms)"))
+        #expect(comparison.text.contains("unavailable, median: 30.0 ms before, 30.0 ms now (+0 %), limit 42.5 ms"))
+        #expect(!comparison.text.contains("REGRESSION") && !comparison.text.contains("elections"))
     }
 
     @Test func aSlowerMedianIsARegression() throws {
@@ -50,8 +50,8 @@ import Testing
         #expect(try compare(report([130, 130, 200]), with: before).isFine)
         let worse = try compare(report([131, 131, 200]), with: before)
         #expect(!worse.isFine)
-        #expect(worse.text.contains("p50: 100.0 ms before, 131.0 ms now (+31 %), limit 130.0 ms: REGRESSION"))
-        #expect(worse.text.contains("p99: 200.0 ms before, 200.0 ms now (+0 %), limit 320.0 ms"))
+        #expect(worse.text.contains("median: 100.0 ms before, 131.0 ms now (+31 %), limit 130.0 ms: REGRESSION"))
+        #expect(worse.text.contains("worst: 200.0 ms before, 200.0 ms now (+0 %), limit 320.0 ms"))
         #expect(try compare(report([131, 131, 200]), with: before, .init(percent: 30)).isFine)
         // Faster is never one.
         #expect(try compare(report([1, 1, 1]), with: before).isFine)
@@ -67,6 +67,24 @@ import Testing
         let before = report([20], queues: 1_000, allLed: 200)
         #expect(try compare(report([20], queues: 1_000, allLed: 250), with: before).isFine)
         #expect(try !compare(report([20], queues: 1_000, allLed: 500), with: before).isFine)
+    }
+
+    @Test func aBaselineOfSeveralRunsIsMatchedByFaultAndCluster() throws {
+        func run(_ fault: FailoverFault, _ milliseconds: UInt64, isCompared: Bool = false) -> FailoverReport {
+            let measured = report([milliseconds])
+            var options = measured.options
+            (options.fault, options.isCompared) = (fault, isCompared)
+            var run = FailoverReport(options: options)
+            run.trials = measured.trials
+            return run
+        }
+        let before = FailoverSuiteReport(runs: [run(.kill, 900, isCompared: true), run(.kill, 20), run(.pause, 300)])
+        let baselines = try JSONDecoder().decode(FailoverBaseline.File.self, from: Data(before.json.utf8)).runs
+        func verdicts(_ runs: FailoverReport...) throws -> [Bool] {
+            try FailoverComparison.all(of: FailoverSuiteReport(runs: runs), with: baselines, tolerance: .init()).map(\.isFine)
+        }
+        #expect(try verdicts(run(.pause, 300), run(.stop, 5), run(.kill, 300)) == [true, false])
+        #expect(throws: BenchError.self) { try verdicts(run(.stop, 5)) }
     }
 
     @Test func differentRunsAreNotCompared() throws {

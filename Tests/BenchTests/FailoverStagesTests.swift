@@ -36,7 +36,6 @@ import Testing
         #expect(!told.isIncomplete)
         #expect(told.detection == .milliseconds(4) && told.election == .milliseconds(8))
         #expect(told.resumption == .milliseconds(1))
-        #expect(told.text == " (noticed 4.00, elected 12.0, first commit 13.0, all 3 led 44.0)")
     }
 
     /// A node that stops asks a follower to take over before anybody has given it up.
@@ -57,9 +56,19 @@ import Testing
         #expect(told.elected == .milliseconds(30) && told.committed == .milliseconds(32))
     }
 
+    /// A leader with a stalled disk serves on for a while, so the outage is shorter than the time until detection.
+    @Test(arguments: [
+        (0, 40, [3, 15, 22]), (2, 38, [1, 15, 22]), (10, 30, [0, 8, 22]), (0, 10, [3, 7, 0]), (20, 5, [0, 0, 5]),
+    ] as [(UInt64, UInt64, [UInt64])])
+    func theStagesAddUpToTheOutage(began: UInt64, length: UInt64, expected: [UInt64]) {
+        let stages = OutageStages(
+            began: .milliseconds(began), length: .milliseconds(length), noticed: .milliseconds(3), elected: .milliseconds(18))
+        #expect([stages.detection, stages.election, stages.recovery] == expected.map(Interval.milliseconds))
+    }
+
     @Test func whatIsNotToldIsNotKnown() {
         let silent = stages(node("b"), node("c"))
-        #expect(silent == FailoverStages() && silent.text == "" && silent.election == nil)
+        #expect(silent == FailoverStages() && silent.election == nil)
         // One of them still looks for leaders.
         let early = stages(node("b", (30, .allLed(queues: 2))), node("c", leaderless: 1, (31, .allLed(queues: 1))))
         #expect(early.allLed == nil && early.queues == 1 + 1)

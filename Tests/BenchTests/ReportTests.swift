@@ -27,45 +27,52 @@ import Testing
             ledger.deliver(ledger.stamp(of: 1), redelivered: false, at: at(10 + unavailable))
         }
         var report = FailoverTrialReport(number: number, queue: "q")
+        report.server = ServerIdentity(name: "Warren 0.2.0")
         report.take(ledger)
         return report
     }
 
-    private func report(_ trials: [FailoverTrialReport]) -> FailoverReport {
-        var report = FailoverReport(options: options)
-        report.trials = trials
+    private func report(_ trials: [FailoverTrialReport]) -> FailoverSuiteReport {
+        var run = FailoverReport(options: options)
+        run.trials = trials
+        var report = FailoverSuiteReport(runs: [run])
+        report.isSingle = true
         return report
     }
 
-    @Test func theLastLineSaysItAll() {
+    @Test func theSummaryLeadsWithTheResult() {
         let clean = report([trial(1, unavailable: 40), trial(2, unavailable: 60)])
         #expect(clean.isClean)
         #expect(
-            clean.lastLine
-                == "lost 0, duplicates 0, reordered 0; unavailable median 50.0 ms, worst 60.0 ms (2 trials)")
-        #expect(clean.text.hasSuffix(clean.lastLine))
+            clean.result == """
+                When its leader was killed, the queue was unavailable for a median of 50.0 ms on Warren 0.2.0, and no \
+                confirmed message was lost in 2 trials.
+                """)
+        #expect(clean.text.hasPrefix(TerminalText.wrap(clean.result)))
+        #expect(clean.text.hasSuffix("lost 0, unexplained duplicates 0, reordered 0"))
+        #expect(clean.json.hasPrefix(#"{"server":"Warren 0.2.0""#))
         #expect(clean.json.contains(#""unavailability_ms":{"n":2,"min":40.000,"p50":50.000"#))
         #expect(clean.json.contains(#""summary":{"ok":true"#))
         #expect(clean.svg.hasPrefix("<svg ") && clean.svg.hasSuffix("</svg>\n"))
         #expect(clean.svg.contains("40–42 ms: 1"))
     }
 
-    @Test func stagesAreToldInAllForms() {
+    @Test func stagesHaveTheSameNamesInAllForms() {
         var staged = trial(1, unavailable: 40)
         staged.stages = FailoverStages()
         staged.stages?.noticed = .milliseconds(3)
         staged.stages?.elected = .milliseconds(18)
         staged.stages?.committed = .milliseconds(19)
-        staged.clients = .milliseconds(21)
         let told = report([staged, staged])
-        #expect(staged.text.contains("unavailable 40.0 ms (noticed 3.00, elected 18.0, first commit 19.0); first new"))
-        for row in ["  detection             p50 3.00 ", "  election              p50 15.0 ", "  clients    "] {
-            #expect(told.text.contains(row))
-        }
+        func words(_ text: String) -> String { text.split(separator: " ").joined(separator: " ") }
+        #expect(words(staged.heading).contains("unavailable detection election recovery"))
+        #expect(words(staged.text(of: 2)) == "1/2 node 0 40.0 ms 3.00 ms 15.0 ms 22.0 ms 2 0 ok")
+        #expect(words(told.text).contains("worst detection election recovery\n kill Warren 0.2.0 2 40.0 40.0 3.0 15.0 22.0"))
         #expect(told.json.contains(#""detection_ms":{"n":2,"min":3.000"#))
         #expect(told.json.contains(#""stages":{"noticed_ms":3.000,"elected_ms":18.000,"first_commit_ms":19.000"#))
-        #expect(told.svg.contains("<title>election 15.0 ms</title>") && told.svg.hasSuffix("</svg>\n"))
-        // A broker that tells nothing has none.
+        #expect(told.json.contains(#""outage_stages":{"detection_ms":3.000,"election_ms":15.000,"recovery_ms":22.000}"#))
+        #expect(told.svg.contains("<title>election 15.0 ms</title>"))
+        // A broker without an event journal has no stages.
         let silent = report([trial(1, unavailable: 40), trial(2, unavailable: 60)])
         #expect(!silent.text.contains("detection") && silent.json.contains(#""detection_ms":null"#))
         #expect(!silent.svg.contains("detection"))
@@ -90,7 +97,7 @@ import Testing
     @Test func oneLostMessageIsNotClean() {
         let lossy = report([trial(1, unavailable: 40), trial(2, unavailable: 60, dropping: true)])
         #expect(!lossy.isClean)
-        #expect(lossy.lastLine.hasPrefix("lost 1, duplicates 0, reordered 0;"))
+        #expect(lossy.result == "FAILED: the kill trials on Warren 0.2.0 ended with 1 lost message.")
         #expect(lossy.json.contains(#""summary":{"ok":false"#))
     }
 
@@ -98,8 +105,8 @@ import Testing
         #expect(!report([trial(1, unavailable: 40)]).isClean)
         let stuck = report([trial(1, unavailable: 40), trial(2, unavailable: nil)])
         #expect(!stuck.isClean)
-        #expect(stuck.lastLine.hasSuffix("(2 trials); 1 without recovery"))
-        #expect(report([trial(1, unavailable: nil)]).svg.contains("without recovery"))
+        #expect(stuck.result.hasSuffix("ended with 1 trial without recovery."))
+        #expect(report([trial(1, unavailable: nil)]).svg.contains("FAILED"))
         var broken = trial(2, unavailable: 40)
         broken.problems.append("no recovery within 60 s")
         #expect(!report([trial(1, unavailable: 40), broken]).isClean)
@@ -122,11 +129,11 @@ import Testing
 
     @Test func reportsNameTheServersKindOfBuild() {
         var report = LoadReport(options: LoadOptions(addresses: [ClientSettings(host: "a")]))
-        report.server = ServerIdentity(name: "Warren 4.3.0", build: "quick")
-        #expect(report.text.contains("Warren 4.3.0 (quick build)"))
-        #expect(report.json.contains(#""server":"Warren 4.3.0","server_build":"quick""#))
+        report.server = ServerIdentity(name: "Warren 0.2.0", build: "quick")
+        #expect(report.text.contains("Warren 0.2.0 (quick build)"))
+        #expect(report.json.contains(#""server":"Warren 0.2.0","server_build":"quick""#))
         let row = ComparisonRow(scenario: LoadScenario(report.options), reports: [[report]])
-        #expect(ComparisonReport(rows: [row]).text.contains("| Warren 4.3.0 (quick build) |"))
+        #expect(ComparisonReport(rows: [row]).text.contains("Measured Warren 0.2.0 (quick build)."))
 
         report.server = ServerIdentity(name: "RabbitMQ 4.3.6")
         #expect(report.text.contains("RabbitMQ 4.3.6\n"))
@@ -147,17 +154,16 @@ import Testing
             ComparisonReport(rows: [ComparisonRow(scenario: LoadScenario(options), reports: reports)])
         }
         let two = comparison([runs("A 1", 300, 100, 200), runs("B <2>", 40, 10, 30, 20)])
-        #expect(two.text.contains("| A 1 | 200 |"))
-        #expect(two.text.contains("| B <2> | 25 |"))
-        #expect(two.text.contains("| ratio | × 8.0 |"))
-        #expect(two.text.hasSuffix("medians of 3 runs; nothing lost, duplicated or reordered"))
+        #expect(two.text.hasPrefix("A 1 confirmed 200 messages per second against 25 for B <2>, and no message was lost."))
+        #expect(two.text.contains("confirmed messages/s  200     25  × 8.0"))
+        #expect(two.text.contains("median of 3 runs"))
         #expect(two.json.contains(#""ratios":{"confirmed_per_s":8.000}"#))
-        #expect(two.svg.contains("25  B &lt;2&gt;"))
+        #expect(two.svg.contains("B &lt;2&gt; 25.0"))
         let one = comparison([runs("A 1", 300)])
         #expect(!one.text.contains("ratio") && one.isClean)
         var lossy = runs("A 1", 1)
         lossy[0].integrity.lost = 1
-        #expect(!comparison([lossy]).isClean && comparison([lossy]).text.contains("NOT CLEAN"))
+        #expect(!comparison([lossy]).isClean && comparison([lossy]).text.hasPrefix("FAILED"))
     }
 
     @Test func documentsAreQuoted() {

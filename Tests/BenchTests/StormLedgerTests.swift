@@ -54,7 +54,7 @@ private struct Story {
         var story = Story()
         let send = story.send(story.open())
         story.deliver(send, acked: false)
-        #expect(story.ledger.integrity.lost == 1 && story.ledger.lostNames[0].contains("given back"))
+        #expect(story.ledger.integrity.lost == 1 && story.ledger.lostNames[0].contains("after a requeue"))
         story.deliver(send, redelivered: true)
         #expect(story.ledger.integrity.isClean && story.ledger.owed == 0)
     }
@@ -82,7 +82,7 @@ private struct Story {
         #expect(story.ledger.integrity.isClean)
         story.deliver(second)
         #expect(story.ledger.integrity.duplicatesUnexplained == 1)
-        #expect(story.ledger.notes.count == 1 && story.ledger.notes[0].contains("delivered again, unflagged"))
+        #expect(story.ledger.notes.count == 1 && story.ledger.notes[0].contains("without the redelivered flag"))
     }
 
     @Test func theFlagExplainsARepetition() {
@@ -107,7 +107,7 @@ private struct Story {
         story.deliver(late[1])
         story.deliver(late[0])
         #expect(story.ledger.integrity.reordered == 1)
-        #expect(story.ledger.notes.last?.contains("behind a later one: send 2 of connection 1") == true)
+        #expect(story.ledger.notes.last?.contains("delivered out of order: send 2 of connection 1") == true)
     }
 
     @Test func anAckThatWasTakenOverHolds() {
@@ -120,7 +120,7 @@ private struct Story {
         story.ledger.settle(send)
         story.deliver(send, redelivered: true)
         #expect(story.ledger.undone == 1)
-        #expect(story.ledger.notes.last?.contains("back after its ack") == true)
+        #expect(story.ledger.notes.last?.contains("delivered after its ack") == true)
     }
 
     @Test func strangersAndDamageAreCounted() {

@@ -40,7 +40,7 @@ import Testing
         var fault = StormFault(kind: .cutOneWay, node: 2, milliseconds: 1_050)
         fault.way = .in
         #expect(fault.steps(nodes: 3) == [.run([["Chaos/partition", "2", "--one-way", "in", "--for", "1.050"]])])
-        #expect(fault.text == "lose what node 2 would get from its peers for 1.05 s")
+        #expect(fault.text == "drop packets to node 2 from its peers for 1.05 s")
         fault.peer = 3
         fault.way = .both
         #expect(fault.steps(nodes: 3) == [.run([["Chaos/partition", "2", "--from", "3", "--for", "1.050"]])])
@@ -75,7 +75,7 @@ import Testing
             { $0.undone = 1 }, { $0.integrity.corrupt = 1 }, { $0.integrity.foreign = 1 },
             { $0.integrity.unconfirmed = 1 }, { $0.excess = 1 }, { $0.breaches = 1 }, { $0.repeatedConfirms = 1 },
             { $0.left = 1 }, { $0.metadataCameBack = 1 },
-            { $0.problems = ["node 1 has ended by itself"] },
+            { $0.problems = ["node 1 exited unexpectedly"] },
         ]
         for change in spoil {
             var report = report

@@ -42,8 +42,8 @@ extension StormRegister {
         #expect(register.cameBack == 1 && register.lost == 10)
         #expect(
             register.notes == [
-                "2.00 s: 10 of 10 confirmed messages are gone with host h",
-                "2.00 s: host h is gone, and was last confirmed as number 2",
+                "2.00 s: 10 of 10 confirmed messages were lost with host h",
+                "2.00 s: host h is gone, but its last confirmed state is number 2",
             ])
     }
 

@@ -43,12 +43,13 @@ def healthy():
 def test_each_fault_is_measured_and_healed(cluster, tmp_path, fault):
     picture = tmp_path / "report.svg"
     done, report = measure(tmp_path, "--fault", fault, "--trials", 2, "--svg", picture)
-    assert "lost 0, duplicates 0, reordered 0" in done.stdout
+    assert "lost 0, unexplained duplicates 0, reordered 0" in done.stdout
     assert report["fault"] == fault and report["summary"]["ok"] and len(report["trials"]) == 2
     for trial in report["trials"]:
         stages = trial["stages"]
         assert stages["complete"] and 0 <= stages["noticed_ms"] <= stages["elected_ms"] <= stages["first_commit_ms"]
         assert trial["unavailability_ms"] > 0 and trial["clients_ms"] >= 0
+        assert sum(trial["outage_stages"].values()) == pytest.approx(trial["unavailability_ms"], abs=0.01)
     assert picture.read_text().startswith("<svg ") and "election" in picture.read_text()
     assert not drop_rules() and paused() is None
     wait_for(healthy, what="a healthy cluster")
@@ -66,7 +67,7 @@ def test_all_queues_are_led_again(cluster, tmp_path):
     stages = report["trials"][0]["stages"]
     # The leaders are spread: about a third of the queues lost theirs, on each survivor.
     assert stages["complete"] and stages["queues"] >= 25 and stages["all_led_ms"] >= stages["noticed_ms"]
-    assert "all queues led" in done.stdout
+    assert "All 100 queues had a leader" in done.stdout
 
 
 def test_a_leader_that_goes_before_its_fault_is_no_trial(cluster):
@@ -82,7 +83,7 @@ def test_a_leader_that_goes_before_its_fault_is_no_trial(cluster):
         output, _ = probe.communicate(timeout=120)
     finally:
         probe.kill()
-    assert probe.returncode == 0 and "trial 1 begins again" in output and "lost 0, duplicates 0" in output, output
+    assert probe.returncode == 0 and "Repeating trial 1" in output and "lost 0, " in output, output
 
 
 def test_a_regression_fails_the_run(cluster, tmp_path):
@@ -96,7 +97,7 @@ def test_a_regression_fails_the_run(cluster, tmp_path):
     done, _ = measure(tmp_path, "--fault", "pause", "--trials", 1, "--baseline", baseline, check=False)
     assert done.returncode == 1 and "REGRESSION" in done.stdout
     done = run("Chaos/failover", "--baseline", __file__, check=False)
-    assert done.returncode == 64 and "is no report" in done.stderr
+    assert done.returncode == 64 and "is not a file written by" in done.stderr
 
 
 @pytest.mark.parametrize("fault, is_made", [("pause", paused), pytest.param("partition", drop_rules, marks=needs_root)])

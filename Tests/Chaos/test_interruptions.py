@@ -108,7 +108,7 @@ def test_a_node_that_still_stops_is_started_when_it_is_gone(cluster, tmp_path):
 
 def test_the_probe_tells_of_a_node_that_it_leaves_down(cluster, tmp_path):
     with stopping_leader(tmp_path, "echo its disk is gone; exit 1") as probe:
-        assert interrupt(probe) == (130, "node 1 does not come back: its disk is gone\n")
+        assert interrupt(probe) == (130, "cannot restart node 1: its disk is gone\n")
 
 
 def test_the_storm_tells_of_what_it_cannot_heal(cluster, tmp_path):

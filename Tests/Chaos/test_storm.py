@@ -15,12 +15,17 @@ KINDS = "kill,kill-all,stop,pause,corrupt,disconnect"
 def test_a_storm_passes(cluster, tmp_path):
     report = tmp_path / "storm.json"
     kinds = () if os.geteuid() == 0 else ("--faults", KINDS)
-    done = run("Chaos/storm", "--for", 20, "--seed", 1, "--json", report, *kinds, check=False, timeout=300)
+    page = tmp_path / "storm.html"
+    done = run(
+        "Chaos/storm", "--for", 20, "--seed", 1, "--json", report, "--report", page, *kinds, check=False, timeout=300)
     assert done.returncode == 0, done.stdout + done.stderr
     assert "lost 0, unexplained duplicates 0, order violations 0, acks undone 0" in done.stdout
     counts = json.loads(report.read_text())
     assert counts["ok"] and counts["faults"] >= 3 and counts["confirmed"] > 1000
     assert counts["delivered"] >= counts["confirmed"]
+    assert f"lost none of {counts['messages']:,} messages" in page.read_text()
+    assert "<code>Chaos/storm --for 20 --seed 1 " in page.read_text() and "Slowest confirm" in page.read_text()
+    assert all(len(line) <= 100 for line in done.stdout.splitlines() if str(tmp_path) not in line), done.stdout
     assert counts["metadata_steps"] > 20 and counts["metadata_came_back"] == 0
     left = ask("vhosts") + ask("policies") + ask("exchanges/%2F") + ask("queues/%2F")
     assert not [thing["name"] for thing in left if thing["name"].startswith("storm-")]
@@ -38,7 +43,7 @@ def test_a_storm_notices_metadata_that_nobody_asked_for(cluster, tmp_path):
     for line in storm.stdout:
         if "healed" in line:
             break
-        if "loses its connection" not in line:
+        if "disconnect a client" not in line:
             continue
         for host in mine("vhosts"):
             exchange(1, f"vhosts/{host['name']}", method="DELETE")

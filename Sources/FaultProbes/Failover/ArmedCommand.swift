@@ -55,10 +55,10 @@ package final class ArmedCommand: @unchecked Sendable {
     private static func start(_ arguments: [String]) throws(BenchError) -> ArmedCommand {
         var inputs: [Int32] = [-1, -1]
         var outputs: [Int32] = [-1, -1]
-        guard pipe(&inputs) == 0 else { throw .commandFailed("no pipe: \(errorText(errno))") }
+        guard pipe(&inputs) == 0 else { throw .commandFailed("cannot create a pipe: \(errorText(errno))") }
         guard pipe(&outputs) == 0 else {
             for end in inputs { close(end) }
-            throw .commandFailed("no pipe: \(errorText(errno))")
+            throw .commandFailed("cannot create a pipe: \(errorText(errno))")
         }
         defer {
             close(inputs[0])
@@ -79,7 +79,7 @@ package final class ArmedCommand: @unchecked Sendable {
     /// - Throws: `faultFailed`.
     package func strike() throws(BenchError) {
         guard input >= 0 && write(input, "strike\n", 7) == 7 else {
-            throw .faultFailed("the command for the fault is gone: \(lastLine)")
+            throw .faultFailed("the fault command has exited: \(lastLine)")
         }
     }
 
@@ -103,7 +103,7 @@ package final class ArmedCommand: @unchecked Sendable {
 
     private func wait(for word: String, limit: Interval) async throws {
         let isSaid = try await NIOThreadPool.singleton.runIfActive { self.listen(for: word, until: .now() + limit) }
-        guard isSaid else { throw BenchError.faultFailed("the command for the fault is not \(word): \(lastLine)") }
+        guard isSaid else { throw BenchError.faultFailed("the fault command did not print '\(word)': \(lastLine)") }
     }
 
     private func listen(for word: String, until deadline: Instant) -> Bool {
@@ -137,5 +137,5 @@ package final class ArmedCommand: @unchecked Sendable {
 
     private var text: String { String(decoding: said, as: UTF8.self) }
 
-    private var lastLine: String { text.split(separator: "\n").last.map(String.init) ?? "it says nothing" }
+    private var lastLine: String { text.split(separator: "\n").last.map(String.init) ?? "the command printed nothing" }
 }

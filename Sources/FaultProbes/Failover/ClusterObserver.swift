@@ -55,6 +55,6 @@ package protocol ClusterObserver: Sendable {
     ///
     /// - Parameter node: its number, from 1.
     func events(of node: Int, after sequence: UInt64) async throws -> NodeEvents
-    /// Nodes that some other does not hear, one line each; empty when the cluster is whole.
-    func unheardNodes() async -> [String]
+    /// One line for each node that another node cannot reach; empty when all are connected.
+    func unreachableNodes() async -> [String]
 }

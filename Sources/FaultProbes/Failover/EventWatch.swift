@@ -52,7 +52,7 @@ actor EventWatch {
         } catch let error as CancellationError {
             throw error
         } catch {
-            throw BenchError.setupFailed("node \(node) does not tell its events: \(error)")
+            throw BenchError.setupFailed("cannot read the event journal of node \(node): \(error)")
         }
     }
 }

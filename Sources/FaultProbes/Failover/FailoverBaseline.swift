@@ -21,13 +21,29 @@ package struct FailoverBaseline: Decodable, Sendable {
         package var all_led_ms: Figures?
     }
 
+    /// A file written by `--json`: a single run, or several under `runs`.
+    package struct File: Decodable, Sendable {
+        /// The runs of the cluster under test.
+        package let runs: [FailoverBaseline]
+
+        private enum Key: String, CodingKey { case runs }
+
+        package init(from decoder: any Decoder) throws {
+            let several = try decoder.container(keyedBy: Key.self).decodeIfPresent(
+                [FailoverBaseline].self, forKey: .runs)
+            runs = try (several ?? [FailoverBaseline(from: decoder)]).filter { $0.compared != true }
+        }
+    }
+
+    /// The run measured the cluster given by `--compare`. Older files lack this field.
+    package var compared: Bool?
     /// As `--fault` had it.
     package var fault: String
     /// As `--clients` had it.
     package var clients: String
     /// Milliseconds between messages.
     package var interval_ms: Double
-    /// Octets of a body.
+    /// Bytes of a body.
     package var size: Int
     /// Queues besides the one that was measured.
     package var idle_queues: Int
@@ -71,7 +87,23 @@ package struct FailoverComparison: Sendable {
     }
 
     let lines: [Line]
+    private let fault: FailoverFault
     private let tolerance: Tolerance
+
+    /// Compares each fault of the cluster under test with the same fault in the baseline, if the baseline has it.
+    ///
+    /// - Throws: `invalidOption` if they have no fault in common, or as the initializer.
+    package static func all(
+        of report: FailoverSuiteReport, with baselines: [FailoverBaseline], tolerance: Tolerance
+    ) throws(BenchError) -> [FailoverComparison] {
+        var comparisons: [FailoverComparison] = []
+        for run in report.runs where !run.options.isCompared {
+            guard let baseline = baselines.first(where: { $0.fault == run.options.fault.rawValue }) else { continue }
+            comparisons.append(try FailoverComparison(run, with: baseline, tolerance: tolerance))
+        }
+        guard !comparisons.isEmpty else { throw .invalidOption("the baseline has none of the faults of this run") }
+        return comparisons
+    }
 
     /// - Throws: `invalidOption` when the runs measured different things, or one of them nothing.
     package init(
@@ -79,6 +111,7 @@ package struct FailoverComparison: Sendable {
     ) throws(BenchError) {
         self.tolerance = tolerance
         let options = report.options
+        fault = options.fault
         let pairs = [
             ("fault", baseline.fault, options.fault.rawValue), ("clients", baseline.clients, options.clients.rawValue),
             ("interval", baseline.interval_ms.fixed(3), options.interval.inMilliseconds.fixed(3)),
@@ -86,14 +119,14 @@ package struct FailoverComparison: Sendable {
             ("queues", "\(baseline.idle_queues + 1)", "\(options.idleQueues + 1)"),
         ]
         for (name, before, now) in pairs where before != now {
-            throw .invalidOption("the baseline cannot be compared: its \(name) was \(before), this run's is \(now)")
+            throw .invalidOption("cannot compare with the baseline: --\(name) was \(before) there and is \(now) here")
         }
         guard let before = baseline.summary.unavailability_ms, let now = report.unavailability else {
-            throw .invalidOption("nothing to compare: a run without a trial that recovered")
+            throw .invalidOption("cannot compare with the baseline: one of the runs has no trial that recovered")
         }
         var lines = Self.lines("unavailable", before, now, tolerance)
         if options.idleQueues > 0, let before = baseline.summary.all_led_ms, let now = report.allLed {
-            lines += Self.lines("all queues led", before, now, tolerance)
+            lines += Self.lines("all elections", before, now, tolerance)
         }
         self.lines = lines
     }
@@ -104,10 +137,14 @@ package struct FailoverComparison: Sendable {
         func limit(_ figure: Double, _ times: Double) -> Double {
             figure * (1 + tolerance.percent * times / 100) + tolerance.floor * times * times
         }
+        // Below 100 trials, the 99th percentile is the worst trial.
+        let tail = (before.n >= 100) != now.supports(99) ? "tail" : now.supports(99) ? "p99" : "worst"
         return [
-            Line(name: name + " p50", before: before.p50, now: now.median.inMilliseconds, limit: limit(before.p50, 1)),
             Line(
-                name: name + " p99", before: before.p99, now: now.percentile(99).inMilliseconds,
+                name: name + ", median", before: before.p50, now: now.median.inMilliseconds, limit: limit(before.p50, 1)
+            ),
+            Line(
+                name: "\(name), \(tail)", before: before.p99, now: now.percentile(99).inMilliseconds,
                 limit: limit(before.p99, 2)),
         ]
     }
@@ -118,9 +155,8 @@ package struct FailoverComparison: Sendable {
     /// The tolerance, and a line for each figure.
     package var text: String {
         let head =
-            "compared with the baseline; tolerance p50 \(tolerance.percent.fixed(0)) % + "
-            + "\(tolerance.floor.fixed(0)) ms, p99 \((tolerance.percent * 2).fixed(0)) % + "
-            + "\((tolerance.floor * 4).fixed(0)) ms"
+            "Fault \(fault.rawValue) compared with the baseline (tolerance for the median: "
+            + "\(tolerance.percent.fixed(0)) % + \(tolerance.floor.fixed(0)) ms):"
         return ([head] + lines.map { "  " + $0.text }).joined(separator: "\n")
     }
 }

@@ -15,16 +15,30 @@ package enum FailoverFault: String, CaseIterable, Sendable {
     /// Its disk stops answering.
     case stall
 
-    /// What became of the node.
-    var participle: String {
+    /// The fault as the subordinate clause of a sentence about the queue.
+    var clause: String {
         switch self {
-        case .kill: "killed"
-        case .pause: "paused"
-        case .partition: "cut off"
-        case .stop: "stopped"
-        case .stall: "stalled"
+        case .kill: "its leader was killed"
+        case .pause: "its leader was paused"
+        case .partition: "its leader was partitioned"
+        case .stop: "its leader was shut down"
+        case .stall: "its leader's disk stalled"
         }
     }
+
+    /// What is done to the node, and which real failure that stands for.
+    var explanation: String {
+        switch self {
+        case .kill: "The leader's process is killed with SIGKILL, as in a crash. Its connections close at once."
+        case .pause: "The leader's process is frozen with SIGSTOP, as when a host hangs. Its connections stay open."
+        case .partition: "All packets between the leader and the other nodes are dropped, as in a network failure."
+        case .stop: "The leader is shut down gracefully with SIGTERM, as in a rolling restart."
+        case .stall: "The file system that holds the leader's data is frozen, as when a disk stops responding."
+        }
+    }
+
+    /// The node's process exits and has to be started again.
+    var endsProcess: Bool { self == .kill || self == .stop }
 
     /// No signal makes it: it takes a command.
     var takesCommand: Bool { self == .partition || self == .stall }
@@ -61,10 +75,14 @@ package struct FailoverOptions: Sendable {
     package var faultCommand: [String] = []
     /// Looks into the nodes; nil for a broker that tells nothing.
     package var observer: (any ClusterObserver)?
+    /// Finds the leader in place of `leaderCommand`.
+    package var directory: (any ClusterDirectory)?
+    /// This is the cluster to compare with. Its restart command runs only for a node whose process has exited.
+    package var isCompared = false
 
     /// One message is due each of these.
     package var interval = Interval.milliseconds(1)
-    /// Octets of a body; at least 32.
+    /// Bytes of a body; at least 32.
     package var bodySize = 64
     /// Messages that may wait for their confirm; due ones wait beyond. Their latency counts from when they were due.
     package var maximumUnconfirmed = 10_000
@@ -94,31 +112,44 @@ package struct FailoverOptions: Sendable {
         self.restartCommand = restartCommand
     }
 
+    /// The name of a command-line option for this cluster.
+    func flag(_ name: String) -> String { (isCompared ? "--compare-" : "--") + name }
+
+    /// A description of the load, for reports.
+    var loadDescription: String {
+        let idle = idleQueues > 0 ? ", beside \(idleQueues.counted("idle queue"))" : ""
+        return """
+            One persistent message of \(bodySize.grouped) bytes every \(interval.phrase) to one quorum queue\(idle). \
+            One publisher with confirms and one consumer with manual acknowledgements, connected to \
+            \(clients == .leader ? "the leader" : "surviving nodes").
+            """
+    }
+
     /// Checks the options.
     ///
     /// - Throws: `invalidOption`.
     package func validate() throws(BenchError) {
-        guard !addresses.isEmpty else { throw .invalidOption("no AMQP address") }
-        guard clients == .leader || addresses.count >= 2 else {
-            throw .invalidOption("clients on surviving nodes need at least two addresses")
+        func require(_ condition: Bool, _ message: String) throws(BenchError) {
+            guard condition else { throw .invalidOption(message) }
         }
-        guard !leaderCommand.isEmpty else { throw .invalidOption("the command that names the leader is missing") }
-        guard !restartCommand.isEmpty else { throw .invalidOption("the command that restarts a node is missing") }
-        guard !fault.takesCommand || !faultCommand.isEmpty else {
-            throw .invalidOption("the command that makes the fault '\(fault.rawValue)' is missing")
-        }
-        guard (1...1_000).contains(trials) else { throw .invalidOption("trials: 1 to 1000") }
-        guard (0...100_000).contains(idleQueues) else { throw .invalidOption("queues: 0 to 100000") }
-        guard interval.nanoseconds >= 10_000 else { throw .invalidOption("interval: at least 10 µs") }
-        guard (MessageBody.fullSize...16 << 20).contains(bodySize) else {
-            throw .invalidOption("size: \(MessageBody.fullSize) octets to 16 MiB")
-        }
-        guard (1...1_000_000).contains(maximumUnconfirmed) else {
-            throw .invalidOption("unconfirmed messages: 1 to 1000000")
-        }
+        try require(!addresses.isEmpty, "no AMQP address was given")
+        try require(clients == .leader || addresses.count >= 2, "--clients survivor needs at least two AMQP addresses")
+        try require(!leaderCommand.isEmpty || directory != nil, "\(flag("leader-command")) is missing")
+        try require(
+            !restartCommand.isEmpty || isCompared && !fault.endsProcess, "\(flag("restart-command")) is missing")
+        try require(
+            !fault.takesCommand || !faultCommand.isEmpty, "the fault '\(fault.rawValue)' needs \(flag("fault-command"))"
+        )
+        try require((1...1_000).contains(trials), "--trials must be between 1 and 1000")
+        try require((0...100_000).contains(idleQueues), "--queues must be between 1 and 100000")
+        try require(interval.nanoseconds >= 10_000, "--interval must be at least 0.01 ms")
+        try require(
+            (MessageBody.fullSize...16 << 20).contains(bodySize),
+            "--size must be between \(MessageBody.fullSize) bytes and 16 MiB")
+        try require((1...1_000_000).contains(maximumUnconfirmed), "the confirm window must be between 1 and 1000000")
         for duration in [warmup, tail, hold, afterRestart, maximumOutage, drainTimeout, settle] {
-            guard duration >= 0 && duration <= 86_400 else { throw .invalidOption("durations: 0 to 86400 s") }
+            try require(duration >= 0 && duration <= 86_400, "--hold must be between 0 and 86400 seconds")
         }
-        guard patience >= 0.05 && patience <= 3_600 else { throw .invalidOption("patience: 0.05 to 3600 s") }
+        try require(patience >= 0.05 && patience <= 3_600, "--patience must be between 0.05 and 3600 seconds")
     }
 }

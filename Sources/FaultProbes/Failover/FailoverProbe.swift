@@ -7,14 +7,14 @@ import Primitives
 /// delivered.
 package struct FailoverProbe: Sendable {
     private let options: FailoverOptions
-    private let progress: @Sendable (String) -> Void
+    private let progress: @Sendable (FailoverProgress) -> Void
 
     /// A probe.
     ///
-    /// - Parameter progress: gets one line per trial when it ends, and one for a node that an error leaves down.
+    /// - Parameter progress: receives each step, a row for each trial, and a warning if a node is left down.
     /// - Throws: as `FailoverOptions.validate`.
     package init(
-        options: FailoverOptions, progress: @escaping @Sendable (String) -> Void = { _ in }
+        options: FailoverOptions, progress: @escaping @Sendable (FailoverProgress) -> Void = { _ in }
     ) throws(BenchError) {
         try options.validate()
         self.options = options
@@ -34,13 +34,16 @@ package struct FailoverProbe: Sendable {
             addresses: options.addresses)
         var report = FailoverReport(options: options)
         do {
+            progress(.step("\(options.fault.rawValue): declaring queues"))
             _ = try await idle.declare(on: eventLoop)
             for number in 1...options.trials {
                 let (trial, result) = try await self.trial(number, run: run, on: eventLoop)
                 report.trials.append(result)
-                progress(result.text)
-                // Another fault would take the majority.
-                if trial.downNode != nil { break }
+                if number == 1 { progress(.line(result.heading)) }
+                progress(.line(result.text(of: options.trials)))
+                report.leftNodeDown = trial.downNode != nil
+                // Another fault would cost the majority.
+                if report.leftNodeDown { break }
                 if number < options.trials { try await pause(seconds: options.settle) }
             }
         } catch {
@@ -51,7 +54,7 @@ package struct FailoverProbe: Sendable {
         return report
     }
 
-    /// Trials of one number, as long as the leader goes before its fault.
+    /// How often a trial is attempted if the leader changes before the fault.
     private static let attempts = 5
 
     private func trial(
@@ -59,11 +62,12 @@ package struct FailoverProbe: Sendable {
     ) async throws -> (FailoverTrial, FailoverTrialReport) {
         var attempt = 1
         while true {
-            let trial = FailoverTrial(number: number, run: run, options: options, eventLoop: eventLoop)
+            let trial = FailoverTrial(
+                number: number, run: run, options: options, eventLoop: eventLoop, progress: progress)
             do {
-                return (trial, try await trial.run(warn: progress))
+                return (trial, try await trial.run())
             } catch BenchError.leaderMoved(let why) where attempt < Self.attempts {
-                progress("trial \(number) begins again: \(why)")
+                progress(.line(TerminalText.wrap("Repeating trial \(number): \(why)")))
                 attempt += 1
             }
         }

@@ -1,89 +1,95 @@
 package import Bench
 import Primitives
 
-/// What a run of the failover probe showed.
+/// The trials of one fault on one cluster.
 package struct FailoverReport: Sendable {
-    /// What was asked for.
+    /// What was requested.
     package let options: FailoverOptions
-    /// The trials that were made.
+    /// The trials that were completed.
     package var trials: [FailoverTrialReport] = []
+    /// The last trial could not bring its node back.
+    var leftNodeDown = false
 
     package init(options: FailoverOptions) { self.options = options }
 
-    /// Every trial was: the exit status hangs on it.
+    /// Every requested trial ran and passed. The exit status depends on this.
     package var isClean: Bool { trials.count == options.trials && trials.allSatisfy(\.isClean) }
 
     /// The counts of all trials.
     package var integrity: Integrity { trials.reduce(Integrity()) { $0 + $1.integrity } }
 
+    var server: ServerIdentity { trials.first?.server ?? ServerIdentity() }
     var unavailability: Spread? { Spread(trials.compactMap(\.unavailability)) }
     var allLed: Spread? { Spread(trials.compactMap { $0.stages?.allLed }) }
 
-    /// A row of the table: its name, its member in JSON, its values.
-    private var rows: [(name: String, member: String, values: [Interval])] {
-        let stages = trials.compactMap(\.stages)
-        return [
-            ("unavailable", "unavailability_ms", trials.compactMap(\.unavailability)),
-            ("  detection", "detection_ms", stages.compactMap(\.detection)),
-            ("  election", "election_ms", stages.compactMap(\.election)),
-            ("  resumption", "resumption_ms", stages.compactMap(\.resumption)),
-            ("  clients", "clients_ms", trials.compactMap(\.clients)),
-            ("first new confirm", "first_new_confirm_ms", trials.compactMap(\.firstConfirm)),
-            ("first new delivery", "first_new_delivery_ms", trials.compactMap(\.firstDelivery)),
-            ("longest confirm gap", "longest_confirm_gap_ms", trials.map(\.longestConfirmGap)),
-            ("longest delivery gap", "longest_delivery_gap_ms", trials.map(\.longestDeliveryGap)),
-            ("all queues led", "all_led_ms", stages.compactMap(\.allLed)),
-        ]
+    /// The trials that recovered, the fastest first.
+    var rankedTrials: [FailoverTrialReport] {
+        trials.filter { $0.unavailability != nil }.sorted { $0.unavailability ?? .zero < $1.unavailability ?? .zero }
     }
 
-    /// Percentiles, a histogram for the terminal, and `lastLine`.
-    package var text: String {
-        var text = ""
-        for row in rows {
-            guard let spread = Spread(row.values) else { continue }
-            text += row.name + String(repeating: " ", count: max(1, 24 - row.name.count)) + spread.text + "\n"
-        }
-        if let unavailability { text += "\n" + unavailability.terminalHistogram + "\n" }
-        return text + lastLine
+    /// The stages of the median trial. Unlike the medians of the stages, they add up to the median unavailability.
+    package var medianStages: OutageStages? {
+        let ranked = rankedTrials
+        guard !ranked.isEmpty, let lower = ranked[(ranked.count - 1) / 2].outageStages,
+            let upper = ranked[ranked.count / 2].outageStages
+        else { return nil }
+        return OutageStages(between: lower, and: upper)
     }
 
-    /// `lost 0, duplicates 0, reordered 0; unavailable median 43.1 ms, worst 60.2 ms (3 trials)`.
-    package var lastLine: String {
-        var text = integrity.verdict
-        if let spread = unavailability {
-            text += "; unavailable median \(spread.median.text) ms, worst \(spread.maximum.text) ms"
-        }
-        text += " (\(trials.count) \(trials.count == 1 ? "trial" : "trials"))"
+    /// Everything that made the run fail, as noun phrases.
+    var violations: [String] {
+        var found = integrity.violations
+        if integrity.unconfirmed > 0 { found.append(integrity.unconfirmed.counted("missing confirm")) }
         let stuck = trials.count { $0.unavailability == nil }
-        if stuck > 0 { text += "; \(stuck) without recovery" }
-        return text
+        if stuck > 0 { found.append("\(stuck.counted("trial")) without recovery") }
+        if let problem = trials.flatMap(\.problems).first { found.append("an error (\(problem))") }
+        if trials.count < options.trials { found.append("\((options.trials - trials.count).counted("trial")) not run") }
+        return found
     }
 
-    /// All of it as a JSON document on one line.
-    package var json: String {
-        let spreads = rows.map { ($0.member, Spread($0.values)?.json ?? JSONValue.null) }
-        let document: JSONValue = [
-            ("server", .string(trials.first?.server ?? "")), ("fault", .string(options.fault.rawValue)),
+    /// Sentences about what the table of times does not show.
+    var remarks: [String] {
+        var remarks: [String] = []
+        let median = trials.count > 1 ? "a median of " : ""
+        if let served = Spread(rankedTrials.map(\.outageBegan))?.median, served >= .milliseconds(10) {
+            remarks.append("Clients were served for \(median)\(served.phrase) after the fault before the outage began.")
+        }
+        if options.idleQueues > 0, let allLed {
+            remarks.append(
+                "All \((options.idleQueues + 1).grouped) queues had a leader \(median)\(allLed.median.phrase) "
+                    + "after the fault.")
+        }
+        let reconnects = trials.reduce(0) { $0 + $1.publisherReconnects + $1.consumerReconnects }
+        if reconnects > 0 { remarks.append("Clients reconnected \(reconnects.counted("time")).") }
+        return remarks
+    }
+
+    /// All results as a JSON document on one line.
+    package var json: String { document.text }
+
+    var document: JSONValue {
+        let stages = trials.compactMap(\.stages)
+        let figures: [(String, [Interval])] = [
+            ("unavailability_ms", trials.compactMap(\.unavailability)),
+            ("detection_ms", stages.compactMap(\.detection)),
+            ("election_ms", stages.compactMap(\.election)),
+            ("resumption_ms", stages.compactMap(\.resumption)),
+            ("clients_ms", trials.compactMap(\.clients)),
+            ("first_new_confirm_ms", trials.compactMap(\.firstConfirm)),
+            ("first_new_delivery_ms", trials.compactMap(\.firstDelivery)),
+            ("longest_confirm_gap_ms", trials.map(\.longestConfirmGap)),
+            ("longest_delivery_gap_ms", trials.map(\.longestDeliveryGap)),
+            ("all_led_ms", stages.compactMap(\.allLed)),
+        ]
+        var summary: [(String, JSONValue)] = [("ok", .bool(isClean))]
+        for (name, values) in figures { summary.append((name, Spread(values)?.json ?? .null)) }
+        summary += [("integrity", integrity.json), ("outage_stages", medianStages?.json ?? .null)]
+        return [
+            ("server", .string(server.name)), ("server_build", server.build.map { .string($0) } ?? .null),
+            ("compared", .bool(options.isCompared)), ("fault", .string(options.fault.rawValue)),
             ("clients", .string(options.clients.rawValue)), ("interval_ms", options.interval.json),
             ("size", .integer(UInt64(options.bodySize))), ("idle_queues", .integer(UInt64(options.idleQueues))),
-            ("trials", .array(trials.map(\.json))),
-            ("summary", .object([("ok", .bool(isClean))] + spreads + [("integrity", integrity.json)])),
+            ("trials", .array(trials.map(\.json))), ("summary", .object(summary)),
         ]
-        return document.text
-    }
-
-    /// The histogram of unavailability, and below it the stages of each trial, as an SVG document.
-    package var svg: String {
-        let chart = FailoverChart(
-            title: "Unavailability of a queue whose leader is \(options.fault.participle), clients on: "
-                + options.clients.rawValue,
-            note: lastLine, unavailability: unavailability,
-            stages: trials.compactMap { trial in
-                guard let stages = trial.stages, let detection = stages.detection, let election = stages.election,
-                    let resumption = stages.resumption, let clients = trial.clients
-                else { return nil }
-                return [detection, election, resumption, clients]
-            })
-        return chart.svg
     }
 }

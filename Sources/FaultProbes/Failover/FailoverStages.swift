@@ -73,17 +73,6 @@ package struct FailoverStages: Hashable, Sendable {
         return (Instant.zero + end) - (Instant.zero + start)
     }
 
-    /// ` (noticed 3.1, elected 18.2, first commit 19.0)`, what is known of it.
-    package var text: String {
-        var parts: [String] = []
-        if let noticed { parts.append("noticed \(noticed.text)") }
-        if let elected { parts.append("elected \(elected.text)") }
-        if let committed { parts.append("first commit \(committed.text)") }
-        if let allLed { parts.append("all \(queues) led \(allLed.text)") }
-        if isIncomplete { parts.append("events missing") }
-        return parts.isEmpty ? "" : " (" + parts.joined(separator: ", ") + ")"
-    }
-
     var json: JSONValue {
         func optional(_ interval: Interval?) -> JSONValue { interval?.json ?? .null }
         return [

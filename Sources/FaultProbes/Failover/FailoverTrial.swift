@@ -5,12 +5,6 @@ import Primitives
 
 /// One trial: a queue of its own, two clients, one fault.
 final class FailoverTrial: @unchecked Sendable {
-    private struct Leader {
-        /// Counted from 1.
-        let node: Int
-        let process: Int32
-    }
-
     private struct Clients: Sendable {
         let publisher: FailoverPublisher
         let consumer: FailoverConsumer
@@ -22,6 +16,7 @@ final class FailoverTrial: @unchecked Sendable {
     private let number: Int
     private let options: FailoverOptions
     private let eventLoop: any EventLoop
+    private let progress: @Sendable (FailoverProgress) -> Void
     private let board: TrialBoard
     private let queue: String
     /// The node that has, or may have, a fault of ours.
@@ -29,7 +24,11 @@ final class FailoverTrial: @unchecked Sendable {
     private var fault: LeaderFault?
     private var report: FailoverTrialReport
 
-    init(number: Int, run: UInt32, options: FailoverOptions, eventLoop: any EventLoop) {
+    init(
+        number: Int, run: UInt32, options: FailoverOptions, eventLoop: any EventLoop,
+        progress: @escaping @Sendable (FailoverProgress) -> Void
+    ) {
+        self.progress = progress
         self.number = number
         self.options = options
         self.eventLoop = eventLoop
@@ -39,13 +38,17 @@ final class FailoverTrial: @unchecked Sendable {
         report.fault = options.fault
     }
 
-    /// Does all of it. Whatever happens, the node is brought back and the queue is deleted.
+    private func step(_ activity: String) {
+        progress(.step("\(options.fault.rawValue), trial \(number) of \(options.trials): \(activity)"))
+    }
+
+    /// Runs the trial. Whatever happens, the node is brought back and the queue is deleted.
     ///
-    /// - Parameter warn: is told what could not be put right behind an error, for which there is no report.
-    /// - Throws: `BenchError`, among them `leaderMoved`: another trial may do better; `CancellationError`.
-    func run(warn: (String) -> Void) async throws -> FailoverTrialReport {
+    /// - Throws: `BenchError` (after `leaderMoved` the trial can be repeated), `CancellationError`.
+    func run() async throws -> FailoverTrialReport {
         var clients: Clients?
         do {
+            step("finding the leader")
             try await declare()
             let leader = try await findLeader()
             report.leader = leader.node
@@ -65,7 +68,7 @@ final class FailoverTrial: @unchecked Sendable {
             try await finish(made)
         } catch {
             let problem = await Task { await self.cleanUp(clients) }.value
-            if let problem { warn(problem) }
+            if let problem { progress(.line(TerminalText.wrap(problem))) }
             throw error
         }
         await deleteQueue()
@@ -80,7 +83,7 @@ final class FailoverTrial: @unchecked Sendable {
         let deadline = Instant.now() + .seconds(30)
         while true {
             do {
-                report.server = try await QueueSet(names: [queue], addresses: [home]).declare(on: eventLoop).name
+                report.server = try await QueueSet(names: [queue], addresses: [home]).declare(on: eventLoop)
                 return
             } catch let error as BenchError {
                 guard Instant.now() < deadline else { throw error }
@@ -89,34 +92,39 @@ final class FailoverTrial: @unchecked Sendable {
         }
     }
 
-    private func findLeader() async throws -> Leader {
-        var failure = ""
+    private func findLeader() async throws -> QueueLeader {
+        var failure = "the management API reports no leader for \(queue)"
         let deadline = Instant.now() + .seconds(20)
         repeat {
-            let answer = try await ChildCommand.run(options.leaderCommand + [queue])
-            if answer.status == 0, let leader = Self.leader(in: answer.output) {
+            var found = try await options.directory?.leader(of: queue)
+            if options.directory == nil {
+                let answer = try await ChildCommand.run(options.leaderCommand + [queue])
+                found = answer.status == 0 ? Self.leader(in: answer.output) : nil
+                failure = "\(options.leaderCommand[0]) did not print the leader of \(queue): \(answer.lastLine)"
+            }
+            if let leader = found {
                 guard leader.node <= options.addresses.count else {
-                    throw BenchError.setupFailed("node \(leader.node) leads, but there is no address for it")
+                    throw BenchError.setupFailed(
+                        "node \(leader.node) leads the queue, but no AMQP address was given for it")
                 }
                 return leader
             }
-            failure = "\(options.leaderCommand[0]) names no leader of \(queue): \(answer.lastLine)"
             try await pause(seconds: 0.2)
         } while Instant.now() < deadline
         throw BenchError.commandFailed(failure)
     }
 
     /// Reads `N PID`, which may stand behind other lines.
-    private static func leader(in output: String) -> Leader? {
+    private static func leader(in output: String) -> QueueLeader? {
         for line in output.split(separator: "\n").reversed() {
             let words = line.split(separator: " ")
             guard words.count == 2, let node = Int(words[0]), let process = Int32(words[1]) else { continue }
-            if node >= 1 && process > 1 { return Leader(node: node, process: process) }
+            if node >= 1 && process > 1 { return QueueLeader(node: node, process: process) }
         }
         return nil
     }
 
-    private func makeClients(_ leader: Leader) throws(ClientError) -> Clients {
+    private func makeClients(_ leader: QueueLeader) throws(ClientError) -> Clients {
         let count = options.addresses.count
         // Everybody's way round starts at the leader; clients that are to survive it leave it out.
         var way = (0..<count).map { options.addresses[(leader.node - 1 + $0) % count] }
@@ -139,18 +147,21 @@ final class FailoverTrial: @unchecked Sendable {
     // MARK: The trial
 
     private func measure(
-        _ clients: Clients, _ leader: Leader, _ fault: LeaderFault, _ watch: EventWatch?
+        _ clients: Clients, _ leader: QueueLeader, _ fault: LeaderFault, _ watch: EventWatch?
     ) async throws {
         let board = board
         downNode = leader.node
+        step("publishing before the fault")
         try await fault.arm()
         try await start(clients)
         let lead = min(0.5, options.warmup / 2)
         try await pause(seconds: lead)
+        // Asked early, so that the request does not compete with the traffic around the fault.
+        let current = try await options.directory?.leader(of: queue) ?? leader
         try await eventLoop.submit { board.ledger.enter(.before) }.get()
         try await pause(seconds: options.warmup - lead)
-        if try await watch?.hasMoved(queue) ?? false {
-            throw BenchError.leaderMoved("node \(leader.node) did not keep the lead of \(queue) until its fault")
+        if try await watch?.hasMoved(queue) ?? (current != leader) {
+            throw BenchError.leaderMoved("node \(leader.node) lost the leadership of \(queue) before the fault")
         }
         let faultAt = try await eventLoop.submit {
             let now = Instant.now()
@@ -158,6 +169,7 @@ final class FailoverTrial: @unchecked Sendable {
             try fault.strike()
             return now
         }.get()
+        step("fault injected into node \(leader.node), waiting for recovery")
         try await fault.settle()
         let recovered = try await wait(on: eventLoop, seconds: options.maximumOutage) { board.ledger.isRecovered }
         if recovered {
@@ -167,12 +179,39 @@ final class FailoverTrial: @unchecked Sendable {
         }
         try await awaitLeaders(watch)
         try await pause(seconds: max(0, options.hold - (Instant.now() - faultAt).inSeconds))
+        if recovered && watch == nil { try await awaitTraffic() }
         try await pause(seconds: options.tail)
         try await eventLoop.submit { board.ledger.enter(.restored) }.get()
         report.stages = try await watch?.stages(of: queue, fault: WallClock().microseconds(at: faultAt))
+        step("bringing node \(leader.node) back")
         if let problem = try await restart() { report.problems.append(problem) }
+        if options.isCompared && downNode == nil { try await awaitConnection(to: leader.node) }
         try await awaitWholeness()
         try await pause(seconds: options.afterRestart)
+    }
+
+    /// Without an event journal, only traffic shows that a gap which began after the first new confirm has ended.
+    private func awaitTraffic() async throws {
+        let (board, now) = (board, Instant.now())
+        if try await !wait(on: eventLoop, seconds: options.maximumOutage, until: { board.ledger.isServed(since: now) })
+        {
+            report.problems.append("no recovery within \(options.maximumOutage.fixed(0)) s")
+        }
+    }
+
+    /// A restart command such as `rabbitmq-server -detached` returns before the node accepts clients.
+    private func awaitConnection(to node: Int) async throws {
+        let deadline = Instant.now() + .seconds(120)
+        while Instant.now() < deadline {
+            let settings = options.addresses[node - 1].named("failover readiness check")
+            if let connection = try? await AMQPConnection.connect(settings, on: eventLoop) {
+                await connection.close()
+                return
+            }
+            try await pause(seconds: 0.25)
+        }
+        downNode = node
+        report.problems.append("node \(node) accepted no connection within 120 s of its restart")
     }
 
     /// What is confirmed before the fault shows says nothing of the outage: another node must have led.
@@ -196,7 +235,7 @@ final class FailoverTrial: @unchecked Sendable {
         let deadline = Instant.now() + Interval(inSeconds: options.maximumOutage)
         while try await !watch.isAllLed() {
             guard Instant.now() < deadline else {
-                report.problems.append("queues without leader after \(options.maximumOutage.fixed(0)) s")
+                report.problems.append("some queues had no leader after \(options.maximumOutage.fixed(0)) s")
                 return
             }
             try await pause(seconds: 0.1)
@@ -205,16 +244,20 @@ final class FailoverTrial: @unchecked Sendable {
 
     /// The next fault would hit a node that a majority needs.
     private func awaitWholeness() async throws {
-        guard let observer = options.observer, downNode == nil else { return }
+        guard downNode == nil else { return }
+        func unreachable() async -> [String] {
+            if let observer = options.observer { return await observer.unreachableNodes() }
+            return await options.directory?.unreachableNodes() ?? []
+        }
         let deadline = Instant.now() + Interval(inSeconds: Self.wholenessLimit)
-        var missing = await observer.unheardNodes()
+        var missing = await unreachable()
         while !missing.isEmpty {
             guard Instant.now() < deadline else {
-                report.problems.append("the cluster is not whole: " + missing.joined(separator: ", "))
+                report.problems.append("the nodes did not reconnect: " + missing.joined(separator: ", "))
                 return
             }
             try await pause(seconds: 0.1)
-            missing = await observer.unheardNodes()
+            missing = await unreachable()
         }
     }
 
@@ -238,7 +281,7 @@ final class FailoverTrial: @unchecked Sendable {
             board.ledger.reconciliation.publishes.confirmed.count >= 10
                 && board.ledger.reconciliation.deliveries.count >= 10
         }
-        guard flows else { throw BenchError.setupFailed("no traffic flows through \(queue) before the fault") }
+        guard flows else { throw BenchError.setupFailed("no messages passed through \(queue) before the fault") }
     }
 
     /// - Returns: why the node is not back.
@@ -246,17 +289,19 @@ final class FailoverTrial: @unchecked Sendable {
         guard let node = downNode else { return nil }
         let began = Instant.now()
         // To be finished even if the run is cancelled meanwhile.
-        let answer = try await Task { [options, fault] in
+        let answer = try await Task { [options, fault] () -> ChildCommand? in
             try await fault?.heal()
+            if options.isCompared && fault?.isEnding != true { return nil }
             return try await ChildCommand.run(options.restartCommand + [String(node), "start"])
         }.value
-        guard answer.status == 0 else { return "node \(node) does not come back: \(answer.lastLine)" }
+        if let answer, answer.status != 0 { return "cannot restart node \(node): \(answer.lastLine)" }
         downNode = nil
         report.restart = Instant.now() - began
         return nil
     }
 
     private func finish(_ clients: Clients) async throws {
+        step("checking every message")
         let board = board
         try await eventLoop.submit {
             board.ledger.enter(.draining)
@@ -283,8 +328,8 @@ final class FailoverTrial: @unchecked Sendable {
             (
                 clients.publisher.connections - 1, clients.consumer.connections - 1, board.ledger,
                 [
-                    clients.publisher.link.lastError.map { "the publisher's: \($0)" },
-                    clients.consumer.link.lastError.map { "the consumer's: \($0)" },
+                    clients.publisher.link.lastError.map { "publisher: \($0)" },
+                    clients.consumer.link.lastError.map { "consumer: \($0)" },
                 ].compactMap(\.self)
             )
         }.get()

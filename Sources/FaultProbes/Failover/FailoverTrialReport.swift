@@ -8,7 +8,7 @@ package struct FailoverTrialReport: Sendable {
     /// The trial's queue.
     package var queue: String
     /// Product and version of the broker, as it gives them.
-    package var server = ""
+    package var server = ServerIdentity()
     /// What the node that led the queue got.
     package var fault = FailoverFault.kill
     /// Its number.
@@ -22,6 +22,10 @@ package struct FailoverTrialReport: Sendable {
     /// The longest time without a confirm or without a delivery that began between the fault and the new leader's first
     /// commit, what precedes the first new one included; nil when the service did not come back.
     package var unavailability: Interval?
+    /// From the fault until that time began.
+    package var outageBegan = Interval.zero
+    /// The confirm latency around the outage, as `TrialLedger.timeline` returns it.
+    package var timeline: [(x: Double, y: Double)] = []
     /// What the surviving nodes tell of the failover; nil without an observer.
     package var stages: FailoverStages?
     /// From the leader's first commit until clients had their confirms and deliveries; nil when that is not known.
@@ -71,6 +75,10 @@ package struct FailoverTrialReport: Sendable {
         let takenOver = ledger.faultAt.flatMap { fault in stages?.committed.map { fault + $0 } }
         let outage = ledger.outage(takenOver: takenOver)
         unavailability = outage?.length
+        if let outage, let fault = ledger.faultAt {
+            outageBegan = outage.began - fault
+            timeline = ledger.timeline(around: outage)
+        }
         if let outage, let takenOver { clients = outage.began + outage.length - takenOver }
         longestConfirmGap = ledger.confirmGaps[TrialLedger.Phase.outage.rawValue].length
         longestDeliveryGap = ledger.deliveryGaps[TrialLedger.Phase.outage.rawValue].length
@@ -88,26 +96,47 @@ package struct FailoverTrialReport: Sendable {
         integrity.isClean && integrity.unconfirmed == 0 && unavailability != nil && problems.isEmpty
     }
 
-    /// One line.
-    package var text: String {
-        func after(_ interval: Interval?) -> String { interval.map(\.text) ?? "never" }
-        let told = stages?.text ?? ""
-        var text = """
-            trial \(number): node \(leader) \(fault.participle), \
-            unavailable \(after(unavailability)) ms\(told); \
-            first new confirm \(after(firstConfirm)), delivery \(after(firstDelivery)) ms; \
-            \(integrity.sent) sent, \(integrity.confirmed) confirmed, \(integrity.deliveries) delivered, \
-            \(integrity.verdict)
-            """
-        if integrity.resent > 0 || integrity.duplicatesFlagged > 0 || integrity.duplicatesUnflagged > 0 {
-            text += """
-                 (sent again \(integrity.resent), delivered again: flagged \(integrity.duplicatesFlagged), \
-                unflagged \(integrity.duplicatesUnflagged))
-                """
-        }
-        if !losses.isEmpty { text += "; connections lost: " + losses.joined(separator: ", ") }
-        for problem in problems { text += "; " + problem }
-        return text
+    /// The unavailability divided into stages; nil if the nodes did not report the failover.
+    package var outageStages: OutageStages? {
+        guard let unavailability, let noticed = stages?.noticed, let elected = stages?.elected else { return nil }
+        return OutageStages(began: outageBegan, length: unavailability, noticed: noticed, elected: elected)
+    }
+
+    /// Everything that made the trial fail, as noun phrases.
+    var violations: [String] {
+        var found = integrity.violations
+        if integrity.unconfirmed > 0 { found.append(integrity.unconfirmed.counted("missing confirm")) }
+        if unavailability == nil && problems.isEmpty { found.append("no recovery") }
+        return found + problems.map { "an error (\($0))" }
+    }
+
+    // MARK: The table of trials
+
+    static let columns = [
+        "trial", "leader", "unavailable", "detection", "election", "recovery", "published", "lost", "result",
+    ]
+    private static let widths = [9, 7, 11, 9, 9, 9, 10, 7, 6]
+
+    /// The trial's cells under `columns`.
+    func cells(of total: Int) -> [String] {
+        let stages = outageStages?.all.map(\.length.phrase) ?? ["–", "–", "–"]
+        let start = ["\(number)/\(total)", "node \(leader)", unavailability?.phrase ?? "throughout"]
+        return start + stages + [integrity.sent.grouped, integrity.lost.grouped, isClean ? "ok" : "FAILED"]
+    }
+
+    /// The lines above the first trial in a terminal.
+    package var heading: String {
+        TerminalText.wrap("Fault \(fault.rawValue) on \(server.text)") + "\n"
+            + TerminalText.row(Self.columns, widths: Self.widths)
+    }
+
+    /// The trial's row in a terminal, followed by anything that went wrong.
+    package func text(of total: Int) -> String {
+        var notes = isClean ? [] : ["The trial ended with \(violations.listed)."]
+        if stages?.isIncomplete == true { notes.append("The nodes' event journals had dropped some events.") }
+        if !losses.isEmpty { notes.append("Connections lost: \(losses.joined(separator: "; ")).") }
+        let row = TerminalText.row(cells(of: total), widths: Self.widths)
+        return ([row] + notes.map { TerminalText.wrap($0, indent: 13) }).joined(separator: "\n")
     }
 
     var json: JSONValue {
@@ -116,6 +145,8 @@ package struct FailoverTrialReport: Sendable {
             ("trial", .integer(UInt64(number))), ("ok", .bool(isClean)), ("queue", .string(queue)),
             ("leader", .integer(UInt64(leader))), ("leader_pid", .integer(UInt64(max(0, process)))),
             ("unavailability_ms", optional(unavailability)), ("stages", stages?.json ?? .null),
+            ("outage_began_ms", unavailability == nil ? .null : outageBegan.json),
+            ("outage_stages", outageStages?.json ?? .null),
             ("clients_ms", optional(clients)), ("first_new_confirm_ms", optional(firstConfirm)),
             ("first_new_delivery_ms", optional(firstDelivery)), ("longest_confirm_gap_ms", longestConfirmGap.json),
             ("longest_delivery_gap_ms", longestDeliveryGap.json),

@@ -15,8 +15,8 @@ final class LeaderFault: @unchecked Sendable {
     private let process: Int32
     private let command: [String]
     private var armed: ArmedCommand?
-    /// The process has got a signal that ends it.
-    private var isEnding = false
+    /// The process was sent a signal that makes it exit.
+    private(set) var isEnding = false
 
     private static let stopLimit = 30.0
 
@@ -56,7 +56,7 @@ final class LeaderFault: @unchecked Sendable {
             return
         }
         guard kill(process, signal) == 0 else {
-            throw .faultFailed("no signal \(signal) to process \(process): \(errorText(errno))")
+            throw .faultFailed("cannot send signal \(signal) to process \(process): \(errorText(errno))")
         }
         isEnding = fault != .pause
     }

@@ -1,21 +1,25 @@
+import Bench
 import Primitives
 
 extension Spread {
-    /// Bars of blocks, one line a bin.
+    /// A histogram of block characters, one line for each bin.
     package var terminalHistogram: String {
-        let (width, first, counts) = bins()
+        let (width, first, counts) = bins(limit: 12)
         let most = counts.max() ?? 1
+        let step = width.nanoseconds / 1_000_000
         var lines: [String] = []
-        for (index, count) in counts.enumerated() {
-            let label = Self.label(width, first + UInt64(index))
+        for (bin, count) in zip(first..., counts) {
+            let label = "\(bin * step)–\((bin + 1) * step)"
             let bar = String(repeating: "█", count: (count * 40 + most - 1) / most)
             lines.append(String(repeating: " ", count: max(0, 14 - label.count)) + "\(label) ms  \(bar) \(count)")
         }
-        return lines.map { $0 + "\n" }.joined()
+        return lines.joined(separator: "\n")
     }
 
-    static func label(_ width: Interval, _ bin: UInt64) -> String {
-        let step = width.nanoseconds / 1_000_000
-        return "\(bin * step)–\((bin + 1) * step)"
+    /// The histogram as a chart.
+    func chart(_ caption: String, x label: String, width: Int) -> Chart {
+        let (binWidth, first, counts) = bins()
+        let step = binWidth.nanoseconds / 1_000_000
+        return .histogram(caption, counts: counts, first: first * step, binWidth: step, x: label, width: width)
     }
 }

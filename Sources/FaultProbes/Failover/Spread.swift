@@ -27,10 +27,8 @@ package struct Spread: Hashable, Sendable {
     /// The longest.
     package var maximum: Interval { values[values.count - 1] }
 
-    /// `p50 … p90 … p99 … max …`, in milliseconds.
-    package var text: String {
-        "p50 \(median.text)  p90 \(percentile(90).text)  p99 \(percentile(99).text)  max \(maximum.text) ms"
-    }
+    /// Whether there are enough values for a percentile to differ from the maximum: 10 for p90, 100 for p99.
+    package func supports(_ percent: Int) -> Bool { values.count * (100 - percent) >= 100 }
 
     var json: JSONValue {
         [

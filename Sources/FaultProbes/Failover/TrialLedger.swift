@@ -20,6 +20,8 @@ package struct TrialLedger: Sendable {
     private struct Sent {
         let due: Instant
         let firstSent: Instant
+        /// From due to confirmed; nil until the confirm arrives.
+        var latency: Interval?
     }
 
     private var sent: [Sent] = []
@@ -86,6 +88,7 @@ package struct TrialLedger: Sendable {
     package mutating func confirm(_ sequence: UInt64, sentAt: Instant, at now: Instant) {
         guard reconciliation.publishes.confirm(sequence) else { return }
         let latency = now - sent[Int(sequence)].due
+        sent[Int(sequence)].latency = latency
         worstConfirm = max(worstConfirm, latency)
         confirmGap.event(at: now)
         if phase == .outage { outageConfirms.append(now) }
@@ -143,6 +146,11 @@ package struct TrialLedger: Sendable {
     /// A message sent after the fault was confirmed, and one was delivered.
     package var isRecovered: Bool { firstConfirm != nil && firstDelivery != nil }
 
+    /// A confirm and a delivery have arrived after this moment of the outage phase.
+    package func isServed(since time: Instant) -> Bool {
+        outageConfirms.last ?? .zero > time && outageDeliveries.last ?? .zero > time
+    }
+
     /// Everything sent was confirmed and delivered.
     package var isComplete: Bool { unconfirmedCount == 0 && reconciliation.deliveries.seen.count >= count }
 
@@ -164,6 +172,29 @@ package struct TrialLedger: Sendable {
             }
         }
         return longest
+    }
+
+    /// The confirm latency of the messages that were due around an outage, as at most 300 points: milliseconds after
+    /// the fault, and milliseconds of latency. Each point is the slowest message of its stretch.
+    package func timeline(around outage: GapMeter.Gap) -> [(x: Double, y: Double)] {
+        guard let faultAt else { return [] }
+        let end = (outage.began + outage.length - faultAt).inMilliseconds
+        let margin = max(15, end * 0.3)
+        let stretch = (end + 2 * margin) / 300
+        var points: [(x: Double, y: Double)] = []
+        var last = -1
+        for message in sent {
+            let x = (message.due - faultAt).inMilliseconds - (faultAt - message.due).inMilliseconds
+            guard let y = message.latency?.inMilliseconds, x >= -margin, x < end + margin else { continue }
+            let place = Int((x + margin) / stretch)
+            if place != last {
+                points.append((x, y))
+            } else if y > points[points.count - 1].y {
+                points[points.count - 1] = (x, y)
+            }
+            last = place
+        }
+        return points
     }
 
     /// The counts.

@@ -35,7 +35,7 @@ package struct Storm: Sendable {
         let office = StormOffice(options: options, run: run, eventLoop: eventLoop)
         var crew: StormCrew?
         do {
-            _ = try await queues.declare(on: eventLoop)
+            let server = try await queues.declare(on: eventLoop)
             let clients = try StormCrew(options: options, board: board, eventLoop: eventLoop)
             crew = clients
             try await clients.start()
@@ -46,6 +46,7 @@ package struct Storm: Sendable {
                 // The scripts that hold a fault end at once, and `rage` behind them.
                 Task { try await director.endFaults() }
             }
+            report.server = server
             let registers = await office.close(within: options.drainTimeout)
             report = try await settle(report, director, clients)
             report.left = try await queues.messageCount(on: eventLoop)
@@ -57,7 +58,7 @@ package struct Storm: Sendable {
         } catch {
             // To be finished even if the run is cancelled.
             await Task { [crew] in
-                for problem in (try? await director.heal()) ?? [] { progress(problem) }
+                for problem in (try? await director.heal()) ?? [] { progress(TerminalText.wrap(problem)) }
                 _ = await office.close(within: 5)
                 await crew?.close()
                 await queues.delete(on: eventLoop)
@@ -72,11 +73,14 @@ package struct Storm: Sendable {
         var plan = StormPlan(seed: options.seed, kinds: options.faults, nodes: options.addresses.count)
         let start = Instant.now()
         _ = try await crew.endRound()
+        try await crew.beginTimeline(at: start)
         while (Instant.now() - start).inSeconds < options.seconds {
             let round = plan.next()
             report.rounds += 1
             for fault in round.faults { say(fault.text, since: start) }
+            let began = Instant.now() - start
             let played = try await play(round.faults, director, crew)
+            let ended = Instant.now() - start
             for (fault, outcome) in zip(round.faults, played) {
                 if outcome.wasMade { report.faults[fault.kind, default: 0] += 1 }
                 if let problem = outcome.problem { report.problems.append("\(fault.text): \(problem)") }
@@ -84,13 +88,19 @@ package struct Storm: Sendable {
             let downed = round.faults.reduce(Set<Int>()) { $0.union($1.downed(nodes: options.addresses.count)) }
             report.problems += try await director.lookAfterNodes(except: downed)
             try await pause(seconds: round.calm.inSeconds)
-            say(note(try await crew.endRound(), played.count { !$0.wasMade }, in: &report, start), since: start)
+            let longest = try await crew.endRound()
+            let made = zip(round.faults, played).filter { $1.wasMade }.map { $0.0.text }
+            let names = made.isEmpty ? "skipped" : made.joined(separator: "; ")
+            report.history.append(
+                StormRoundRecord(faults: names, began: began, ended: ended, outage: longest.gap.length))
+            say(note(longest, played.count { !$0.wasMade }, in: &report, start), since: start)
         }
         report.seconds = (Instant.now() - start).inSeconds
+        report.timeline = try await crew.endTimeline()
         report.problems += try await director.heal()
-        say("healed", since: start)
+        say("all faults healed", since: start)
         report.problems += try await director.restartAll()
-        say("all nodes killed and started again", since: start)
+        say("all nodes killed and restarted; draining the queues and checking every message", since: start)
         _ = note(try await crew.endRound(), 0, in: &report, start)
         return report
     }
@@ -120,8 +130,8 @@ package struct Storm: Sendable {
             report.longestOutageQueue = longest.queue
             report.longestOutageAt = longest.gap.began - start
         }
-        let left = omitted > 0 ? "; left out, since not all others were whole" : ""
-        return "  over; a queue was without confirms for \(longest.gap.length.inSeconds.fixed(2)) s at most\(left)"
+        let left = omitted > 0 ? "; fault skipped because the cluster was degraded" : ""
+        return "  ended; longest outage \(longest.gap.length.phrase)\(left)"
     }
 
     /// The end: everything drained, judged, and looked for once more.
@@ -131,7 +141,8 @@ package struct Storm: Sendable {
         let start = Instant.now()
         let missing = try await crew.drain()
         if missing > 0 {
-            report.problems.append("\(missing) confirmed messages did not come while their queues had consumers")
+            report.problems.append(
+                "\(missing) confirmed messages were not delivered although their queues had consumers")
         }
         _ = note(try await crew.endRound(isOver: true), 0, in: &report, start)
         try await crew.sweep()

@@ -11,6 +11,8 @@ final class StormBoard: @unchecked Sendable {
     /// Told apart by their sizes.
     let bodies = [64, 512, 4_096].map { MessageBody(size: $0) }
     var ledger: StormLedger
+    /// Set while faults are injected.
+    var timeline: StormTimeline?
 
     init(run: UInt32, options: StormOptions) {
         let prefix = "storm-\(String(run, radix: 16))"
@@ -111,8 +113,19 @@ final class StormCrew: @unchecked Sendable {
         }
         guard consume && flows else {
             let why = try await eventLoop.submit { self.links.compactMap(\.lastError).first }.get()
-            throw BenchError.setupFailed("no traffic flows before the storm\(why.map { ": \($0)" } ?? "")")
+            throw BenchError.setupFailed(
+                "no messages passed through the queues before the first fault\(why.map { ": \($0)" } ?? "")")
         }
+    }
+
+    /// Starts to record confirms over time.
+    func beginTimeline(at start: Instant) async throws {
+        try await eventLoop.submit { self.board.timeline = StormTimeline(start: start) }.get()
+    }
+
+    /// Stops recording and returns the record.
+    func endTimeline() async throws -> StormTimeline? {
+        try await eventLoop.submit { self.board.timeline.take() }.get()
     }
 
     /// One client loses its connection.

@@ -44,7 +44,7 @@ struct StormDirector: Sendable {
         var problems: [String] = []
         for node in 1...nodes where !downed.contains(node) {
             guard try await run(["Cluster/node", String(node), "pid"]) != nil else { continue }
-            problems.append("node \(node) has ended by itself")
+            problems.append("node \(node) exited unexpectedly")
             if let why = try await run(["Cluster/node", String(node), "start", "--no-wait"]) { problems.append(why) }
         }
         return problems

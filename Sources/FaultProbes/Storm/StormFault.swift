@@ -130,21 +130,21 @@ package struct StormFault: Hashable, Sendable {
         case .killAll: "kill all nodes \(time)"
         case .pause: "pause node \(node) \(time)"
         case .cutNode, .cutPair, .cutOneWay: "\(cutText) \(time)"
-        case .ring: "each node sees its two neighbours only \(time)"
-        case .fillDisk: "the disk of node \(node) is full \(time)"
-        case .slowDisk: "the disk of node \(node) is slow \(time)"
-        case .stallDisk: "the disk of node \(node) stalls \(time)"
-        case .corrupt: "\(isAfterKill ? "kill" : "stop") node \(node), damage \(bytes) bytes, start it"
-        case .disconnect: "client \(node) loses its connection"
+        case .ring: "partition into a ring, in which each node reaches only its two neighbours, \(time)"
+        case .fillDisk: "fill the disk of node \(node) \(time)"
+        case .slowDisk: "slow down the disk of node \(node) \(time)"
+        case .stallDisk: "stall the disk of node \(node) \(time)"
+        case .corrupt: "\(isAfterKill ? "kill" : "stop") node \(node), corrupt \(bytes.counted("byte")) and restart it"
+        case .disconnect: "disconnect a client"
         }
     }
 
     private var cutText: String {
         let others = peer.map { "node \($0)" } ?? "its peers"
         return switch way {
-        case .both: "cut node \(node) off from \(others)"
-        case .out: "lose what node \(node) sends to \(others)"
-        case .in: "lose what node \(node) would get from \(others)"
+        case .both: "partition node \(node) from \(others)"
+        case .out: "drop packets from node \(node) to \(others)"
+        case .in: "drop packets to node \(node) from \(others)"
         }
     }
 

@@ -122,19 +122,19 @@ package struct StormLedger: Sendable {
     private mutating func identify(_ stamp: MessageStamp?, queue: Int, at now: Instant) -> Send? {
         guard let stamp else {
             corrupt += 1
-            note("a damaged body", at: now)
+            note("a corrupt body was delivered", at: now)
             return nil
         }
         let place = Int(stamp.publisher)
         guard stamp.run == run, place < connections.count, connections[place].queue == queue else {
             foreign += 1
-            note("a message of another queue", at: now)
+            note("a message of another queue was delivered", at: now)
             return nil
         }
         let send = Send(connection: stamp.publisher, sequence: stamp.sequence)
         guard stamp.sequence < connections[place].reconciliation.publishes.count else {
             corrupt += 1
-            note("never sent: \(name(send))", at: now)
+            note("delivered but never sent: \(name(send))", at: now)
             return nil
         }
         return send
@@ -145,16 +145,16 @@ package struct StormLedger: Sendable {
         let mayRepeat = rules[connections[place].queue].repeatsAfterAck(redelivered: redelivered)
         if !mayRepeat, connections[place].settled.contains(send.sequence) {
             undone += 1
-            note("back after its ack\(redelivered ? "" : ", unflagged"): \(name(send))", at: now)
+            note("delivered after its ack\(redelivered ? "" : ", unflagged"): \(name(send))", at: now)
         }
         let before = connections[place].reconciliation.deliveries.late.count
         if !redelivered && connections[place].reconciliation.deliveries.unflaggedDeliveries(of: send.sequence) > 0 {
-            note("delivered again, unflagged: \(name(send))", at: now)
+            note("delivered again without the redelivered flag: \(name(send))", at: now)
         }
         _ = connections[place].reconciliation.deliveries.deliver(
             send.sequence, redelivered: redelivered, subscription: line(of: send, consumer: consumer))
         if connections[place].reconciliation.deliveries.late.count > before {
-            note("behind a later one: \(name(send))", at: now)
+            note("delivered out of order: \(name(send))", at: now)
         }
     }
 
@@ -187,12 +187,12 @@ package struct StormLedger: Sendable {
         letters[reason, default: 0] += 1
         guard let queue else {
             foreign += 1
-            return note("a dead letter of nobody", at: now)
+            return note("a dead letter came from an unknown queue", at: now)
         }
         guard let send = identify(stamp, queue: queue, at: now), let stamp else { return }
         if connections[Int(send.connection)].settled.contains(send.sequence) {
             undone += 1
-            note("dead of \(reason) after its ack: \(name(send))", at: now)
+            note("dead-lettered (\(reason)) after its ack: \(name(send))", at: now)
         }
         breach(rules[queue].bury(StormLetter(send, reason: reason, age: now - stamp.time)), by: send, at: now)
         acknowledge(send)
@@ -269,7 +269,8 @@ package struct StormLedger: Sendable {
                 }
                 let wasSeen = connection.reconciliation.deliveries.seen.contains(sequence)
                 let send = Send(connection: UInt32(place), sequence: sequence)
-                names.append("confirmed, \(wasSeen ? "given back" : "never delivered"): \(name(send))")
+                names.append(
+                    "confirmed but \(wasSeen ? "not redelivered after a requeue" : "never delivered"): \(name(send))")
             }
         }
         return names

@@ -42,20 +42,32 @@ package struct StormOptions: Sendable {
     ///
     /// - Throws: `invalidOption`.
     package func validate() throws(BenchError) {
-        guard addresses.count >= 3 else { throw .invalidOption("a storm takes three nodes or more") }
-        guard !scripts.isEmpty else { throw .invalidOption("the directory of the scripts is missing") }
-        guard seconds > 0 && seconds <= 604_800 else { throw .invalidOption("for: above 0, up to 604800 s") }
-        guard !faults.isEmpty else { throw .invalidOption("no kind of fault") }
-        guard faults != [.ring] || (4...5).contains(addresses.count) else {
-            throw .invalidOption("a ring takes four or five nodes")
+        guard addresses.count >= 3 else { throw .invalidOption("a storm needs at least three nodes") }
+        guard !scripts.isEmpty else { throw .invalidOption("--scripts must name a directory") }
+        guard seconds > 0 && seconds <= 604_800 else {
+            throw .invalidOption("--for must be greater than 0 and at most 604800 seconds")
         }
-        guard (1...1_000).contains(queues) else { throw .invalidOption("queues: 1 to 1000") }
-        guard (queues...1_000).contains(publishers) else { throw .invalidOption("publishers: one a queue to 1000") }
-        guard (queues...1_000).contains(consumers) else { throw .invalidOption("consumers: one a queue to 1000") }
-        guard Set(features).count == features.count else { throw .invalidOption("features: each once") }
-        guard (0...100).contains(metadata) else { throw .invalidOption("metadata: 0 to 100") }
-        guard rate > 0 && rate <= 1e6 else { throw .invalidOption("rate: above 0, up to 1000000") }
-        guard (1...100_000).contains(window) else { throw .invalidOption("window: 1 to 100000") }
-        guard drainTimeout >= 1 && drainTimeout <= 3_600 else { throw .invalidOption("drain timeout: 1 to 3600 s") }
+        guard !faults.isEmpty else { throw .invalidOption("--faults must name at least one fault") }
+        guard faults != [.ring] || (4...5).contains(addresses.count) else {
+            throw .invalidOption("the fault 'ring' needs four or five nodes")
+        }
+        guard (1...1_000).contains(queues) else { throw .invalidOption("--queues must be between 1 and 1000") }
+        guard (queues...1_000).contains(publishers) else {
+            throw .invalidOption("--publishers must be between the number of queues and 1000")
+        }
+        guard (queues...1_000).contains(consumers) else {
+            throw .invalidOption("--consumers must be between the number of queues and 1000")
+        }
+        guard Set(features).count == features.count else {
+            throw .invalidOption("--features must not name a feature twice")
+        }
+        guard (0...100).contains(metadata) else { throw .invalidOption("--metadata must be between 0 and 100") }
+        guard rate > 0 && rate <= 1e6 else { throw .invalidOption("--rate must be greater than 0 and at most 1000000") }
+        guard (1...100_000).contains(window) else {
+            throw .invalidOption("the confirm window must be between 1 and 100000")
+        }
+        guard drainTimeout >= 1 && drainTimeout <= 3_600 else {
+            throw .invalidOption("the drain timeout must be between 1 and 3600 seconds")
+        }
     }
 }

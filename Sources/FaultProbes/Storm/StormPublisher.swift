@@ -142,6 +142,7 @@ final class StormPublisher: @unchecked Sendable {
             let send = StormLedger.Send(connection: connection, sequence: number - 1)
             if positive {
                 board.ledger.confirm(send, at: now)
+                board.timeline?.record(now - pending[place].sentAt, at: now)
             } else {
                 board.ledger.refuse(send)
                 restsUntil = now + Self.rest

@@ -5,6 +5,12 @@ package import Primitives
 package struct StormReport: Sendable {
     /// What was asked for.
     package let options: StormOptions
+    /// The broker that was tested.
+    package var server = ServerIdentity()
+    /// Every round, in order.
+    package var history: [StormRoundRecord] = []
+    /// The confirms while faults were injected.
+    package var timeline: StormTimeline?
     /// How long faults were made.
     package var seconds = 0.0
     /// Stretches of one or two faults at a time.
@@ -35,6 +41,8 @@ package struct StormReport: Sendable {
     package var metadataUnanswered: UInt64 = 0
     /// States of metadata that nobody had asked for last. What was lost with them counts as lost.
     package var metadataCameBack: UInt64 = 0
+    /// The part of the lost messages that disappeared with a piece of metadata.
+    package var metadataLost: UInt64 = 0
     /// Deliveries beyond a consumer's prefetch.
     package var excess: UInt64 = 0
     /// Confirms that repeated an earlier one.
@@ -62,6 +70,7 @@ package struct StormReport: Sendable {
         metadataUnanswered += register.unanswered
         metadataCameBack += register.cameBack
         integrity.lost += register.lost
+        metadataLost += register.lost
         notes += register.notes
         if let problem = register.problem { problems.append(problem) }
     }
@@ -73,57 +82,6 @@ package struct StormReport: Sendable {
     package var isClean: Bool {
         integrity.isClean && integrity.unconfirmed == 0 && integrity.foreign == 0 && undone == 0 && excess == 0
             && repeatedConfirms == 0 && breaches == 0 && metadataCameBack == 0 && left == 0 && problems.isEmpty
-    }
-
-    /// Some lines, the verdict last.
-    package var text: String {
-        let kinds = StormFaultKind.allCases.compactMap { kind in faults[kind].map { "\(kind.rawValue) \($0)" } }
-        var lines = [
-            "\(faultCount) faults in \(seconds.fixed(1)) s, seed \(options.seed): " + kinds.joined(separator: ", "),
-            """
-            \(messages) messages: \(integrity.confirmed) confirmed, \(integrity.deliveries) delivered, \
-            \(integrity.resent) resent, \(redeliveries) redelivered (\(returned) given back); \(nacks) nacks, \
-            \(connectionsLost) connections lost
-            """,
-            """
-            longest outage \(longestOutage.inSeconds.fixed(2)) s of queue \(longestOutageQueue), from \
-            \(longestOutageAt.inSeconds.fixed(1)) s on
-            """,
-        ]
-        if !options.features.isEmpty {
-            let deaths = letters.sorted { $0.key < $1.key }.map { "\($0.key) \($0.value)" }.joined(separator: ", ")
-            let features = options.features.map(\.rawValue).joined(separator: ", ")
-            lines.append("queues with \(features); dead letters: \(deaths); lengths looked at \(measurements) times")
-        }
-        if options.metadata > 0 {
-            lines.append(
-                """
-                metadata made and unmade in \(metadataSteps) steps, \(metadataUnanswered) without an answer; came back \
-                \(metadataCameBack)
-                """)
-        }
-        lines += notes.map { "  " + $0 }
-        lines += problems.map { "  problem: " + $0 }
-        return (lines + [verdict]).joined(separator: "\n")
-    }
-
-    /// `lost 0, unexplained duplicates 0, order violations 0, acks undone 0`, and what else is wrong.
-    package var verdict: String {
-        var text = """
-            lost \(integrity.lost), unexplained duplicates \(integrity.duplicatesUnexplained), order violations \
-            \(integrity.reordered), acks undone \(undone)
-            """
-        func add(_ count: UInt64, _ what: String) { if count > 0 { text += ", \(what) \(count)" } }
-        add(integrity.corrupt, "corrupt")
-        add(integrity.foreign, "foreign")
-        add(integrity.unconfirmed, "unconfirmed")
-        add(breaches, "rules broken")
-        add(metadataCameBack, "metadata that came back")
-        add(excess, "beyond the prefetch")
-        add(repeatedConfirms, "repeated confirms")
-        add(left, "left in the queues")
-        add(UInt64(problems.count), "problems")
-        return text
     }
 
     /// All of it as a JSON document on one line.
@@ -157,6 +115,7 @@ package struct StormReport: Sendable {
             ("corrupt", .integer(integrity.corrupt)), ("foreign", .integer(integrity.foreign)),
             ("unconfirmed", .integer(integrity.unconfirmed)), ("beyond_prefetch", .integer(excess)),
             ("repeated_confirms", .integer(repeatedConfirms)), ("left", .integer(left)),
+            ("server", .string(server.name)), ("server_build", server.build.map { .string($0) } ?? .null),
             ("notes", .array(notes.map { .string($0) })), ("problems", .array(problems.map { .string($0) })),
         ]
         return document.text

@@ -31,7 +31,7 @@ struct StormBinding: StormSubject {
 
     func fill(_ visit: StormVisit, after step: StormStep) async throws -> UInt64 {
         guard try await visit.publish(Self.messages, to: queue, key: Self.key) == Self.messages else {
-            throw StormDoubt("messages to '\(queue)' came back")
+            throw StormDoubt("messages to '\(queue)' were returned as unroutable")
         }
         // Those of earlier rounds are still there.
         return try await count(visit)

@@ -56,7 +56,7 @@ actor StormClerk {
         } catch let error as CancellationError {
             throw error
         } catch {
-            throw BenchError.setupFailed("cannot make \(subject.name): \(error)")
+            throw BenchError.setupFailed("cannot create \(subject.name): \(error)")
         }
         deadline = .distantFuture
         rounds = Task { await self.playRounds(isKnown) }

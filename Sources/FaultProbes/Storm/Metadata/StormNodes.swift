@@ -75,7 +75,7 @@ struct StormVisit: Sendable {
     /// - Throws: `StormDoubt` when it seems so: a node says that, too, when nobody answers for the queue in time.
     func count(_ queue: String) async throws -> UInt64 {
         let count = try await channel.declareQueue(queue, passive: true).messageCount
-        guard count > 0 else { throw StormDoubt("'\(queue)' is empty, or nobody answers for it") }
+        guard count > 0 else { throw StormDoubt("'\(queue)' is empty or unavailable") }
         return UInt64(count)
     }
 

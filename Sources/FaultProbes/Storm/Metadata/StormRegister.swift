@@ -79,7 +79,7 @@ package struct StormRegister: Sendable {
     package mutating func see(_ seen: String, messages count: UInt64 = 0, at now: Instant) -> Sight {
         if count < messages {
             lost += messages - count
-            note("\(messages - count) of \(messages) confirmed messages are gone with \(name)", at: now)
+            note("\(messages - count) of \(messages) confirmed messages were lost with \(name)", at: now)
         }
         if let asked {
             if seen == asked {
@@ -91,7 +91,7 @@ package struct StormRegister: Sendable {
             return count < messages ? .wrong : .expected
         }
         cameBack += 1
-        note("\(name) is \(seen), and was last confirmed as \(state ?? "nothing")", at: now)
+        note("\(name) is \(seen), but its last confirmed state is \(state ?? "unknown")", at: now)
         return .wrong
     }
 

@@ -17,13 +17,15 @@ package struct DeliveryLimitRule: StormRule {
         deliveries[delivery.send, default: (0, losses)].count += 1
         guard let (count, before) = deliveries[delivery.send] else { return nil }
         let most = limit + 1 + losses - before
-        return count > most ? "delivered \(count) times, may be \(most)" : nil
+        return count > most ? "delivered \(count) times, but at most \(most) are allowed" : nil
     }
 
     package mutating func bury(_ letter: StormLetter) -> String? {
-        guard letter.reason == "delivery_limit" else { return "dead of \(letter.reason) where messages fail too often" }
+        guard letter.reason == "delivery_limit" else {
+            return "dead-lettered as \(letter.reason) instead of delivery_limit"
+        }
         let failures = (deliveries[letter.send]?.count ?? 0) + losses
-        return failures <= limit ? "dead after \(failures) failures, \(limit) are allowed" : nil
+        return failures <= limit ? "dead-lettered after \(failures) failures, but \(limit) are allowed" : nil
     }
 
     package mutating func lost(consumer: Int) { losses += 1 }

@@ -11,12 +11,12 @@ package struct LengthRule: StormRule {
     }
 
     package mutating func bury(_ letter: StormLetter) -> String? {
-        if returnable != nil { return "dead of \(letter.reason) where messages are refused" }
-        return letter.reason == "maxlen" ? nil : "dead of \(letter.reason) where there are too many messages"
+        if returnable != nil { return "dead-lettered as \(letter.reason) by a reject-publish queue" }
+        return letter.reason == "maxlen" ? nil : "dead-lettered as \(letter.reason) instead of maxlen"
     }
 
     package mutating func measure(_ length: UInt64) -> String? {
         let most = limit + (returnable ?? 0)
-        return length > most ? "\(length) messages wait, may be \(most)" : nil
+        return length > most ? "\(length) messages are ready, but at most \(most) are allowed" : nil
     }
 }

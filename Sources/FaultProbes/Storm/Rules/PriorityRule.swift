@@ -19,6 +19,6 @@ package struct PriorityRule: StormRule {
         guard isDraining, !delivery.redelivered else { return nil }
         let level = PriorityRule.level(of: delivery.send)
         defer { lowest = min(lowest, level) }
-        return level > lowest ? "behind one of a lower priority" : nil
+        return level > lowest ? "delivered after a message of lower priority" : nil
     }
 }

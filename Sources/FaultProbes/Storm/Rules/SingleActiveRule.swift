@@ -34,7 +34,7 @@ package struct SingleActiveRule: StormRule {
         let handOvers = takers.values.reduce(0) { $0 + SingleActiveRule.handOvers($1) }
         guard handOvers > losses + silences else { return nil }
         return
-            "\(handOvers) hand-overs between consumers; \(losses) connections were lost, \(silences) silences had time"
+            "the active consumer changed \(handOvers) times, but failures explain at most \(losses + silences)"
     }
 
     private static func handOvers(_ takers: [UInt8]) -> Int {

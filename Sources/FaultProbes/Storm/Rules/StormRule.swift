@@ -53,7 +53,7 @@ extension StormRule {
     package func repeatsAfterAck(redelivered: Bool) -> Bool { false }
     package mutating func deliver(_ delivery: StormDelivery) -> String? { nil }
     package mutating func bury(_ letter: StormLetter) -> String? {
-        "dead of \(letter.reason), which its queue does not do"
+        "dead-lettered as \(letter.reason) by a queue that should not dead-letter"
     }
     package mutating func measure(_ length: UInt64) -> String? { nil }
     package mutating func lost(consumer: Int) {}

@@ -1,0 +1,113 @@
+extension ComparisonReport {
+    private var runs: Int { rows.first?.reports.first?.count ?? 0 }
+
+    /// The brokers' names, which differ even if both run the same product.
+    private var brokers: [String] {
+        let names = rows.first?.reports.map { $0.last?.server.name ?? "" } ?? []
+        return names.count == 2 && names[0] == names[1] ? [names[0], names[1] + " (compared)"] : names
+    }
+
+    /// The result in one sentence.
+    package var result: String {
+        for row in rows {
+            for (broker, reports) in zip(brokers, row.reports) {
+                guard let failed = reports.first(where: { !$0.isClean }) else { continue }
+                return "FAILED: the load '\(row.scenario.name)' on \(broker) ended with \(failed.violations.listed)."
+            }
+        }
+        let rate = ComparisonRow.Figure.confirmed
+        let best = rows.filter { $0.median(rate, of: 0) ?? 0 > 0 }
+            .max { $0.median(rate, of: 0) ?? 0 < $1.median(rate, of: 0) ?? 0 }
+        guard let best else { return "\(brokers.listed) completed \(rows.count.counted("load")) without an error." }
+        let rates = brokers.indices.map { (best.median(rate, of: $0) ?? 0).grouped }
+        var sentence = "\(brokers[0]) confirmed \(rates[0]) messages per second"
+        if rows.count > 1 { sentence += " under its fastest load (\(best.scenario.name))" }
+        if brokers.count == 2 { sentence += " against \(rates[1]) for \(brokers[1])" }
+        let isChecked = rows.allSatisfy { $0.reports[0][0].options.consumers > 0 }
+        return sentence + (isChecked ? ", and no message was lost." : "; no consumer checked for losses.")
+    }
+
+    private var basis: String {
+        (runs == 1 ? "Each load ran once per broker." : "Each figure is the median of \(runs) runs.")
+            + (brokers.count == 2 ? " The ratio is the first broker's figure divided by the second's." : "")
+    }
+
+    private func table(_ row: ComparisonRow) -> [[String]] {
+        var table = [["figure"] + brokers + (brokers.count == 2 ? ["ratio"] : [])]
+        for figure in ComparisonRow.Figure.all {
+            let medians = row.reports.indices.map { row.median(figure, of: $0) }
+            let isSupported = row.reports.joined().allSatisfy { $0.confirmLatency.count >= figure.samples }
+            guard isSupported, medians.contains(where: { $0 != nil }) else { continue }
+            var cells = [figure.title]
+            for median in medians {
+                cells.append(median.map { figure.digits == 0 ? $0.grouped : $0.fixed(figure.digits) } ?? "–")
+            }
+            if brokers.count == 2 { cells.append(row.ratio(figure).map { "× \($0.fixed($0 < 0.995 ? 3 : 1))" } ?? "–") }
+            table.append(cells)
+        }
+        return table
+    }
+
+    private var servers: [String] { rows.first?.reports.map { $0.last?.server.text ?? "" } ?? [] }
+
+    /// The report for a terminal: the result, then a table for each load.
+    package var text: String {
+        var parts = [TerminalText.wrap(result)]
+        for row in rows {
+            parts.append(
+                TerminalText.wrap("\(row.scenario.name): \(row.scenario.title)") + "\n" + TerminalText.table(table(row))
+            )
+        }
+        parts.append(TerminalText.wrap("Measured \(servers.listed). \(basis)"))
+        return parts.joined(separator: "\n\n")
+    }
+
+    private func chart(_ caption: String, _ figure: ComparisonRow.Figure, unit: String) -> [Chart] {
+        var bars: [Chart.Bar] = []
+        for row in rows {
+            for (index, broker) in brokers.enumerated() {
+                guard let value = row.median(figure, of: index) else { continue }
+                bars.append(
+                    Chart.Bar(
+                        index == 0 ? row.scenario.name : "", [Chart.Segment(broker, index == 0 ? .blue : .grey, value)],
+                        note: figure.digits == 0 ? value.grouped : value.fixed(figure.digits)))
+            }
+        }
+        return bars.isEmpty ? [] : [.bars(caption, bars, unit: unit)]
+    }
+
+    private var throughput: [Chart] { chart("Throughput", .confirmed, unit: "confirmed messages/s") }
+
+    /// The throughput of each load as an SVG document.
+    package var svg: String { Chart.document(heading: result, throughput) }
+
+    /// The report as a self-contained HTML page.
+    package func html(_ environment: RunEnvironment) -> String {
+        var page = ReportPage(title: "Benchmark report", result: result, isClean: isClean)
+        page.heading("Summary")
+        page.paragraph(basis)
+        page.charts(throughput)
+        page.charts(chart("Median confirm latency", .medianLatency, unit: "ms"))
+        for row in rows {
+            page.heading("\(row.scenario.name): \(row.scenario.title)")
+            page.table(table(row))
+            let lines = row.reports.enumerated().map { index, reports in
+                Chart.Line(
+                    brokers[index], index == 0 ? .blue : .grey,
+                    reports[0].confirmedPerSecond.enumerated().map { (Double($0.offset + 1), Double($0.element)) })
+            }
+            if lines.contains(where: { $0.points.count > 1 }) {
+                let caption = "Throughput over time" + (runs > 1 ? ", first run" : "")
+                page.charts([.lines(caption, lines, x: "seconds after the warm-up", y: "messages/s")])
+            }
+            page.list(row.reports.joined().filter { !$0.isClean }.map(\.result), isWarning: true)
+        }
+        let accounts = brokers.enumerated().map { index, broker in
+            (broker, MessageAccount(rows.flatMap { $0.reports[index] }.reduce(Integrity()) { $0 + $1.integrity }))
+        }
+        page.accounts(accounts, explanation: LoadReport.accountExplanation)
+        var facts = Array(zip(["Broker", "Compared with"], servers))
+        facts += rows.map { ("Load \($0.scenario.name)", $0.reports[0][0].options.summary) }
+        return page.html(facts: facts, environment: environment)
+    }
+}

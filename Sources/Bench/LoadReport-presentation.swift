@@ -1,0 +1,114 @@
+import Primitives
+
+extension LoadReport {
+    /// The main figure as a predicate: `confirmed 1,000 messages per second`.
+    var achievement: String {
+        if let declareMilliseconds { return "declared a queue in \(declareMilliseconds.fixed(2)) ms" }
+        guard options.confirmWindow > 0 else { return "accepted \(publishRate.grouped) messages per second" }
+        return "confirmed \(confirmRate.grouped) messages per second"
+    }
+
+    /// Everything that made the run fail, as noun phrases.
+    var violations: [String] {
+        var found = integrity.violations
+        if integrity.unconfirmed > nacked { found.append((integrity.unconfirmed - nacked).counted("missing confirm")) }
+        if let failure { found.append("a client error (\(failure))") }
+        return found
+    }
+
+    /// The result in one sentence.
+    package var result: String {
+        guard isClean else { return "FAILED: the run on \(server.name) ended with \(violations.listed)." }
+        var sentence = "\(server.name) \(achievement)"
+        if confirmLatency.count > 0 { sentence += " with a median confirm latency of \(confirmLatency.p50.phrase)" }
+        if options.declaresOnly { return sentence + "." }
+        return sentence + (options.consumers > 0 ? ", and no message was lost." : "; no consumer checked for losses.")
+    }
+
+    /// One line for a run within a comparison, or the full text if the run failed.
+    package var progressText: String {
+        isClean ? TerminalText.wrap("\(options.label): \(server.name) \(achievement)", indent: 2) : text
+    }
+
+    /// The report for a terminal: the broker and the load, the result, the figures, and the verdict last.
+    package var text: String {
+        var lines = [TerminalText.wrap("Broker: \(server.text)"), TerminalText.wrap("Load: \(options.summary)")]
+        if BuildKind.current != .full { lines.append("The load generator is a \(BuildKind.current) build.") }
+        lines += ["", TerminalText.wrap(result), "", TerminalText.table(figures, labels: 2)]
+        guard !options.declaresOnly else { return lines.joined(separator: "\n") }
+        if latencyRows.count > 1 { lines += ["", TerminalText.table(latencyRows)] }
+        lines += ["", MessageAccount(integrity).text, TerminalText.wrap(integrity.verdict)]
+        return lines.joined(separator: "\n")
+    }
+
+    /// Rows of a name and a value with its unit.
+    private var figures: [[String]] {
+        var rows: [[String]] = []
+        func add(_ name: String, _ value: String?) { if let value { rows.append([name, value]) } }
+        add("time per declaration", declareMilliseconds.map { "\($0.fixed(2)) ms" })
+        add("memory per queue and process", residentBytesPerQueue.map { "\(($0 / 1_024).fixed(1)) KiB" })
+        guard !options.declaresOnly else { return rows }
+        add("measured time", "\(measured.inSeconds.fixed(1)) s")
+        add("published", "\(publishRate.grouped) messages/s")
+        if options.confirmWindow > 0 { add("confirmed", "\(confirmRate.grouped) messages/s") }
+        if options.backlog == 0 { add("delivered", "\(deliverRate.grouped) messages/s") }
+        add("backlog drained at", drainRate.map { "\($0.grouped) messages/s" })
+        if options.confirmWindow > 0 { add("longest gap between confirms", longestConfirmGap.phrase) }
+        if options.consumers > 0 { add("longest gap between deliveries", longestDeliveryGap.phrase) }
+        if options.rate > 0 { add("worst lag of the load generator", worstLag.phrase) }
+        add("server CPU time", serverCPUSeconds.map { "\($0.fixed(2)) s" })
+        add("server CPU per million messages", serverCPUPerMillion.map { "\($0.fixed(2)) s" })
+        add("server resident memory", serverResidentBytes.map { "\(($0 >> 20).grouped) MiB" })
+        if serverCPUSeconds != nil { add("client CPU time", "\(clientCPUSeconds.fixed(2)) s") }
+        if blockedCount > 0 { add("blocked by the server", blockedCount.counted("time")) }
+        return rows
+    }
+
+    private var latencies: [(name: String, summary: LatencySummary)] {
+        [("confirm", confirmLatency), ("end to end", deliveryLatency)].filter { $0.1.count > 0 }
+    }
+
+    private var latencyRows: [[String]] {
+        let names = latencies.map { $0.summary.supported.map(\.name) }.max { $0.count < $1.count } ?? []
+        var rows = [["latency (ms)"] + names + ["mean", "samples"]]
+        for (name, summary) in latencies {
+            let cells: [String] = names.map { name in summary.supported.first { $0.name == name }?.value.text ?? "–" }
+            rows.append([name] + cells + [summary.mean.text, summary.count.grouped])
+        }
+        return rows
+    }
+
+    static let accountExplanation = """
+        The counts include the warm-up. A message is lost if the broker confirmed it and never delivered it. Without \
+        consumers, no delivery is owed.
+        """
+
+    /// The report as a self-contained HTML page.
+    package func html(_ environment: RunEnvironment) -> String {
+        var page = ReportPage(title: "Benchmark report", result: result, isClean: isClean)
+        page.heading("Figures")
+        page.table([["figure", "value"]] + figures)
+        if !confirmedPerSecond.isEmpty {
+            func line(_ name: String, _ colour: Chart.Colour, _ counts: [UInt64]) -> Chart.Line {
+                Chart.Line(name, colour, counts.enumerated().map { (Double($0.offset + 1), Double($0.element)) })
+            }
+            let lines = [
+                line(options.confirmWindow > 0 ? "confirmed" : "published", .blue, confirmedPerSecond),
+                line("delivered", .orange, deliveredPerSecond),
+            ]
+            page.charts([.lines("Throughput over time", lines, x: "seconds after the warm-up", y: "messages/s")])
+        }
+        if !latencies.isEmpty {
+            page.heading("Latency distribution")
+            let width = latencies.count == 1 ? Chart.wide : Chart.narrow
+            page.charts(latencies.map { $0.summary.chart("Latency, \($0.name)", width: width) })
+            page.table(latencyRows)
+        }
+        if !options.declaresOnly {
+            page.accounts([(server.name, MessageAccount(integrity))], explanation: Self.accountExplanation)
+        }
+        var facts = [("Broker", server.text), ("Load", options.summary)]
+        if !options.label.isEmpty { facts.append(("Label", options.label)) }
+        return page.html(facts: facts, environment: environment)
+    }
+}

@@ -1,0 +1,122 @@
+/// A chart as SVG. It uses no style sheet, so it looks the same inside a page and as a file.
+package struct Chart: Sendable {
+    /// The colours of all reports. They remain distinct with the common kinds of colour blindness.
+    package enum Colour: String, Sendable {
+        case blue = "#2b6cb0"
+        case orange = "#dd7a1f"
+        case green = "#2f9e77"
+        case purple = "#9467bd"
+        case grey = "#7b8794"
+        case ink = "#1f2933"
+    }
+
+    /// The width of a chart that spans the page.
+    package static let wide = 960
+    /// The width of a chart that shares its row with another.
+    package static let narrow = 470
+
+    let width: Int
+    let height: Int
+    /// A description for screen readers and the caption.
+    let caption: String
+    var shapes: Markup = ""
+
+    /// The `svg` element.
+    var markup: Markup {
+        """
+        <svg viewBox="0 0 \(width) \(height)" role="img" aria-label="\(caption)" font-size="12" fill="#3e4c59">
+        \(markup: shapes)</svg>
+        """
+    }
+
+    /// A standalone SVG document with a heading and the charts one below the other.
+    package static func document(heading: String, _ charts: [Chart]) -> String {
+        var body: Markup = ""
+        var y = 10
+        for line in TerminalText.wrap(heading).split(separator: "\n") {
+            y += 22
+            body.add("<text x=\"20\" y=\"\(y)\" font-size=\"16\">\(String(line))</text>\n")
+        }
+        for chart in charts {
+            body.add("<text x=\"20\" y=\"\(y + 36)\" font-weight=\"bold\">\(chart.caption)</text>\n")
+            body.add("<g transform=\"translate(20 \(y + 46))\">\(markup: chart.shapes)</g>\n")
+            y += 46 + chart.height
+        }
+        let document: Markup = """
+            <svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 \(wide + 40) \(y + 20)" font-family="sans-serif" \
+            font-size="12" fill="#3e4c59">
+            <rect width="100%" height="100%" fill="#fff"/>
+            \(markup: body)</svg>
+
+            """
+        return document.source
+    }
+
+    // MARK: Shapes
+
+    /// An estimate of the width of a label, which SVG cannot measure in advance.
+    static func width(of text: String) -> Double { Double(text.count) * 6.8 }
+
+    mutating func text(_ text: String, x: Double, y: Double, anchor: String = "start") {
+        shapes.add("<text x=\"\(x)\" y=\"\(y)\" text-anchor=\"\(anchor)\">\(text)</text>\n")
+    }
+
+    mutating func rule(x1: Double, y1: Double, x2: Double, y2: Double, colour: String = "#e4e7eb") {
+        shapes.add("<line x1=\"\(x1)\" y1=\"\(y1)\" x2=\"\(x2)\" y2=\"\(y2)\" stroke=\"\(colour)\"/>\n")
+    }
+
+    mutating func box(
+        x: Double, y: Double, width: Double, height: Double, _ colour: Colour, opacity: Double = 1, title: String
+    ) {
+        shapes.add(
+            """
+            <rect x="\(x)" y="\(y)" width="\(width)" height="\(height)" fill="\(colour.rawValue)" \
+            fill-opacity="\(opacity)"><title>\(title)</title></rect>
+
+            """)
+    }
+
+    /// Draws a row of colour keys along the top edge. Repeated names appear once.
+    mutating func legend(_ keys: [(name: String, colour: Colour, opacity: Double)], x start: Double) {
+        var x = start
+        var seen: Set<String> = []
+        for key in keys where seen.insert(key.name).inserted {
+            box(x: x, y: 3, width: 10, height: 10, key.colour, opacity: key.opacity, title: key.name)
+            text(key.name, x: x + 14, y: 12)
+            x += Self.width(of: key.name) + 26
+        }
+    }
+}
+
+/// A linear scale with round tick values.
+struct Axis {
+    let low: Double
+    let high: Double
+    private let step: Double
+    private let start: Double
+    private let end: Double
+
+    /// Maps `low...high` to the coordinates from `start` to `end`.
+    ///
+    /// - Parameter roundsUp: extends the range to the next tick.
+    init(_ low: Double, _ high: Double, from start: Double, to end: Double, ticks: Double = 5, roundsUp: Bool = true) {
+        let span = high > low && (high - low).isFinite ? high - low : 1
+        var unit = 0.001
+        while unit * 10 * ticks < span { unit *= 10 }
+        step = [unit, unit * 2, unit * 5].first { $0 * ticks >= span } ?? unit * 10
+        self.low = low
+        self.high = roundsUp ? ((low + span) / step).rounded(.up) * step : low + span
+        self.start = start
+        self.end = end
+    }
+
+    /// The coordinate of a value, kept within the axis.
+    func place(_ value: Double) -> Double { start + (min(max(value, low), high) - low) / (high - low) * (end - start) }
+
+    var ticks: [(place: Double, label: String)] {
+        let digits = step > 0.9 ? 0 : step > 0.09 ? 1 : step > 0.009 ? 2 : 3
+        return stride(from: (low / step).rounded(.up) * step, through: high + step / 1_000, by: step).map {
+            (place($0), digits == 0 ? $0.grouped : $0.fixed(digits))
+        }
+    }
+}

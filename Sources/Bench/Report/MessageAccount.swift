@@ -1,0 +1,90 @@
+/// The fate of the messages of a run, as totals that are each the sum of their parts.
+package struct MessageAccount: Sendable {
+    /// How a line relates to the others.
+    package enum Role: String, Sendable {
+        /// The sum of the parts that follow it.
+        case total
+        /// A part of the preceding total.
+        case part
+        /// A count that belongs to no sum.
+        case other
+    }
+
+    /// One count.
+    package struct Line: Sendable {
+        package let label: String
+        package let count: UInt64
+        package let role: Role
+        /// A count above zero means that the broker broke a guarantee.
+        package let isViolation: Bool
+
+        package init(_ label: String, _ count: UInt64, role: Role = .part, isViolation: Bool = false) {
+            self.label = label
+            self.count = count
+            self.role = role
+            self.isViolation = isViolation
+        }
+    }
+
+    /// In the order in which they are shown.
+    package private(set) var lines: [Line] = []
+
+    package init() {}
+
+    /// The account of a failover trial or a load.
+    package init(_ counts: Integrity) {
+        add("Messages published", counts.sent, [Line("confirmed", counts.confirmed)], rest: "not confirmed")
+        add(
+            "The same messages, by outcome", counts.sent,
+            [
+                Line("delivered at least once", min(counts.sent, counts.firstDeliveries)),
+                Line("lost", counts.lost, isViolation: true),
+            ], rest: "not delivered, and no delivery was owed")
+        addDeliveries(counts)
+        add("Resends by the publisher", counts.resent)
+        addChecks(counts)
+    }
+
+    /// Adds a total and its parts. The part named `rest` is whatever the others leave of the total.
+    package mutating func add(_ label: String, _ total: UInt64, _ parts: [Line], rest: String? = nil) {
+        lines += [Line(label, total, role: .total)] + parts
+        if let rest { lines.append(Line(rest, total - min(total, parts.reduce(0) { $0 + $1.count }))) }
+    }
+
+    /// Adds a count that belongs to no sum.
+    package mutating func add(_ label: String, _ count: UInt64, isViolation: Bool = false) {
+        lines.append(Line(label, count, role: .other, isViolation: isViolation))
+    }
+
+    /// Adds the deliveries, divided into first deliveries and each kind of repetition.
+    package mutating func addDeliveries(_ counts: Integrity, hasCopies: Bool = true) {
+        let copies = counts.duplicatesUnflagged - min(counts.duplicatesUnflagged, counts.duplicatesUnexplained)
+        // A message that nobody published is both a first delivery and an unexplained duplicate.
+        let invented = counts.duplicatesUnexplained - (counts.duplicatesUnflagged - copies)
+        var parts = [
+            Line("first deliveries", counts.firstDeliveries - min(counts.firstDeliveries, invented)),
+            Line("flagged redeliveries", counts.duplicatesFlagged),
+        ]
+        if hasCopies { parts.append(Line("copies of resent messages", copies)) }
+        parts.append(Line("unexplained duplicates", counts.duplicatesUnexplained, isViolation: true))
+        add("Deliveries", counts.deliveries, parts)
+    }
+
+    /// Adds the results of the order and checksum checks.
+    package mutating func addChecks(_ counts: Integrity) {
+        add("Delivered out of order", counts.reordered, isViolation: true)
+        add("Corrupt bodies", counts.corrupt, isViolation: true)
+    }
+
+    /// Each total as an equation, without the parts that are zero: `Deliveries: 12 = 10 first deliveries + …`.
+    package var text: String {
+        var sentences: [String] = []
+        for (number, line) in lines.enumerated() where line.role != .part {
+            let parts = lines[(number + 1)...].prefix { $0.role == .part }.filter { $0.count > 0 }
+            guard line.role == .total || line.count > 0 else { continue }
+            let sum = parts.map { "\($0.count.grouped) \($0.label)" }.joined(separator: " + ")
+            sentences.append("\(line.label): \(line.count.grouped)" + (sum.isEmpty ? "" : " = " + sum))
+        }
+        return sentences.map { TerminalText.wrap($0, indent: 2) }.joined(separator: "\n")
+    }
+}

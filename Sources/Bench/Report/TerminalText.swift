@@ -1,0 +1,83 @@
+package import Primitives
+
+/// Lays out text for a terminal of 100 columns.
+package enum TerminalText {
+    /// The width that no line of a report exceeds.
+    package static let columns = 100
+
+    /// Breaks `text` at spaces. Every line starts with `indent` spaces; a word that fits on no line is split.
+    package static func wrap(_ text: String, indent: Int = 0) -> String {
+        let room = columns - indent
+        var lines: [String] = []
+        for var word in text.split(whereSeparator: \.isWhitespace) {
+            if let last = lines.last, last.count + 1 + word.count <= room {
+                lines[lines.count - 1] += " " + word
+                continue
+            }
+            while !word.isEmpty {
+                lines.append(String(word.prefix(room)))
+                word = word.dropFirst(room)
+            }
+        }
+        return lines.map { String(repeating: " ", count: indent) + $0 }.joined(separator: "\n")
+    }
+
+    /// Aligns the first `labels` columns to the left and the others to the right. Long cells are shortened.
+    package static func table(_ rows: [[String]], labels: Int = 1) -> String {
+        var widths = [Int](repeating: 0, count: rows.map(\.count).max() ?? 0)
+        for row in rows {
+            for (column, cell) in row.enumerated() { widths[column] = max(widths[column], cell.count) }
+        }
+        while widths.reduce(0, +) + 2 * widths.count > columns,
+            let widest = widths.indices.max(by: { widths[$0] < widths[$1] }), widths[widest] > 1
+        {
+            widths[widest] -= 1
+        }
+        return rows.map { row($0, widths: widths, labels: labels) }.joined(separator: "\n")
+    }
+
+    /// One row of a table whose column widths are known in advance.
+    package static func row(_ cells: [String], widths: [Int], labels: Int = 0) -> String {
+        var line = ""
+        for (column, (cell, width)) in zip(cells, widths).enumerated() {
+            let text = cell.count > width ? String(cell.prefix(width - 1)) + "…" : cell
+            let padding = String(repeating: " ", count: width - text.count)
+            line += "  " + (column < labels ? text + padding : padding + text)
+        }
+        while line.last == " " { line.removeLast() }
+        return line
+    }
+}
+
+extension BinaryInteger {
+    /// The number with commas between thousands.
+    package var grouped: String {
+        var text = ""
+        for (place, digit) in String(magnitude).reversed().enumerated() {
+            text = String(digit) + (place > 0 && place % 3 == 0 ? "," : "") + text
+        }
+        return self < 0 ? "-" + text : text
+    }
+
+    /// The number with a noun in the singular or plural: `1 trial`, `2 trials`.
+    package func counted(_ noun: String, plural: String? = nil) -> String {
+        "\(grouped) \(self == 1 ? noun : plural ?? noun + "s")"
+    }
+}
+
+extension Double {
+    /// Rounded to a whole number, with commas between thousands.
+    package var grouped: String { Int64(exactly: rounded())?.grouped ?? fixed(0) }
+}
+
+extension Interval {
+    /// The duration with its unit, for a sentence: `43.1 ms` or `5.21 s`.
+    package var phrase: String { inSeconds < 1 ? "\(text) ms" : "\(inSeconds.fixed(2)) s" }
+}
+
+extension [String] {
+    /// The items as an English list: `a, b and c`.
+    package var listed: String {
+        count < 2 ? joined() : dropLast().joined(separator: ", ") + " and " + self[count - 1]
+    }
+}

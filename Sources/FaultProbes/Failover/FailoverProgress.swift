@@ -1,0 +1,7 @@
+/// What the failover probe reports while it runs.
+package enum FailoverProgress: Sendable {
+    /// What the probe is doing now. The next step replaces it.
+    case step(String)
+    /// Text to keep: a trial's row, or a warning.
+    case line(String)
+}

@@ -1,0 +1,91 @@
+package import Bench
+
+/// Measures several faults in one run, each on one cluster or on two in turn.
+package struct FailoverSuite: Sendable {
+    /// The faults, in the order in which they are measured.
+    package var faults: [FailoverFault]
+    /// The cluster under test. Its `fault` and `hold` are set for each fault.
+    package var cluster: FailoverOptions
+    /// The cluster to compare it with.
+    package var compared: FailoverOptions?
+    /// Prepares `cluster` for the fault named by its last argument. Its last line of output is the reason if it fails.
+    package var prepareCommand: [String] = []
+    /// The minimum duration of each fault in seconds; nil for the fault's default.
+    package var hold: Double?
+    /// A fault that cannot be injected is skipped instead of being an error.
+    package var skipsUnavailable = false
+
+    package init(faults: [FailoverFault], cluster: FailoverOptions) {
+        self.faults = faults
+        self.cluster = cluster
+    }
+
+    /// The options of every series of trials, in order.
+    private var series: [FailoverOptions] {
+        faults.flatMap { fault in
+            [cluster, compared].compactMap(\.self).map { options in
+                var options = options
+                options.fault = fault
+                options.hold = hold ?? (fault == .stall ? 3 : 0)
+                return options
+            }
+        }
+    }
+
+    private func isSkippedForLackOfCommand(_ options: FailoverOptions) -> Bool {
+        skipsUnavailable && options.fault.takesCommand && options.faultCommand.isEmpty
+    }
+
+    /// Checks the options of every series before the first one starts.
+    ///
+    /// - Throws: `invalidOption`.
+    package func validate() throws(BenchError) {
+        for options in series where !isSkippedForLackOfCommand(options) { try options.validate() }
+    }
+
+    /// Runs all trials. An error after the first series ends the run and is returned in the report, so that the
+    /// completed series are not lost.
+    ///
+    /// - Throws: `BenchError` if nothing could be measured, `CancellationError`.
+    package func run(progress: @escaping @Sendable (FailoverProgress) -> Void) async throws -> FailoverSuiteReport {
+        var report = FailoverSuiteReport(runs: [])
+        report.isSingle = faults.count == 1 && compared == nil
+        var isEnded = false
+        for options in series {
+            do {
+                if let reason = isEnded ? "the run ended early" : try await prepare(options, progress) {
+                    let skipped = SkippedFault(options.fault, isCompared: options.isCompared, reason: reason)
+                    report.skipped.append(skipped)
+                    continue
+                }
+                let run = try await FailoverProbe(options: options, progress: progress).run()
+                report.runs.append(run)
+                progress(.line(""))
+                // With a node down, another fault would cost the majority.
+                isEnded = run.leftNodeDown
+            } catch let error as BenchError where !report.runs.isEmpty && !Task.isCancelled {
+                report.skipped.append(SkippedFault(options.fault, isCompared: options.isCompared, reason: "\(error)"))
+                report.failure = error
+                isEnded = true
+            }
+        }
+        guard !report.runs.isEmpty else {
+            throw BenchError.faultFailed(report.skipped.map(\.text).joined(separator: " "))
+        }
+        return report
+    }
+
+    /// - Returns: the reason for skipping the series, or nil if it can run.
+    private func prepare(_ options: FailoverOptions, _ progress: (FailoverProgress) -> Void) async throws -> String? {
+        if isSkippedForLackOfCommand(options) { return "it needs \(options.flag("fault-command"))" }
+        guard !options.isCompared, !prepareCommand.isEmpty else { return nil }
+        progress(.step("\(options.fault.rawValue): preparing the cluster"))
+        let answer = try await ChildCommand.run(prepareCommand + [options.fault.rawValue], seconds: 600)
+        guard answer.status == 0 else {
+            guard skipsUnavailable else { throw BenchError.faultFailed(answer.lastLine) }
+            return answer.lastLine
+        }
+        for line in answer.output.split(separator: "\n") { progress(.line(TerminalText.wrap(String(line)))) }
+        return nil
+    }
+}

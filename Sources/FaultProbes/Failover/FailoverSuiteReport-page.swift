@@ -1,0 +1,159 @@
+package import Bench
+import Primitives
+
+extension FailoverSuiteReport {
+    /// The most trials of one run that a chart or a table shows one by one.
+    private static let chartLimit = 12
+    private static let tableLimit = 50
+
+    /// The report as a self-contained HTML page. Its size does not grow beyond the first 50 trials of each run.
+    package func html(_ environment: RunEnvironment) -> String {
+        var page = ReportPage(title: "Failover report", result: result, isClean: isClean)
+        addSummary(to: &page)
+        let accounts = runs.map { run in
+            (run.options.fault.rawValue + (clusters.count > 1 ? "\n" + broker(run) : ""), MessageAccount(run.integrity))
+        }
+        page.accounts(
+            accounts,
+            explanation: """
+                A message is lost if the broker confirmed it and never delivered it. AMQP allows two kinds of \
+                repetition: a redelivery that carries the redelivered flag, and the copy that arises when a \
+                publisher resends an unconfirmed message. Any other duplicate fails the run.
+                """)
+        var previous: FailoverFault?
+        for run in runs {
+            if run.options.fault != previous {
+                page.heading("Fault: \(run.options.fault.rawValue)")
+                page.paragraph(run.options.fault.explanation)
+                previous = run.options.fault
+            }
+            if clusters.count > 1 { page.subheading(broker(run)) }
+            add(run, to: &page)
+        }
+        return page.html(facts: facts, environment: environment)
+    }
+
+    /// The summary and the distribution of each run as an SVG document.
+    package var svg: String {
+        var charts = runs.count > 1 ? [summaryChart] : []
+        for run in runs {
+            charts += distribution(
+                of: run, prefix: "\(run.options.fault.rawValue), \(broker(run)). ", width: Chart.wide)
+        }
+        return Chart.document(heading: result, charts)
+    }
+
+    private var facts: [(name: String, value: String)] {
+        var facts: [(name: String, value: String)] = []
+        for run in clusters.map({ $0[0] }) {
+            let nodes = run.options.addresses.map { "\($0)" }.joined(separator: ", ")
+            facts.append((run.options.isCompared ? "Compared with" : "Broker", "\(run.server.text) at \(nodes)"))
+        }
+        if let options = runs.first?.options { facts.append(("Load", options.loadDescription)) }
+        return facts
+    }
+
+    // MARK: Summary
+
+    private static func bar(_ label: String, _ time: Interval, _ stages: OutageStages?) -> Chart.Bar {
+        let segments = stages?.all.map { Chart.Segment($0.name, $0.colour, $0.length.inMilliseconds) }
+        return Chart.Bar(
+            label, segments ?? [Chart.Segment("stages not reported", .grey, time.inMilliseconds)], note: time.phrase)
+    }
+
+    private var summaryChart: Chart {
+        let bars = runs.compactMap { run in
+            let label = run.options.fault.rawValue + (clusters.count > 1 ? ", " + broker(run) : "")
+            return run.unavailability.map { Self.bar(label, $0.median, run.medianStages) }
+        }
+        return .bars("Median time unavailable", bars, unit: "ms")
+    }
+
+    private func addSummary(to page: inout ReportPage) {
+        page.heading("Summary")
+        page.paragraph(
+            """
+            Each trial publishes to a replicated queue at a fixed rate and injects a fault into the node that leads \
+            the queue. The queue counts as unavailable for the longest time in which clients then receive no confirm \
+            or no delivery. The table gives times in milliseconds.
+            """)
+        page.charts([summaryChart])
+        page.table(summaryRows, labels: 2)
+        page.list(skipped.map(\.text))
+        guard runs.contains(where: { $0.medianStages != nil }) else { return }
+        page.paragraph(
+            """
+            Detection lasts until a surviving node notices the failure, election until a new leader is chosen, and \
+            recovery until clients are served again. The stages shown are those of the median trial, so they add up \
+            to the median.
+            """)
+        guard runs.contains(where: { $0.options.observer == nil }) else { return }
+        page.paragraph(
+            """
+            The stages come from the nodes' event journals. For a cluster without one, the moment of the takeover is \
+            unknown, so every gap until the fault ends counts; with one, only gaps that begin before the takeover \
+            count. The trial tables list the longest gap under the first rule for both.
+            """)
+    }
+
+    // MARK: One run
+
+    private func add(_ run: FailoverReport, to page: inout ReportPage) {
+        let ranked = run.rankedTrials
+        let latency = Spread(run.trials.filter { $0.latenciesBefore.count > 0 }.map(\.latenciesBefore.p50))
+        let normal = latency.map { ["Before the fault, the median confirm latency was \($0.median.phrase)."] } ?? []
+        page.paragraph((normal + run.remarks).joined(separator: " "))
+        page.list(
+            run.trials.filter { !$0.isClean }.map { "Trial \($0.number) ended with \($0.violations.listed)." },
+            isWarning: true)
+        if ranked.count > 1 {
+            let kind = ranked.count == 2 ? "faster" : ranked.count % 2 == 0 ? "middle" : "median"
+            page.charts([
+                timeline(of: ranked[(ranked.count - 1) / 2], "the \(kind) trial", width: Chart.narrow),
+                timeline(of: ranked[ranked.count - 1], "the worst trial", width: Chart.narrow),
+            ])
+            page.charts(distribution(of: run, prefix: "", width: Chart.narrow))
+        } else if let trial = ranked.first {
+            page.charts([timeline(of: trial, "trial \(trial.number)", width: Chart.wide)])
+        }
+        let header = FailoverTrialReport.columns + ["longest gap"]
+        let rows = run.trials.prefix(Self.tableLimit).map {
+            $0.cells(of: run.options.trials) + [max($0.longestConfirmGap, $0.longestDeliveryGap).phrase]
+        }
+        let isCut = run.trials.count > rows.count
+        page.table(
+            [header] + rows, labels: 0,
+            collapsedUnder: isCut ? "The first \(rows.count) of \(run.trials.count.grouped) trials" : "Every trial")
+    }
+
+    private func timeline(of trial: FailoverTrialReport, _ name: String, width: Int) -> Chart {
+        var bands: [Chart.Band] = []
+        var start = trial.outageBegan.inMilliseconds
+        let length = trial.unavailability ?? .zero
+        for stage in trial.outageStages?.all ?? [("unavailable", .grey, length)] {
+            let (end, label) = (start + stage.length.inMilliseconds, "\(stage.name) \(stage.length.phrase)")
+            bands.append(Chart.Band(label, stage.colour, from: start, to: end, detail: label))
+            start = end
+        }
+        return .lines(
+            "Confirm latency in \(name): unavailable for \(length.phrase)",
+            [Chart.Line("confirm latency", .ink, trial.timeline)], bands: bands, origin: "fault",
+            x: "time of publishing (ms after the fault)", y: "confirm latency (ms)", width: width)
+    }
+
+    private func distribution(of run: FailoverReport, prefix: String, width: Int) -> [Chart] {
+        guard let spread = run.unavailability else { return [] }
+        let ranked = run.rankedTrials
+        let shown = min(Self.chartLimit, ranked.count)
+        let bars = (0..<shown).map { place -> Chart.Bar in
+            let trial = ranked[place * (ranked.count - 1) / max(1, shown - 1)]
+            return Self.bar("trial \(trial.number)", trial.unavailability ?? .zero, trial.outageStages)
+        }
+        let caption = shown < ranked.count ? "\(shown) of \(ranked.count.grouped) trials, evenly" : "Every trial,"
+        return [
+            spread.chart(
+                prefix + "Distribution of \(ranked.count.counted("trial"))", x: "time unavailable (ms)", width: width),
+            .bars(prefix + caption + " from fastest to slowest", bars, unit: "ms", width: width),
+        ]
+    }
+}

@@ -1,0 +1,127 @@
+package import Bench
+import Primitives
+
+/// A fault that was requested but not measured.
+package struct SkippedFault: Sendable {
+    let fault: FailoverFault
+    let isCompared: Bool
+    let reason: String
+
+    package init(_ fault: FailoverFault, isCompared: Bool = false, reason: String) {
+        self.fault = fault
+        self.isCompared = isCompared
+        self.reason = reason
+    }
+
+    var text: String { "Skipped \(fault.rawValue)\(isCompared ? " on the compared cluster" : ""): \(reason)." }
+}
+
+/// The results of every fault on every cluster of a run.
+package struct FailoverSuiteReport: Sendable {
+    /// One report for each fault and cluster, in the order in which they were measured.
+    package var runs: [FailoverReport]
+    /// The faults that were not measured.
+    package var skipped: [SkippedFault] = []
+    /// The error that ended the run early.
+    package var failure: BenchError?
+    /// One fault on one cluster was requested, so the JSON document is that run's own.
+    package var isSingle = false
+
+    package init(runs: [FailoverReport]) { self.runs = runs }
+
+    /// Every trial passed and the run was not cut short.
+    package var isClean: Bool { failure == nil && runs.allSatisfy(\.isClean) }
+
+    /// The runs of each cluster, the one under test first.
+    var clusters: [[FailoverReport]] {
+        [runs.filter { !$0.options.isCompared }, runs.filter(\.options.isCompared)].filter { !$0.isEmpty }
+    }
+
+    /// The name of a run's broker, which differs between the clusters even if both run the same product.
+    func broker(_ run: FailoverReport) -> String {
+        let isAmbiguous = runs.contains { !$0.options.isCompared && $0.server.name == run.server.name }
+        return run.server.name + (run.options.isCompared && isAmbiguous ? " (compared)" : "")
+    }
+
+    /// The result in one sentence.
+    package var result: String {
+        let failures = runs.filter { !$0.isClean }.map {
+            "the \($0.options.fault.rawValue) trials on \(broker($0)) ended with \($0.violations.listed)"
+        }
+        guard failures.isEmpty else { return "FAILED: " + failures.joined(separator: "; ") + "." }
+        if let failure { return "INCOMPLETE: the run ended early (\(failure))." }
+        let faults = Set(runs.map(\.options.fault))
+        let cause = faults.count == 1 ? runs[0].options.fault.clause : "its leader failed"
+        let median = runs.contains { $0.trials.count > 1 } ? "a median of " : ""
+        let times = clusters.map { "\(range(of: $0, namesFaults: faults.count > 1)) on \(broker($0[0]))" }
+        let trials = runs.reduce(0) { $0 + $1.trials.count }
+        return """
+            When \(cause), the queue was unavailable for \(median)\(times.joined(separator: " against ")), and no \
+            confirmed message was lost in \(trials.counted("trial")).
+            """
+    }
+
+    private func range(of runs: [FailoverReport], namesFaults: Bool) -> String {
+        let medians = runs.compactMap { run in run.unavailability.map { (time: $0.median, fault: run.options.fault) } }
+            .sorted { $0.time < $1.time }
+        let ends = medians.count > 1 ? [medians[0], medians[medians.count - 1]] : medians
+        return ends.map { $0.time.phrase + (namesFaults ? " (\($0.fault.rawValue))" : "") }.joined(separator: " to ")
+    }
+
+    /// A header and one row for each run. The first two columns are text.
+    var summaryRows: [[String]] {
+        let percents = [90, 99].filter { percent in runs.contains { $0.unavailability?.supports(percent) ?? false } }
+        let hasStages = runs.contains { $0.medianStages != nil }
+        var header = ["fault", "broker", "trials", "median"] + percents.map { "p\($0)" } + ["worst"]
+        if hasStages { header += ["detection", "election", "recovery"] }
+        var rows = [header]
+        for run in runs {
+            let spread = run.unavailability
+            var times: [Interval?] = [spread?.median]
+            for percent in percents {
+                times.append(spread?.supports(percent) == true ? spread?.percentile(percent) : nil)
+            }
+            times.append(spread?.maximum)
+            if hasStages {
+                times += [run.medianStages?.detection, run.medianStages?.election, run.medianStages?.recovery]
+            }
+            let cells: [String] = times.map { $0?.inMilliseconds.fixed(1) ?? "–" }
+            rows.append([run.options.fault.rawValue, broker(run), run.trials.count.grouped] + cells)
+        }
+        return rows
+    }
+
+    /// The summary for a terminal: the result, the figures, the message accounts, and the verdict last.
+    package var text: String {
+        var lines = [TerminalText.wrap(result), ""]
+        let hasStages = runs.contains { $0.medianStages != nil }
+        lines.append("Time unavailable in ms" + (hasStages ? "; the three stages add up to the median:" : ":"))
+        lines.append(TerminalText.table(summaryRows, labels: 2))
+        for run in runs {
+            let name = run.options.fault.rawValue + (clusters.count > 1 ? " on \(broker(run))" : "")
+            lines += run.remarks.map { TerminalText.wrap("\(name): \($0)", indent: 2) }
+        }
+        lines += skipped.map { TerminalText.wrap($0.text, indent: 2) }
+        if runs.count == 1, let spread = runs[0].unavailability, spread.supports(90) {
+            lines += ["", "Trials by time unavailable:", spread.terminalHistogram]
+        }
+        for cluster in clusters {
+            let counts = cluster.reduce(Integrity()) { $0 + $1.integrity }
+            lines += ["", TerminalText.wrap("Messages on \(broker(cluster[0])):"), MessageAccount(counts).text]
+            lines.append(TerminalText.wrap(counts.verdict, indent: 2))
+        }
+        return lines.joined(separator: "\n")
+    }
+
+    /// All results as a JSON document on one line.
+    package var json: String {
+        if isSingle, let run = runs.first { return run.json }
+        let omitted: [JSONValue] = skipped.map {
+            [("fault", .string($0.fault.rawValue)), ("compared", .bool($0.isCompared)), ("reason", .string($0.reason))]
+        }
+        let document: JSONValue = [
+            ("ok", .bool(isClean)), ("runs", .array(runs.map(\.document))), ("skipped", .array(omitted)),
+        ]
+        return document.text
+    }
+}

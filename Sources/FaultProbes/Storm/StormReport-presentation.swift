@@ -1,0 +1,151 @@
+package import Bench
+import Primitives
+
+extension StormReport {
+    /// The most rounds that the page marks in its charts and lists in its table.
+    private static let roundLimit = 100
+
+    /// The result in one sentence.
+    package var result: String {
+        let storm = "\(faultCount.counted("fault")) in \(seconds.fixed(0)) s"
+        guard isClean else {
+            let found = checks.filter { $0.count > 0 }.map { "\($0.name) \($0.count.grouped)" }
+            return "FAILED: \(server.name) did not pass a storm of \(storm) (\(found.joined(separator: ", ")))."
+        }
+        return """
+            \(server.name) lost none of \(messages.grouped) messages during \(storm), and the longest outage of a \
+            queue was \(longestOutage.phrase).
+            """
+    }
+
+    /// Every check with its number of violations. The verdict always names the first four.
+    private var checks: [(name: String, count: UInt64)] {
+        [
+            ("lost", integrity.lost), ("unexplained duplicates", integrity.duplicatesUnexplained),
+            ("order violations", integrity.reordered), ("acks undone", undone), ("corrupt", integrity.corrupt),
+            ("misrouted", integrity.foreign), ("unconfirmed", integrity.unconfirmed), ("rules broken", breaches),
+            ("unexpected metadata states", metadataCameBack), ("deliveries beyond the prefetch", excess),
+            ("repeated confirms", repeatedConfirms), ("left in the queues", left), ("errors", UInt64(problems.count)),
+        ]
+    }
+
+    /// `lost 0, unexplained duplicates 0, order violations 0, acks undone 0`, followed by any other failed check.
+    package var verdict: String {
+        (checks.prefix(4) + checks.dropFirst(4).filter { $0.count > 0 }).map { "\($0.name) \($0.count)" }
+            .joined(separator: ", ")
+    }
+
+    /// The storm tracks each send separately, so a resent message is another send and not a duplicate.
+    package var account: MessageAccount {
+        typealias Line = MessageAccount.Line
+        var account = MessageAccount()
+        account.add("Sends", integrity.sent, [Line("new messages", messages), Line("resends", integrity.resent)])
+        account.add(
+            "The same sends, by answer", integrity.sent,
+            [Line("confirmed", integrity.confirmed), Line("refused", nacks)], rest: "unanswered")
+        let lost = min(integrity.confirmed, integrity.lost - min(integrity.lost, metadataLost))
+        account.add(
+            "Confirmed sends", integrity.confirmed,
+            [Line("acknowledged or dead-lettered", integrity.confirmed - lost), Line("lost", lost, isViolation: true)])
+        account.addDeliveries(integrity, hasCopies: false)
+        account.add("Requeued on purpose by consumers", returned)
+        account.addChecks(integrity)
+        account.add("Delivered again after an acknowledgement", undone, isViolation: true)
+        account.add("Lost through a metadata change", metadataLost, isViolation: true)
+        return account
+    }
+
+    private var details: [String] {
+        let kinds = StormFaultKind.allCases.compactMap { kind in faults[kind].map { "\(kind.rawValue) \($0)" } }
+        var lines = [
+            "\(faultCount.counted("fault")) in \(seconds.fixed(1)) s, seed \(options.seed): "
+                + kinds.joined(separator: ", ") + ".",
+            """
+            The longest outage was on queue \(longestOutageQueue) and began at \(longestOutageAt.inSeconds.fixed(1)) \
+            s. Clients lost \(connectionsLost.counted("connection")).
+            """,
+        ]
+        if !options.features.isEmpty {
+            let reasons = letters.sorted { $0.key < $1.key }.map { "\($0.key) \($0.value)" }.joined(separator: ", ")
+            lines.append(
+                """
+                Queue features checked: \(options.features.map(\.rawValue).listed). Dead letters: \
+                \(reasons.isEmpty ? "none" : reasons). Queue lengths were sampled \(measurements.counted("time")).
+                """)
+        }
+        if options.metadata > 0 {
+            lines.append(
+                """
+                Metadata changes: \(metadataSteps.grouped) requested, \(metadataUnanswered.grouped) unanswered, \
+                \(metadataCameBack.counted("unexpected state")).
+                """)
+        }
+        return lines
+    }
+
+    private var findings: [String] { notes + problems.map { "error: " + $0 } }
+
+    /// The summary for a terminal: the result first and the verdict last.
+    package var text: String {
+        var lines = [TerminalText.wrap(result), ""]
+        lines += details.map { TerminalText.wrap($0, indent: 2) } + ["", account.text]
+        lines += findings.map { TerminalText.wrap($0, indent: 2) }
+        return (lines + [TerminalText.wrap(verdict)]).joined(separator: "\n")
+    }
+
+    /// The report as a self-contained HTML page.
+    package func html(_ environment: RunEnvironment) -> String {
+        var page = ReportPage(title: "Storm report", result: result, isClean: isClean)
+        page.heading("Summary")
+        page.paragraph(
+            """
+            A storm injects random faults, one or two at a time, while clients publish and consume on all nodes. It \
+            ends by killing and restarting every node, draining the queues and checking every message. An outage is \
+            a time in which a queue got no confirm. Some faults remove the majority on purpose, so an outage can last \
+            as long as its fault.
+            """)
+        page.list(details)
+        page.list(findings, isWarning: true)
+        addCharts(to: &page)
+        page.accounts(
+            [(server.name, account)],
+            explanation: """
+                A publisher resends a message that was refused, or that was unanswered when its connection failed. \
+                Each send is tracked separately, and an unanswered send may still be delivered.
+                """)
+        page.heading("Checks")
+        page.table([["check", "violations"]] + checks.map { [$0.name, $0.count.grouped] })
+        let load = """
+            \(options.rate.grouped) messages per second on \(options.queues.counted("quorum queue")), \
+            \(options.publishers.counted("publisher")) with confirms, \(options.consumers.counted("consumer")) with \
+            manual acknowledgements
+            """
+        let facts = [
+            ("Broker", "\(server.text), \(options.addresses.count.counted("node"))"), ("Load", load),
+            ("Seed", "\(options.seed)"),
+        ]
+        return page.html(facts: facts, environment: environment)
+    }
+
+    private func addCharts(to page: inout ReportPage) {
+        guard let timeline, let outages = Spread(history.map(\.outage)) else { return }
+        let isCut = history.count > Self.roundLimit
+        let bands = (isCut ? [] : history).map {
+            Chart.Band("fault", .orange, from: $0.began.inSeconds, to: $0.ended.inSeconds, detail: $0.faults)
+        }
+        page.heading("Timeline")
+        let (rates, slowest) = (Chart.Line("", .ink, timeline.rates), Chart.Line("", .ink, timeline.slowest))
+        page.charts([.lines("Throughput", [rates], bands: bands, x: "seconds", y: "confirms/s")])
+        page.charts([.lines("Slowest confirm", [slowest], bands: bands, x: "seconds", y: "confirm latency (ms)")])
+        let shown = isCut ? Array(history.sorted { $0.outage > $1.outage }.prefix(Self.roundLimit)) : history
+        if isCut { page.paragraph("The table lists the \(Self.roundLimit) rounds with the longest outages.") }
+        page.table(
+            [["faults", "start", "longest outage"]]
+                + shown.map { [$0.faults, "\($0.began.inSeconds.fixed(1)) s", $0.outage.phrase] })
+        page.heading("Distribution")
+        page.charts([
+            outages.chart("Rounds by their longest outage", x: "outage (ms)", width: Chart.narrow),
+            timeline.summary.chart("Confirm latency", width: Chart.narrow),
+        ])
+    }
+}

@@ -1,0 +1,69 @@
+import AMQPClient
+import Bench
+import FaultProbes
+import Foundation
+import ManagementClient
+import ManagementFormat
+
+/// Finds a queue's leader and its process through the management API that RabbitMQ and Warren share.
+struct FailoverDirectory: ClusterDirectory {
+    /// Both lists are in the order of the nodes' numbers. The AMQP address supplies the login and the virtual host.
+    let nodes: [NodeAddress]
+    let amqp: [ClientSettings]
+
+    private func get(_ path: [String], from index: Int) async throws -> JSON {
+        let client = ManagementClient(
+            nodes: [nodes[index]], user: amqp[index].user, password: amqp[index].password, silenceLimit: .seconds(10))
+        do {
+            return try await client.get(path)
+        } catch {
+            throw BenchError.setupFailed("cannot query the compared cluster: \(error)")
+        }
+    }
+
+    func leader(of queue: String) async throws -> QueueLeader? {
+        guard let name = try await get(["queues", amqp[0].virtualHost, queue], from: 0)["leader"]?.string else {
+            return nil
+        }
+        for index in nodes.indices {
+            guard try await get(["overview"], from: index)["node"]?.string == name else { continue }
+            guard let process = try await get(["nodes", name], from: index)["os_pid"].flatMap({ Int32($0.text) }) else {
+                return nil
+            }
+            // The ID of a process in a container or on another host could name an unrelated process here.
+            guard process > 1, Self.isListening(process, on: amqp[index].port) else {
+                throw BenchError.setupFailed(
+                    """
+                    \(name) reports process \(process), but no such process is visible here that listens on port \
+                    \(amqp[index].port). Check the order of the addresses and run as the broker's user or as root. \
+                    For nodes in containers, use --compare-leader-command.
+                    """)
+            }
+            return QueueLeader(node: index + 1, process: process)
+        }
+        throw BenchError.setupFailed("\(name) leads the queue, but --compare-node has no address for it")
+    }
+
+    func unreachableNodes() async -> [String] {
+        await FailoverObserver(addresses: nodes, user: amqp[0].user, password: amqp[0].password).unreachableNodes()
+    }
+
+    /// Whether a local process holds a TCP socket that listens on `port`.
+    private static func isListening(_ process: Int32, on port: Int) -> Bool {
+        var sockets: Set<String> = []
+        for table in ["tcp", "tcp6"] {
+            guard let file = FileHandle(forReadingAtPath: "/proc/self/net/\(table)"), let data = try? file.readToEnd()
+            else { continue }
+            for line in String(decoding: data, as: UTF8.self).split(separator: "\n") {
+                // The fields are described in proc_net(5); state 0A is LISTEN.
+                let fields = line.split(separator: " ")
+                guard fields.count > 9, fields[3] == "0A", Int(fields[1].suffix(4), radix: 16) == port else { continue }
+                sockets.insert("socket:[\(fields[9])]")
+            }
+        }
+        let directory = "/proc/\(process)/fd"
+        return ((try? FileManager.default.contentsOfDirectory(atPath: directory)) ?? []).contains {
+            sockets.contains((try? FileManager.default.destinationOfSymbolicLink(atPath: "\(directory)/\($0)")) ?? "")
+        }
+    }
+}

@@ -1,0 +1,62 @@
+import ArgumentParser
+import Bench
+import Foundation
+import Gateway
+
+/// The `--report` option that `bench`, `failover` and `storm` share.
+struct ReportOptions: ParsableArguments {
+    @Option(help: ArgumentHelp("Write a self-contained HTML report to this file.", valueName: "file"))
+    var report: String?
+
+    /// A wrapper script passes its name after its own arguments, so that the report shows what the user typed.
+    @Option(help: .private)
+    var invokedAs: String?
+
+    /// Checks that the output files can be written, so that a long run is not wasted, and describes the run.
+    func begin(alsoWriting others: [String?]) throws(BenchError) -> RunEnvironment {
+        for case let path? in [report] + others { try ReportFile.checkWritable(path) }
+        var arguments = ["warren"] + CommandLine.arguments.dropFirst()
+        if let mark = arguments.firstIndex(of: "--invoked-as") { arguments.removeFirst(mark + 1) }
+        let date = Date().ISO8601Format().prefix(16).replacing("T", with: " ") + " UTC"
+        return RunEnvironment(date: String(date), version: NodeBroker.version, arguments: arguments)
+    }
+
+    /// Writes the page, if one was requested, and prints its path.
+    func write(_ html: @autoclosure () -> String) throws(BenchError) {
+        guard let report else { return }
+        try ReportFile.write(html(), to: report)
+        MeasuringOutput.print("\nReport: \(report)")
+    }
+}
+
+/// The output of a measuring command: lines on standard output, and on a terminal a status line below them.
+enum MeasuringOutput {
+    private static let showsStatus =
+        isatty(STDOUT_FILENO) != 0 && ProcessInfo.processInfo.environment["TERM"] != "dumb"
+
+    /// Prints text that stays, in place of the status line.
+    static func print(_ text: String) {
+        status("")
+        Swift.print(text)
+        fflush(nil)
+    }
+
+    /// Replaces the status line. Does nothing unless the output is a terminal.
+    static func status(_ text: String) {
+        guard showsStatus else { return }
+        Swift.print("\r\u{1b}[K" + text.prefix(min(TerminalText.columns, Terminal.size.width) - 1), terminator: "")
+        fflush(nil)
+    }
+
+    /// Runs `body` while the status line counts the seconds.
+    static func counting<Value>(_ activity: String, _ body: () async throws -> Value) async rethrows -> Value {
+        let ticker = Task {
+            for second in 0... {
+                status("\(activity): \(second) s")
+                try await Task.sleep(for: .seconds(1))
+            }
+        }
+        defer { ticker.cancel() }
+        return try await body()
+    }
+}

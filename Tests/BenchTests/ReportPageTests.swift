@@ -1,0 +1,148 @@
+import AMQPClient
+import Bench
+import FaultProbes
+import Primitives
+import Testing
+
+@Suite struct ReportPageTests {
+    /// The combining mark joins the `<` into one Character, which an escaper must still notice.
+    private static let hostile = "<script>\"x\" & <\u{338}img src=y>"
+    private let addresses = (0..<3).map { ClientSettings(host: "127.0.0.1", port: 5672 + $0) }
+    private let environment = RunEnvironment(date: "2026-01-02 03:04 UTC", version: "0.2.0", arguments: [hostile])
+
+    /// A run whose trials were unavailable for 1, 2, 3, … milliseconds.
+    private func run(
+        _ fault: FailoverFault = .kill, trials: Int, server: String = "Warren 0.2.0", isCompared: Bool = false
+    ) -> FailoverReport {
+        var options = FailoverOptions(addresses: addresses, leaderCommand: ["leader"], restartCommand: ["node"])
+        (options.fault, options.trials, options.isCompared) = (fault, trials, isCompared)
+        var run = FailoverReport(options: options)
+        run.trials = (1...trials).map { number in
+            var trial = FailoverTrialReport(number: number, queue: "q")
+            trial.server = ServerIdentity(name: server)
+            trial.unavailability = .milliseconds(UInt64(number))
+            trial.timeline = (0..<300).map { (Double($0), 1) }
+            trial.stages = isCompared ? nil : FailoverStages()
+            trial.stages?.noticed = .microseconds(300)
+            trial.stages?.elected = .microseconds(600)
+            return trial
+        }
+        return run
+    }
+
+    private func expectOnlyText(_ page: String, sourceLocation: SourceLocation = #_sourceLocation) {
+        let bytes = Array(page.utf8)
+        #expect(page.contains("&lt;script&gt;&quot;x&quot; &amp;"), sourceLocation: sourceLocation)
+        for raw in ["<script", "<\u{338}", "\"x\""] {
+            #expect(bytes.firstRange(of: Array(raw.utf8)) == nil, sourceLocation: sourceLocation)
+        }
+    }
+
+    private func fits(_ text: String) -> Bool { text.split(separator: "\n").allSatisfy { $0.count <= 100 } }
+
+    @Test func namesStayTextInFailoverReports() {
+        var failed = run(trials: 2, server: Self.hostile, isCompared: true)
+        failed.trials[0].problems = [Self.hostile]
+        var report = FailoverSuiteReport(runs: [run(trials: 1, server: Self.hostile), failed])
+        report.skipped = [SkippedFault(.stall, reason: Self.hostile)]
+        expectOnlyText(report.html(environment))
+        expectOnlyText(report.svg)
+    }
+
+    @Test func namesStayTextInBenchAndStormReports() {
+        var options = LoadOptions(addresses: addresses)
+        (options.label, options.queueType) = (Self.hostile, Self.hostile)
+        var load = LoadReport(options: options)
+        load.server = ServerIdentity(name: Self.hostile, build: Self.hostile)
+        (load.confirmRate, load.confirmedPerSecond) = (5, [4, 6])
+        expectOnlyText(load.html(environment))
+        let row = ComparisonRow(scenario: LoadScenario(options), reports: [[load], [load]])
+        expectOnlyText(ComparisonReport(rows: [row]).html(environment))
+
+        var storm = StormReport(options: StormOptions(addresses: addresses, scripts: "."))
+        (storm.server, storm.problems) = (load.server, [Self.hostile])
+        storm.timeline = StormTimeline(start: .zero)
+        storm.history = [StormRoundRecord(faults: Self.hostile, began: .zero, ended: .seconds(1), outage: .seconds(1))]
+        expectOnlyText(storm.html(environment))
+    }
+
+    @Test(arguments: [(3, false, false), (9, false, false), (10, true, false), (99, true, false), (100, true, true)])
+    func percentilesNeedEnoughSamples(count: Int, hasP90: Bool, hasP99: Bool) {
+        let report = FailoverSuiteReport(runs: [run(trials: count)])
+        var latencies = Latencies()
+        for _ in 0..<count { latencies.record(.milliseconds(1)) }
+        var load = LoadReport(options: LoadOptions(addresses: addresses))
+        load.confirmLatency = latencies.summary
+        for text in [report.text, report.html(environment), load.text, load.html(environment)] {
+            #expect(text.contains("p90") == hasP90 && text.contains("p99") == hasP99 && !text.contains("p99.9"))
+        }
+    }
+
+    @Test func thePageOfManyTrialsStaysSmall() {
+        let page = FailoverSuiteReport(runs: [run(trials: 1_000)]).html(environment)
+        #expect(page.utf8.count < 60_000 && page.contains("The first 50 of 1,000 trials"))
+    }
+
+    @Test func terminalTextFitsAHundredColumns() {
+        let name = String(repeating: "long", count: 40)
+        var first = run(.partition, trials: 100, server: name)
+        first.trials[0].problems = [name + " " + name]
+        var report = FailoverSuiteReport(runs: [first, run(trials: 2, server: name, isCompared: true)])
+        report.skipped = [SkippedFault(.stall, reason: name)]
+        #expect(fits(report.text) && fits(first.trials[0].heading) && fits(first.trials[0].text(of: 1_000)))
+    }
+
+    @Test func theResultNamesBothClustersAndTheExtremeFaults() {
+        let runs = [run(.pause, trials: 5), run(trials: 3), run(trials: 7, server: "B 1", isCompared: true)]
+        #expect(
+            FailoverSuiteReport(runs: runs).result.contains(
+                "a median of 2.00 ms (kill) to 3.00 ms (pause) on Warren 0.2.0 against 4.00 ms (kill) on B 1,"))
+    }
+
+    @Test func resendsAndRedeliveriesAddUp() {
+        var counts = Integrity()
+        (counts.sent, counts.confirmed, counts.resent, counts.deliveries) = (8_591, 8_591, 1_030, 9_617)
+        (counts.duplicatesFlagged, counts.duplicatesUnflagged, counts.duplicatesUnexplained) = (20, 1_008, 1)
+        counts.lost = 2
+        let account = MessageAccount(counts)
+        for (number, line) in account.lines.enumerated() where line.role == .total {
+            let parts = account.lines[(number + 1)...].prefix { $0.role == .part }
+            #expect(parts.reduce(0) { $0 + $1.count } == line.count, "\(line.label)")
+        }
+        #expect(account.text.contains("8,591 = 8,589 delivered at least once + 2 lost"))
+        #expect(account.text.contains("Deliveries: 9,617 = 8,589 first deliveries + 20 flagged redeliveries + 1,007"))
+    }
+
+    @Test(arguments: [
+        (["--password", "secret"], "--password '***'"), (["--password=secret"], "'--password=***'"),
+        (["amqp://a:se,c@ret@h:1/,amqp://b:secret@i/"], "'amqp://a:***@h:1/,amqp://b:***@i/'"),
+        (["--amqp=a:secret@h"], "'--amqp=a:***@h'"), (["amqp://h:1", "rabbit@h"], "amqp://h:1 rabbit@h"),
+    ])
+    func theCommandHasNoPasswords(arguments: [String], expected: String) {
+        #expect(RunEnvironment(date: "", version: "", arguments: arguments).command == expected)
+    }
+
+    @Test func theTimelineOfATrialIsBoundedAndKeepsThePeak() throws {
+        func at(_ milliseconds: UInt64) -> Instant { .zero + .milliseconds(milliseconds) }
+        var ledger = TrialLedger(run: 1)
+        for time in 0..<5_000 as Range<UInt64> {
+            if time == 1_000 { ledger.fault(at: at(time)) }
+            let done = at(time < 1_000 || time >= 3_000 ? time + 1 : 3_000)
+            _ = ledger.publish(due: at(time), at: at(time))
+            ledger.confirm(time, sentAt: at(time), at: done)
+            ledger.deliver(ledger.stamp(of: time), redelivered: false, at: done)
+        }
+        let points = ledger.timeline(around: try #require(ledger.outage(takenOver: nil)))
+        #expect(points.count <= 300 && points.contains { $0 == (0, 2_000) })
+        #expect(points.first?.x == -600 && points.last?.y == 1)
+    }
+
+    @Test func theTimelineOfALongStormIsBounded() {
+        var timeline = StormTimeline(start: .zero)
+        for second in 0..<10_000 as Range<UInt64> {
+            timeline.record(.milliseconds(second == 7 ? 900 : 1), at: .zero + .seconds(second))
+        }
+        #expect(timeline.slowest.count <= 512 && timeline.slowest.first?.y == 900)
+        #expect(timeline.summary.count == 10_000 && abs(timeline.rates[1].y - 1) < 0.1)
+    }
+}
