@@ -13,7 +13,7 @@ package struct ClusterHistory: Sendable {
     /// Marks of the same thing that are no further apart, in seconds, are one that several nodes have seen.
     private static let markTolerance = 10
     /// Bytes for the points of one series: more than a day takes, and what a few points take.
-    private static let allowances = 128...16_384
+    private static let allowances = 128...32_768
 
     /// Most bytes that the series take.
     package let limit: Int
@@ -23,6 +23,9 @@ package struct ClusterHistory: Sendable {
     package var times: ClosedRange<Int>? { lastClose.map { began...$0 } }
     /// Oldest first.
     package private(set) var marks: [Mark] = []
+    package private(set) var failovers = FailoverLog()
+    /// The start of the history. Unlike `times`, it is known as soon as another node's history has been adopted.
+    package var beginning: Int? { began == .max ? nil : began }
 
     private var began = Int.max
     private var lastClose: Int?
@@ -53,6 +56,9 @@ package struct ClusterHistory: Sendable {
         for mark in report.marks { note(mark) }
     }
 
+    /// Adds failovers that this node has observed or received.
+    package mutating func take(_ log: FailoverLog) { failovers.merge(log) }
+
     /// Ends the interval at `time`, a multiple of `interval`. When the clocks were set back by more than a minute, the
     /// history begins anew.
     package mutating func close(at time: Int) {
@@ -70,6 +76,7 @@ package struct ClusterHistory: Sendable {
         (cluster.readings[.ready], cluster.readings[.unacknowledged]) = held
         append(cluster, from: start, to: time)
         marks.removeAll { $0.time < time - ClusterHistory.span }
+        failovers.forget(before: time - ClusterHistory.span)
         keepWithinLimit()
     }
 

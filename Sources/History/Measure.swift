@@ -1,4 +1,4 @@
-/// What a history has numbers of. The raw values travel between nodes: a new one gets the next.
+/// A quantity that the history records. Nodes exchange the raw values, so new cases go at the end; there is room for 64.
 package enum Measure: Int, CaseIterable, Sendable {
     case ready, unacknowledged, consumers
     case published, delivered, acknowledged, redelivered
@@ -13,6 +13,14 @@ package enum Measure: Int, CaseIterable, Sendable {
     case toConsumers, toAutoAckConsumers, gets, autoAckGets, emptyGets
     /// Of a queue's `acknowledged`, those that a client has acknowledged.
     case manuallyAcknowledged
+    /// The number of commits that were timed, and the sums of the commit and confirm times in microseconds.
+    case commits, commitTime, confirmTime
+    /// The number of timed confirms in each bucket of `BucketHistogram.times`.
+    case confirms100us, confirms250us, confirms500us, confirms1ms, confirms2500us, confirms5ms, confirms10ms
+    case confirms25ms, confirms50ms, confirms100ms, confirms250ms, confirms500ms, confirms1s, confirms2500ms
+    case confirms5s, confirmsSlower
+
+    static let confirmBuckets = Array(allCases[confirms100us.rawValue...confirmsSlower.rawValue])
 
     /// Whether its number says how much there is. The others say how many there were within a time, and add up.
     package var isLevel: Bool {

@@ -20,7 +20,7 @@ struct Events {
             var after: [String: UInt64] = [:]
             for part in request.query["after"]?.split(separator: ",") ?? [] {
                 guard let colon = part.lastIndex(of: ":"), let number = UInt64(part[part.index(after: colon)...]) else {
-                    throw HTTPError(.badRequest, message: "after has to be NODE:NUMBER,…")
+                    throw HTTPError(.badRequest, message: "'after' must have the form NODE:NUMBER,NODE:NUMBER")
                 }
                 after[String(part[..<colon])] = number
             }
@@ -177,7 +177,8 @@ package struct EventView: Codable, Sendable {
         term = number.rawValue
     }
 
-    private static func words(for reason: SuspicionReason) -> (String, UInt64?) {
+    /// The API's name for a reason, and how long the condition had lasted, in microseconds.
+    static func words(for reason: SuspicionReason) -> (String, UInt64?) {
         switch reason {
         case .neverHeard: ("never_heard", nil)
         case .linkReset: ("link_reset", nil)

@@ -43,7 +43,10 @@ package struct ManagementServer: Sendable {
         Recovery(view: view).addRoutes(to: restricted)
         Events(view: view).addRoutes(to: restricted)
         Leaders(view: view).addRoutes(to: restricted)
+        ClusterHealth(view: view).addRoutes(to: restricted)
         Marks(view: view).addRoutes(to: restricted)
+        Failovers(view: view).addRoutes(to: restricted)
+        Latencies(view: view).addRoutes(to: restricted)
         Traces(view: view).addRoutes(to: restricted)
         Formalities(view: view).addRoutes(to: restricted)
         VirtualHosts(view: view).addRoutes(to: restricted)
@@ -87,9 +90,11 @@ package struct ManagementServer: Sendable {
     package func run() async throws {
         try await view.answerPeers()
         let history = Task { [view] in try await view.keeper.run(view) }
+        let failovers = Task { [view] in try await view.keeper.trackFailovers(view) }
         let watch = Task { [patterns] in try await patterns.run() }
         defer {
             history.cancel()
+            failovers.cancel()
             watch.cancel()
         }
         try await withThrowingTaskGroup(of: Void.self) { tasks in

@@ -15,12 +15,12 @@ struct Queues {
         for path in ["queues", "queues/detailed"] {
             group.get(RouterPath(path)) { request, context in
                 let visitor = context.visitor
-                return try await list(request) { visitor.sees(vhost: $0.vhost, in: $1.topology) }
+                return try await list(request, visitor) { visitor.sees(vhost: $0.vhost, in: $1.topology) }
             }
         }
         group.get("queues/:vhost") { request, context in
             let vhost = try await view.virtualHost(context).name
-            return try await list(request) { queue, _ in queue.vhost.hasSameBytes(as: vhost) }
+            return try await list(request, context.visitor) { queue, _ in queue.vhost.hasSameBytes(as: vhost) }
         }
         group.get("queues/:vhost/:name") { request, context in
             let visitor = context.visitor
@@ -61,9 +61,22 @@ struct Queues {
     }
 
     private func list(
-        _ request: Request, _ isMeant: @escaping @Sendable (QueueRecord, NodeBroker) -> Bool
+        _ request: Request, _ visitor: Visitor, _ isMeant: @escaping @Sendable (QueueRecord, NodeBroker) -> Bool
     ) async throws -> SampledAnswer<QueueList> {
-        try await view.sampled(.queue, for: request) { try await list(by: $0, isMeant) }
+        try await view.sampled(.queue, for: request) { query in
+            guard request.query["diagnosis"] == "true" else { return try await list(by: query, isMeant) }
+            guard let size = query.page?.size, size <= QueueDiagnoses.largestPage else {
+                throw HTTPError(
+                    .badRequest,
+                    message: "'diagnosis' needs 'page', and a 'page_size' of at most \(QueueDiagnoses.largestPage)")
+            }
+            // The diagnosis needs the names, so the columns are selected afterwards.
+            var whole = query
+            whole.columns = []
+            let page = try JSON(of: try await list(by: whole, isMeant))
+            let items = try await QueueDiagnoses(view: view).add(to: page["items"]?.array ?? [], for: visitor)
+            return .chosen(page.setting("items", to: .array(items.map { $0.narrowed(to: query.columns) })))
+        }
     }
 
     /// A page is made of its queues alone, however many there are; in the order of names nobody looks at the others.

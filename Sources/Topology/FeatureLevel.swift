@@ -96,27 +96,27 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
     /// What it is, for people.
     package var summary: String {
         switch self {
-        case .membership: "Nodes join and leave the cluster, and queues move between nodes"
-        case .passwordAlgorithms: "Users with passwords that RabbitMQ hashed with SHA-512 or MD5"
-        case .nodeQuestions: "Any node tells of the clients and queues of all"
-        case .messageTracing: "Messages are followed to the disks of a queue's members"
-        case .singleRequests: "A change of the metadata takes effect once, however often it is sent"
-        case .returningStores: "Data directories that were away come back, and older copies of them are noticed"
+        case .membership: "Nodes can join and leave, and replicas can move between nodes"
+        case .passwordAlgorithms: "Users can have passwords that RabbitMQ hashed with SHA-512 or MD5"
+        case .nodeQuestions: "Every node lists the clients and queues of the whole cluster"
+        case .messageTracing: "Message traces include the disk writes of each replica"
+        case .singleRequests: "A metadata change takes effect once, even if it is retried"
+        case .returningStores: "A data directory can rejoin after an absence, and rolled-back ones are detected"
         case .queueRules2:
-            "Commands to a queue act in order, 'if empty' holds until it is deleted, and lost consumers make way"
+            "Queue commands apply in order, 'if-empty' deletes are atomic, and lost consumers are replaced"
         case .queueRules3:
-            "Queues that go by themselves go without consumers, and numbered messages may come in any order"
-        case .localRandomExchanges: "Exchanges of the type x-local-random"
-        case .recentHistoryExchanges: "Exchanges of the type x-recent-history"
+            "Queues are deleted automatically only without consumers, and numbered messages may arrive out of order"
+        case .localRandomExchanges: "The exchange type x-local-random is available"
+        case .recentHistoryExchanges: "The exchange type x-recent-history is available"
         case .partialPartitions: "Leaders move to nodes that all other nodes can reach"
-        case .storeHistories: "Nodes that went on with a restored data directory never merge with its former peers"
+        case .storeHistories: "Nodes that continued from a restored data directory never merge with their former peers"
         case .queueTypes: "New queues follow the rules of their type, classic or quorum"
-        case .queueRules4: "Dead letters leave before their queue does, and what a full queue buries goes there once"
-        case .queueRules5: "Queues count the bytes of their backlog, and full ones that dead-letter to each other go on"
+        case .queueRules4: "A queue forwards its dead letters before it is deleted, and dead-letters overflow only once"
+        case .queueRules5: "Queues count their backlog in bytes, and full queues can dead-letter to each other"
         case .untypedQueuePolicies: "Policies for classic queues apply to queues that were declared without a type"
-        case .virtualHostHistory: "The history has the traffic of each virtual host"
-        case .pausedDeliveries: "Messages for a client that does not read stay with their queue's leader"
-        case .conditionalChanges: "Changes to the same thing through several nodes at once add up"
+        case .virtualHostHistory: "The history records the traffic of each virtual host"
+        case .pausedDeliveries: "Messages for a client that is not reading stay on their queue's leader"
+        case .conditionalChanges: "Concurrent changes to one object through different nodes do not overwrite each other"
         }
     }
 }
@@ -171,7 +171,8 @@ extension TopologyState {
     func refusal(of command: TopologyCommand) -> TopologyOutcome? {
         guard let feature = command.feature, feature.level > featureLevel else { return nil }
         return .invalid(
-            "upgrade all nodes first: '\(feature.rawValue)' needs every node, and some have not said that they know it")
+            "upgrade all nodes first: '\(feature.rawValue)' needs every node, and some have not reported support for it"
+        )
     }
 
     mutating func raiseFeatureLevel(

@@ -122,13 +122,23 @@ class Page:
     def click_link(self, text):
         self.click(By.LINK_TEXT, text)
 
+    def expand(self, form):
+        """Opens the collapsed section that a form is in, if there is one."""
+        section = f"details:not([open]):has(form[aria-label='{form}']) > summary"
+        if self.browser.find_elements(By.CSS_SELECTOR, section):
+            self.click(By.CSS_SELECTOR, section)
+
     def press(self, label, form=None, confirms=False):
+        if form:
+            self.expand(form)
         within = f"//form[@aria-label='{form}']" if form else ""
         self.click(By.XPATH, f"{within}//button[normalize-space()='{label}' or @aria-label='{label}']")
         if confirms:
             self.browser.switch_to.alert.accept()
 
     def fill(self, form, **values):
+        self.find(f"form[aria-label='{form}']")
+        self.expand(form)
         for name, value in values.items():
             field = self.find(f"form[aria-label='{form}'] [name={name}]")
             if field.tag_name == "select":

@@ -52,18 +52,18 @@ def test_a_wrong_password_is_refused(cluster, page):
 
 def test_a_queue_from_its_declaration_to_its_end(cluster, page):
     page.log_in(2, "queues?q=console")
-    assert page.send("New queue", name="console") == "Queue console is there."
+    assert page.send("New queue", name="console") == "Queue console was declared."
     page.click_link("console")
     for body in ("first", "second"):
-        assert page.send("Publish", payload=body) == "The message is stored."
-    page.press("Look at the first 20")
+        assert page.send("Publish", payload=body) == "The message was published."
+    page.press("View the first 20 messages")
     page.until(lambda: page.column("Messages", "Body") == ["first", "second"])
     assert ask("queues/%2F/console")["messages"] == 2
     page.press("Purge", confirms=True)
     wait_for(lambda: ask("queues/%2F/console")["messages"] == 0, what="an empty queue")
     page.press("Delete", confirms=True)
     page.until(lambda: page.browser.current_url.endswith("#/queues"))
-    page.until(lambda: page.text("#notice") == "The queue is deleted.")
+    page.until(lambda: page.text("#notice") == "The queue was deleted.")
 
 
 def test_a_form_is_as_before_when_it_was_sent(cluster, page):
@@ -71,19 +71,41 @@ def test_a_form_is_as_before_when_it_was_sent(cluster, page):
     for name in ("console-a", "console-b"):
         assert page.send("User", name=name, password="secret") == f"User {name} is there."
         # The new user's name is filled in.
-        assert page.send("Permissions") == f"{name} may enter /."
+        assert page.send("Permissions") == f"The permissions of {name} in / were saved."
         assert ask(f"permissions/%2F/{name}", 1)["write"] == ".*"
     for name in ("console-a", "console-b"):
         assert exchange(2, f"users/{name}", method="DELETE")[0] == 204
 
 
-def test_queues_without_a_leader_are_on_the_first_page(queue, page):
-    page.log_in()
-    for node in (2, 3):
-        run("Cluster/node", node, "kill")
-    page.until(lambda: " without a leader: " in page.text() and "Down: warren-2" in page.text())
-    run("Cluster/node", 2, "start")
-    page.until(lambda: " without a leader: " not in page.text())
+def test_the_banner_shows_the_remaining_fault_tolerance_on_every_page(queue, page):
+    page.log_in(1, "policies")
+    page.until(lambda: page.text("#health") == "All 3 nodes are up. The cluster can tolerate 1 node failure.")
+    run("Cluster/node", 3, "kill")
+    page.go("clients")
+    page.until(lambda: page.text("#health .troubled").startswith(
+        "warren-3@127.0.0.3 is down or unreachable. No fault tolerance is left"))
+    for scheme in ("light", "dark"):
+        page.prefer(scheme)
+        assert page.script(AUDIT) == []
+
+    run("Cluster/node", 2, "kill")
+    page.reload()
+    page.until(lambda: page.text("#health .grave").startswith(
+        "warren-1@127.0.0.1 cannot reach warren-2@127.0.0.2 or warren-3@127.0.0.3; they may still be serving."))
+    links = page.browser.find_elements(By.CSS_SELECTOR, "#health a")
+    assert [link.get_attribute("href") for link in links] == [page.address(2), page.address(3)]
+    assert page.script(AUDIT) == []
+    run("Cluster/up")
+    page.until(lambda: page.text("#health .calm").startswith("All 3 nodes are up."))
+
+
+def test_the_banner_names_a_queue_without_a_leader(make, page):
+    arguments = {"x-quorum-initial-group-size": 1, "x-queue-leader-locator": "client-local", "x-queue-type": "quorum"}
+    make("queues/%2F/%3Cb%3Esingle", {"durable": True, "arguments": arguments})
+    page.log_in(2)
+    page.until(lambda: "can tolerate no failure." in page.text("#health .troubled"))
+    run("Cluster/node", 1, "kill")
+    page.until(lambda: "no leader: " in page.text("#health .grave") and "<b>single" in page.text("#health"))
 
 
 def test_keys_lead_about(queue, page):
@@ -125,5 +147,12 @@ def test_pages_work_for_users_with_fewer_rights(queue, page, tag):
     for name in PAGES + [f"queues/%2F/{queue}", "exchanges/%2F/amq.default"]:
         page.go(name)
         assert page.browser.find_elements(By.CSS_SELECTOR, "[key=problem]") == [], page.text()
+    page.until(lambda: "All 3 nodes are up." in page.text("#health"))
     assert page.errors() == []
+    statuses = page.browser.execute_async_script("""
+        const [paths, done] = arguments
+        import("./console/api.js").then(({ get }) =>
+          Promise.all(paths.map(path => get(path).then(() => 200, error => error.status)))).then(done)""",
+        ["warren/failovers", "warren/latency"])
+    assert statuses == [200 if tag == "monitoring" else 401] * 2
     assert exchange(1, f"users/{queue}", method="DELETE")[0] == 204

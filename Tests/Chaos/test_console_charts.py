@@ -2,7 +2,7 @@
 import re
 import time
 
-from conftest import NODES, ask, connect, run
+from conftest import NODES, ask, connect, exchange, run
 from selenium.webdriver.common.action_chains import ActionChains
 from selenium.webdriver.common.keys import Keys
 
@@ -56,8 +56,38 @@ def test_a_chart_survives_the_restart_of_the_node_that_serves_it(queue, make, pa
     run("Cluster/node", 1, "start")
     page.reload()
     page.until(lambda: known <= page.script(READ, CHART).items())
-    page.until(lambda: page.find(CHART + " line.restart") and page.find(CHART + " line.policy"))
+    page.until(lambda: page.find(CHART + " .happening.restart") and page.find(".marks .policy"))
     assert page.errors() == []
+
+
+def test_marks_that_are_close_together_are_drawn_as_one(cluster, page):
+    page.open()
+    assert page.browser.execute_async_script("""
+        const [done] = arguments
+        import("./console/chart.js").then(({ drawChart }) => {
+          const marks = [[100, "election"], [110, "restart"], [120, "election"], [800, "policy"]]
+            .map(([timestamp, kind]) => ({ timestamp, kind, text: kind }))
+          const chart = drawChart({ title: "t", unit: "ms", lines: [], from: 0, to: 1000, step: 10, tick: 500, marks })
+          done([...chart.querySelectorAll(".happening")].map(mark => [mark.classList[1], mark.textContent]))
+        })""") == [["restart", "3"], ["policy", ""]]
+
+
+def test_confirm_latency_is_charted_from_the_history(queue, page):
+    with connect(2) as connection:
+        channel = connection.channel()
+        channel.confirm_delivery()
+
+        def has_percentile():
+            for _ in range(100):
+                channel.basic_publish("", queue, b"x")
+            return any("confirm_p99_microseconds" in one for one in ask("warren/latency?node=warren-2@127.0.0.2", 1))
+
+        page.until(has_percentile)
+    page.log_in()
+    for chart, line in (("Confirm", 0), ("Confirm", 1), ("Commit", 0)):
+        assert page.find(f"figure[key='{chart} latency'] path.series-{line}").get_attribute("d")
+    assert exchange(1, "warren/latency?age=soon")[0] == 400
+    assert exchange(1, "warren/latency?node=nobody")[0] == 404
 
 
 def test_the_range_is_kept_for_all_pages_and_over_a_reload(cluster, page):

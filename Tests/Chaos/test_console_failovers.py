@@ -22,7 +22,7 @@ def milliseconds(text):
     return int(text.removesuffix(" ms").replace(",", ""))
 
 
-def test_the_gap_of_a_killed_leader_is_the_one_in_the_logs(queue, page):
+def test_a_killed_leaders_queues_are_counted_as_in_the_logs(queue, page):
     victim = leader(queue)
     gone = f"{queue}-gone"
     declaration = b'{"arguments": {"x-queue-leader-locator": "client-local"}}'
@@ -36,36 +36,71 @@ def test_the_gap_of_a_killed_leader_is_the_one_in_the_logs(queue, page):
     wait_for(lambda: exchange(others[1], f"queues/%2F/{gone}")[0] == 404, what="the deletion at both nodes")
 
     def logged():
-        """How many queues were elected after the victim, and their longest gap: each node sums up its own."""
+        """How many queues elected a new leader after the victim. Each node logs its own."""
         lines = [
             dict(re.findall(r"(\w+)=(\d+)", line)) for path, size in logs.items()
             for line in path.read_bytes()[size:].decode().splitlines()
             if "became leader" in line and "queues=" in line and f"{victim}, which is lost" in line]
-        return sum(int(line["queues"]) for line in lines), max((int(line["gap_ms"]) for line in lines), default=None)
+        return sum(int(line["queues"]) for line in lines)
 
     def shown():
-        row = next((row for row in page.rows("Failovers") if f"warren-{victim}@" in row["Leader before"]), None)
-        return row and (int(row["Queues"].replace(",", "")), milliseconds(row["Longest gap"]))
+        row = next((row for row in page.rows("Failovers") if f"warren-{victim}@" in row["Previous leader"]), None)
+        return row and int(row["Queues"].replace(",", "").replace("metadata only", "0"))
 
     page.log_in(others[0], "events")
     page.until(lambda: shown() == logged())
-    page.go(f"events?gaps.q={queue}&q=leads queue {queue}".replace(" ", "+"))
+    page.go(f"events?gaps.q={queue}&q=became the leader of queue {queue}".replace(" ", "+"))
     own = next(
         event for journal in ask("warren/timeline", others[0]) for event in journal["events"]
         if event.get("queue") == queue and event.get("reason") == "lost")
-    assert own["gap_microseconds"] // 1000 in map(milliseconds, page.column("Gaps", "Gap"))
-    assert any(f"after warren-{victim}@" in text for text in page.column("Events", "What it learned"))
+    assert own["gap_microseconds"] // 1000 in map(milliseconds, page.column("Elections", "Leaderless time"))
+    assert any(f"after warren-{victim}@" in text for text in page.column("Events", "Event"))
     page.go("events?gaps.q=deleted")
-    assert re.fullmatch(r"a deleted queue \(group \d+\)", page.column("Gaps", "Queue")[0])
+    assert re.fullmatch(r"a deleted queue \(group \d+\)", page.column("Elections", "Queue")[0])
+
+
+def test_a_failover_includes_detection_and_survives_deletion_and_a_rolling_restart(alone, page):
+    name = "<i>paused"
+    own = "queues/%2F/%3Ci%3Epaused"
+    declaration = b'{"arguments": {"x-queue-leader-locator": "client-local"}}'
+    assert exchange(3, own, declaration, "PUT")[0] == 201
+    wait_for(lambda: ask(own, 1).get("leader") == ask(own, 2).get("leader") == "warren-3@127.0.0.3", what="a leader")
+
+    def recorded(node):
+        return next((one for one in ask("warren/failovers", node) if one.get("queue") == name), None)
+
+    run("Cluster/node", 3, "pause")
+    try:
+        wait_for(lambda: recorded(1) and recorded(2), what="the failover at both survivors")
+    finally:
+        run("Cluster/node", 3, "resume")
+    assert exchange(1, own, method="DELETE")[0] == 204
+    wait_for(lambda: recorded(1) == recorded(2) == recorded(3), what="the same record at all nodes")
+    failover = recorded(1)
+    assert (failover["node"], failover["reason"], failover["queues"]) == ("warren-3@127.0.0.3", "silence", 1)
+    # A silent node is suspected after 300 ms at the earliest.
+    assert failover["detection_microseconds"] >= 250_000
+    stages = [failover[stage + "_microseconds"] for stage in ("detection", "election", "recovery")]
+    assert failover["unavailable_microseconds"] == sum(stages)
+
+    run("Cluster/rolling-restart")
+    for node in (1, 2, 3):
+        kept = wait_for(lambda node=node: recorded(node), what=f"the failover at node {node}")
+        assert kept["unavailable_microseconds"] == failover["unavailable_microseconds"]
+    page.log_in(3, "events")
+    row = next(row for row in page.rows("Failovers") if row["Slowest queue"] == name)
+    assert row["Cause"] == "it sent no heartbeats" and re.fullmatch(r"[\d.]+ m?s", row["Detection"])
+    assert page.find(".outages .stage") and page.find(".stages .stage")
+    assert page.errors() == []
 
 
 def test_a_dead_nodes_page_says_so_and_leads_on_without_a_login(cluster, page):
     page.log_in(1, "nodes")
     run("Cluster/node", 1, "kill")
-    page.until(lambda: "warren-1@127.0.0.1 is gone" in page.text("#lost"))
-    assert page.column("Nodes", "State") == ["gone", "not known", "not known"]
+    page.until(lambda: "warren-1@127.0.0.1 has not responded" in page.text("#lost"))
+    assert page.column("Nodes", "State") == ["not responding", "unknown", "unknown"]
     tabs, first = set(page.browser.window_handles), page.browser.current_window_handle
-    page.click_link("Ask warren-2@127.0.0.2")
+    page.click_link("Open warren-2@127.0.0.2")
     page.browser.switch_to.window(*page.until(lambda: set(page.browser.window_handles) - tabs))
     page.until(lambda: page.column("Nodes", "State")[:1] == ["down"])
     assert "guest on warren-2@" in page.text("#session")

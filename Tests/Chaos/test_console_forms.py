@@ -14,26 +14,26 @@ def test_a_policy_is_made_of_keys_to_choose_and_edited_not_overwritten(cluster, 
     page.fill("Policy", name="console-form", pattern="^nothing$")
     page.press("Add to Settings", "Policy")
     page.type("max-lenght\t10")
-    assert page.send("Policy") == "This kind of policy has no setting max-lenght."
-    page.press("Remove the line", "Policy")
+    assert page.send("Policy") == "Unknown setting for this kind of policy: max-lenght."
+    page.press("Remove this entry", "Policy")
     page.press("max-length", "Policy")
     page.type("ten")
-    assert page.send("Policy") == "max-length has to be a number."
+    assert page.send("Policy") == "max-length must be a number."
     page.press("max-length", "Policy")
     page.type(Keys.BACKSPACE * 3 + "10")
-    assert page.send("Policy").startswith("Policy console-form is saved.")
+    assert page.send("Policy").startswith("Policy console-form was saved.")
 
     page.press("overflow", "Policy")
     page.type("reject-publish")
-    assert page.send("Policy", name="console-form", pattern="^nothing$").startswith("Policy console-form is saved.")
+    assert page.send("Policy", name="console-form", pattern="^nothing$").startswith("Policy console-form was saved.")
     assert ask(own, 1)["definition"] == {"max-length": 10, "overflow": "reject-publish"}
     page.press("Edit policy console-form")
-    page.press("Remove the line", "Policy")
-    assert page.send("Policy").startswith("Policy console-form is saved.")
+    page.press("Remove this entry", "Policy")
+    assert page.send("Policy").startswith("Policy console-form was saved.")
     assert ask(own, 1)["definition"] == {"overflow": "reject-publish"}
 
     page.press("Delete policy console-form", confirms=True)
-    page.until(lambda: page.text("#notice") == "The policy is deleted.")
+    page.until(lambda: page.text("#notice") == "The policy was deleted.")
     assert page.is_in_sight(page.find("#notice"))
 
 
@@ -46,10 +46,10 @@ def test_a_headers_exchange_is_bound_and_published_to(queue, make, page):
     page.type("all")
     page.press("Add to Arguments", "New binding")
     page.type("size\t3\tn")
-    assert page.send("New binding", destination=queue) == f"{queue} gets messages of {queue}."
+    assert page.send("New binding", destination=queue) == f"{queue} is now bound to {queue}."
     page.until(lambda: page.column("Bindings", "Arguments") == ['size: 3 x-match: "all"'])
 
-    assert "no queue took it" in page.send("Publish", payload="{}")
+    assert "not routed to any queue" in page.send("Publish", payload="{}")
     page.press("Add to Headers", "Publish")
     page.type("size\t3\tn")
     given = {
@@ -59,7 +59,7 @@ def test_a_headers_exchange_is_bound_and_published_to(queue, make, page):
     for name, value in given.items():
         page.press(name, "Publish")
         page.type(str(value))
-    assert page.send("Publish") == "The message is stored."
+    assert page.send("Publish") == "The message was published."
     with connect(1) as connection:
         _, properties, body = connection.channel().basic_get(queue, auto_ack=True)
     assert ({name: getattr(properties, name) for name in given}, properties.headers["size"], body) == (given, 3, b"{}")
@@ -77,7 +77,7 @@ def test_definitions_go_out_and_come_in_after_a_preview(make, page, tmp_path):
     make(f"policies/{host}/cap", {"pattern": "^none", "definition": {"max-length": 5}})
     page.browser.execute_cdp_cmd("Browser.setDownloadBehavior", {"behavior": "allow", "downloadPath": str(tmp_path)})
     page.log_in(1, "definitions")
-    file = tmp_path / page.send("Export").removeprefix("They are in ").removesuffix(".")
+    file = tmp_path / page.send("Export").removeprefix("Exported to ").removesuffix(".")
     page.until(lambda: file.exists() and file.stat().st_size)
     document = json.loads(file.read_text())
     assert document == ask("definitions", 1)
@@ -93,12 +93,12 @@ def test_definitions_go_out_and_come_in_after_a_preview(make, page, tmp_path):
     changed = tmp_path / "changed.json"
     changed.write_text("// as people keep it\n" + json.dumps(document))
     page.fill("Import", file=str(changed), vhost=host)
-    page.until(lambda: {row["What"]: row["Effect"] for row in page.rows("Changes")} == {
-        "policy cap": "is changed", "queue new": "is added", "binding same to new by #": "is added",
-        "queue old": "differs, and stays as it is"})
+    page.until(lambda: {row["Object"]: row["Effect"] for row in page.rows("Changes")} == {
+        "policy cap": "will be updated", "queue new": "will be added",
+        "binding same to new with key #": "will be added", "queue old": "differs, but will not be changed"})
     assert 'definition: {"max-length":5} → {"max-length":7}' in page.column("Changes", "Difference")
     assert exchange(1, f"queues/{host}/new")[0] == 404
-    assert page.send("Import") == "changed.json is imported."
+    assert page.send("Import") == "changed.json was imported."
     assert ask(f"policies/{host}/cap", 1)["definition"] == {"max-length": 7}
     assert ask(f"queues/{host}/old", 1)["arguments"]["x-max-length"] == 5
     assert [one["source"] for one in ask(f"queues/{host}/new/bindings", 1)] == ["", "same"]

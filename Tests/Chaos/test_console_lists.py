@@ -41,7 +41,7 @@ def test_a_filter_and_its_page_are_kept_for_back_and_reload(make, page):
     page.until(lambda: "1–50 of 56" in page.text(".pager"))
     page.click(By.CSS_SELECTOR, ".filter [type=checkbox]")
     page.find(".filter [type=search]").send_keys("^mail(")
-    page.until(lambda: "This is no regular expression." in page.text())
+    page.until(lambda: "Invalid regular expression." in page.text())
     page.type("-)")
     page.until(lambda: page.column("Queues", "Queue") == names[:50])
     page.press("Queue")
@@ -59,7 +59,7 @@ def test_a_filter_and_its_page_are_kept_for_back_and_reload(make, page):
 
     page.go("exchanges/console%20lists/amq.direct")
     assert "1–20 of 300" in page.text(".pager")
-    page.find("[aria-label='Filter of Bindings']").send_keys("key-29")
+    page.find("[aria-label='Filter Bindings']").send_keys("key-29")
     page.press("Routing key")
     page.until(lambda: page.column("Bindings", "Routing key") == ["key-29"] + [f"key-{n}" for n in range(290, 300)])
     assert page.errors() == []

@@ -3,7 +3,8 @@ import re
 
 import pika
 import pytest
-from conftest import connect, exchange
+from conftest import ask, connect, exchange, wait_for
+from selenium.webdriver.common.by import By
 
 pytest_plugins = ["browsing"]
 
@@ -25,20 +26,54 @@ def test_a_consumer_that_does_not_acknowledge_is_named_and_can_be_closed(queue, 
     channel.basic_qos(prefetch_count=5)
     channel.basic_consume(queue, lambda *_: None)
     page.log_in(1, f"queues/%2F/{queue}")
-    sentence = r"1 consumer holds 5 of 5 allowed and acknowledges nothing since (\d+ \w+ )?\d\d:\d\d\."
+    sentence = r"1 consumer is at its prefetch limit \(5\) and has not acknowledged since (\d+ \w+ )?\d\d:\d\d\."
     page.until(lambda: re.fullmatch(sentence, page.text(".verdict b")))
     page.until(lambda: [(row["Connection"], row["Unacked"], row["Acks"]) for row in page.rows("Consumers")]
                == [(name, "5", "0/s")])
     assert [(row["From"], row["Routing key"]) for row in page.rows("Bindings")] == [("amq.topic", "labels.#")]
 
+    page.go(f"queues?q={queue}")
+    assert re.fullmatch("Not acknowledged\n" + sentence, page.column("Queues", "Diagnosis")[0])
+    page.click_link(queue)
     page.click_link(name)
     page.until(lambda: page.text("h1") == name and page.column("Consumers", "Queue") == [queue])
     page.until(lambda: "Received" in page.text("figure[key=Data] .legend"))
     page.fill("Close the connection", reason="it hangs")
     page.press("Close", "Close the connection")
-    page.until(lambda: "This connection has ended." in page.text())
+    page.until(lambda: "This connection is closed." in page.text())
     with pytest.raises(pika.exceptions.ConnectionClosedByBroker, match="it hangs"):
         connection.sleep(30)
+
+
+def test_a_page_of_the_list_is_diagnosed_like_each_queue(queue, make):
+    names = [f"{queue}-{number}" for number in range(5)]
+    with connect(2) as connection:
+        channel = connection.channel()
+        channel.basic_qos(prefetch_count=2)
+        for name in names:
+            make(f"queues/%2F/{name}")
+            publish(name, *[b"x"] * 12)
+            channel.basic_consume(name, lambda *_: None)
+        listing = f"queues?page=1&name={queue}&diagnosis=true&columns=diagnosis.cause"
+        expected = [{"diagnosis": {"cause": cause}} for cause in ["none"] + ["not_acknowledging"] * 5]
+        wait_for(lambda: ask(listing, 1)["items"] == expected, 60, "the diagnoses")
+        item = ask(f"queues/%2F?page=1&page_size=1&name={names[0]}&diagnosis=true&sort=messages", 1)["items"][0]
+        assert item["diagnosis"]["sentence"] == ask(f"queues/%2F/{names[0]}/why", 1)["sentence"]
+    assert "diagnosis" not in ask("queues?page=1")["items"][0]
+    assert [exchange(1, f"queues?diagnosis=true{more}")[0] for more in ("", "&page=1&page_size=101")] == [400, 400]
+
+
+def test_a_long_routing_key_leaves_room_for_the_body(queue, page):
+    key = "k" * 250
+    with connect(1) as connection:
+        channel = connection.channel()
+        channel.confirm_delivery()
+        channel.queue_bind(queue, "amq.direct", key)
+        channel.basic_publish("amq.direct", key, b"body " * 100)
+    page.log_in(1, f"queues/%2F/{queue}")
+    assert not any(form.is_displayed() for form in page.browser.find_elements(By.TAG_NAME, "form"))
+    page.press("View the first 20 messages")
+    assert page.find("td.body").size["width"] > 400
 
 
 def test_what_a_policy_drops_is_told_with_the_policy(queue, make, page):
@@ -51,8 +86,8 @@ def test_what_a_policy_drops_is_told_with_the_policy(queue, make, page):
         return re.search(r"console-cap.* drop.* max-length 2", page.text(".verdict b"))
 
     page.until(is_told)
-    page.until(lambda: page.column("Dropped", "Why") == ["Beyond the length limit"])
-    page.until(lambda: "are gone, as there is no dead letter exchange" in page.text())
+    page.until(lambda: page.column("Dropped", "Reason") == ["Over the length limit"])
+    page.until(lambda: "discarded because there is no dead-letter exchange" in page.text())
     page.click_link("console-cap")
     page.until(lambda: page.column("Policies", "Name") == ["console-cap"])
 
@@ -60,8 +95,8 @@ def test_what_a_policy_drops_is_told_with_the_policy(queue, make, page):
 def test_bodies_stay_text_and_a_deleted_queue_offers_nothing(queue, page):
     publish(queue, b"<i>text</i>", b"\xff\xfe\x00")
     page.log_in(1, f"queues/%2F/{queue}")
-    page.press("Look at the first 20")
+    page.press("View the first 20 messages")
     page.until(lambda: page.column("Messages", "Body") == ["<i>text</i>", "//4A\nbinary, shown as base64"])
     assert exchange(1, f"queues/%2F/{queue}", method="DELETE")[0] == 204
-    page.until(lambda: "There is no such queue" in page.text())
+    page.until(lambda: "This queue does not exist" in page.text())
     assert not re.search("Not Found|Publish|Purge|Move", page.text())

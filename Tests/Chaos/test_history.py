@@ -1,5 +1,6 @@
 """The cluster's history as RabbitMQ's samples: the same at every node, and kept over a node's restart."""
 import json
+import time
 import urllib.parse
 
 from conftest import NODES, ask, connect, exchange, run, wait_for
@@ -84,6 +85,26 @@ def test_a_leader_that_was_killed_gathers_what_it_had_and_what_it_missed(queue):
     assert newest(lost, path, *figure) == 40
     assert exchange(other, f"policies/%2F/{queue}", method="DELETE")[0] == 204
     connection.close()
+
+
+def test_a_queue_has_no_marks_from_before_its_declaration(queue):
+    def marks(query=""):
+        return [mark for mark in ask(f"warren/marks?age=600{query}", 1) if queue in mark["text"]]
+
+    def is_marked():
+        """Policies that a node finds in its first report get no mark, so this one changes until it has one."""
+        policy = {"pattern": f"^{queue}", "definition": {"max-length": int(time.time())}}
+        assert exchange(1, f"policies/%2F/{queue}", json.dumps(policy).encode(), "PUT")[0] in (201, 204)
+        return marks()
+
+    newest_mark = wait_for(is_marked, 60, "the policy's mark")[-1]
+    # Marks have whole seconds.
+    wait_for(lambda: time.time() > newest_mark["timestamp"] / 1000 + 2)
+    assert exchange(1, f"queues/%2F/{queue}-later", b"{}", "PUT")[0] == 201
+    assert newest_mark in marks(f"&queue={queue}")
+    assert newest_mark not in marks(f"&queue={queue}-later")
+    for path in (f"policies/%2F/{queue}", f"queues/%2F/{queue}-later"):
+        assert exchange(1, path, method="DELETE")[0] == 204
 
 
 def test_a_node_that_stood_still_goes_on(queue):

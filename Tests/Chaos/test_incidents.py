@@ -20,7 +20,7 @@ from test_disks import needs_root
 from test_members import warren
 
 PATIENCE = 90
-RATE = r"[\d.,]+/s"
+RATE = r"[\d.,]+ messages?/s"
 SINCE = r" since (\d{4}-\d\d-\d\d )?\d\d:\d\d"
 
 
@@ -138,18 +138,19 @@ def shop():
         shop.close()
 
 
-WAITING = rf"{RATE} while {RATE} come in: [\d,]+ messages wait"
+BACKLOG = rf"processes {RATE} while publishers send {RATE}\. The queue has had a backlog \(now [\d,]+ messages\)"
 INCIDENTS = [
-    ("deaf", "not_acknowledging", "1 consumer holds 50 of 50 allowed and acknowledges nothing"),
-    ("slow", "slow_consumer", f"1 consumer takes only {WAITING}"),
-    ("abandoned", "no_consumer", r"No consumer takes the [\d,]+ messages that wait"),
-    ("single", "prefetch_one", f"With prefetch 1, one message at a time, 1 consumer takes {WAITING}"),
-    ("stale", "expired", f"The queue drops {RATE} that expired at message-ttl 500 ms or their own expiration"),
-    ("capped", "length_limit", f"Policy 'cap-MARK' drops {RATE} at max-length 10"),
-    ("poisoned", "poison_message", "1 message that failed more than 2 times is set aside"),
+    ("deaf", "not_acknowledging", r"1 consumer is at its prefetch limit \(50\) and has not acknowledged"),
+    ("slow", "slow_consumer", f"1 consumer {BACKLOG}"),
+    ("abandoned", "no_consumer", r"[\d,]+ messages are ready, but the queue has had no consumers"),
+    ("single", "prefetch_one", f"1 consumer with a prefetch of 1 {BACKLOG}"),
+    ("stale", "expired",
+     rf"The queue has been dropping {RATE} that expired \(message-ttl 500 ms, or a per-message TTL\)"),
+    ("capped", "length_limit", f"Policy 'cap-MARK' has been dropping {RATE} at max-length 10"),
+    ("poisoned", "poison_message", r"1 message that exceeded the delivery limit \(2\) has been parked"),
     ("misrouted", "unroutable",
-     rf"This queue waits for 'order\.paid', and exchange 'orders-MARK' finds no queue for {RATE} "
-     r"with keys such as 'order\.payed'"),
+     rf"This queue is bound with 'order\.paid', but exchange 'orders-MARK' has been unable to route {RATE} "
+     r"with routing keys such as 'order\.payed'"),
 ]
 
 
@@ -161,7 +162,8 @@ class TestSideBySide:
 
     def test_a_healthy_queue_among_them_has_nothing(self, shop):
         for node in NODES:
-            said = told(shop.name("healthy"), "none", f"Nothing piles up: {RATE} come in and {RATE} go out", node)
+            sentence = f"The queue is keeping up: it receives {RATE} and delivers {RATE}"
+            said = told(shop.name("healthy"), "none", sentence, node)
             assert len(said["findings"]) == 1 and "since" not in said
 
     def test_a_routing_key_is_for_who_may_read_its_exchange(self, shop):
@@ -175,7 +177,7 @@ class TestSideBySide:
         with urllib.request.urlopen(request, timeout=20) as answer:
             said = answer.read().decode()
         assert exchange(1, f"users/{user}", method="DELETE")[0] == 204
-        assert "finds no queue" in said and "payed" not in said
+        assert "unable to route" in said and "payed" not in said
 
     def test_the_time_is_the_readers(self, shop, monkeypatch):
         queue, cause, sentence = INCIDENTS[0]
@@ -199,29 +201,31 @@ def test_a_full_disk(queue):
         # The node may be started anew first, on a file system of its own.
         assert "its disk is full" in next((line for line in filling.stdout if "full" in line), "")
         for node in NODES:
-            told(queue, "disk_alarm", r"Publishers have to wait: warren-3\S* is low on disk space", node, began)
+            told(queue, "disk_alarm", r"A disk alarm on warren-3\S* has been blocking publishers", node, began)
     finally:
         filling.send_signal(signal.SIGINT)
         filling.communicate(timeout=60)
     for node in NODES:
-        told(queue, "none", "The queue is empty, and nothing comes in", node)
+        told(queue, "none", "The queue is empty and idle", node)
 
 
 def test_a_minority(queue):
     began = time.time()
     for node in (2, 3):
         run("Cluster/node", node, "kill")
-    sentence = r"2 of 3 nodes are down \(warren-2\S*, warren-3\S*\): the queue takes and delivers nothing"
+    sentence = (
+        r"warren-1\S* cannot reach warren-2\S* or warren-3\S*; they may still be serving\. "
+        r"The queue has been unavailable through warren-1\S*")
     told(queue, "minority", sentence, 1, began)
     run("Cluster/node", 2, "start")
-    told(queue, "none", "The queue is empty, and nothing comes in", 1)
+    told(queue, "none", "The queue is empty and idle", 1)
 
 
 def test_a_second_outage_has_its_own_start(alone, queue):
     """A node that returns without a restart leaves no mark in the history, so its earlier loss is its last mark."""
     def marked_as_lost():
         marks = ask("warren/marks?age=60", 1)
-        return {mark["node"].split("@")[0] for mark in marks if mark["text"].endswith("is given up")}
+        return {mark["node"].split("@")[0] for mark in marks if mark["text"].endswith("became unreachable")}
 
     first = time.time()
     for node in (2, 3):

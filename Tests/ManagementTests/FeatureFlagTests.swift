@@ -10,7 +10,7 @@ import Topology
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
         let json = String(decoding: try encoder.encode(FeatureFlagView(.membership, Topology())), as: UTF8.self)
         #expect(
-            json == #"{"desc":"Nodes join and leave the cluster, and queues move between nodes","doc_url":"","#
+            json == #"{"desc":"Nodes can join and leave, and replicas can move between nodes","doc_url":"","#
                 + #""name":"cluster_membership","provided_by":"warren","stability":"stable","state":"disabled"}"#)
     }
 }

@@ -19,23 +19,24 @@ import Testing
     }
 
     @Test mutating func aQueueThatKeepsUpIsLeftAlone() {
-        #expect(said == ["The queue is empty, and nothing comes in"])
+        #expect(said == ["The queue is empty and idle"])
         consume(.init(held: 900, prefetch: 1_000, quietSince: 10_000))
         (facts.ready, facts.rates.ready) = (300, 40)
         (facts.rates.published, facts.rates.delivered, facts.rates.acknowledged) = (12_000, 11_960, 11_960)
-        #expect(said == ["Nothing piles up: 12,000/s come in and 11,960/s go out"])
+        #expect(said == ["The queue is keeping up: it receives 12,000 messages/s and delivers 11,960 messages/s"])
     }
 
     @Test mutating func consumersThatHoldOnAreNamed() {
         facts.ready = 4_500
         consume(.init(held: 50, prefetch: 50, quietSince: 9_000))
-        #expect(said == ["1 consumer holds 50 of 50 allowed and acknowledges nothing since 9000"])
+        #expect(said == ["1 consumer is at its prefetch limit (50) and has not acknowledged since 9000"])
         consume(.init(held: 50, prefetch: 0, quietSince: 9_000), .init(held: 5, prefetch: 5, quietSince: 9_999))
         (facts.rates.published, facts.rates.delivered, facts.rates.acknowledged) = (60, 2.5, 2.5)
         #expect(
             said == [
-                "1 of 2 consumers holds 50 messages and acknowledges nothing since 9000",
-                "2 consumers take only 2.5/s while 60/s come in: 4,500 messages wait",
+                "1 of 2 consumers holds 50 messages and has not acknowledged since 9000",
+                "2 consumers process 2.5 messages/s while publishers send 60 messages/s. "
+                    + "The queue has had a backlog (now 4,500 messages)",
             ])
     }
 
@@ -43,7 +44,7 @@ import Testing
         consume(.init(held: 10, prefetch: 10, quietSince: 10_000))
         (facts.ready, facts.rates.ready, facts.rates.delivered, facts.rates.acknowledged) = (18_000, -100, 100, 100)
         #expect(facts.findings.map(\.cause) == [.draining])
-        #expect(said[0].hasSuffix("gone in about 3 min"))
+        #expect(said[0].hasSuffix("will clear in about 3 min"))
     }
 
     @Test mutating func aLimitIsNamedWithItsPolicy() {
@@ -51,11 +52,11 @@ import Testing
         had([.beyondLimit: 75, .ready: 10])
         #expect(
             said == [
-                "Policy 'cap' drops 15/s at max-length 10 since 9940",
-                "No consumer takes the 10 messages that wait since 9940",
+                "Policy 'cap' has been dropping 15 messages/s at max-length 10 since 9940",
+                "10 messages are ready, but the queue has had no consumers since 9940",
             ])
         facts.refusesWhenFull = true
-        #expect(said[0] == "Policy 'cap' refuses publishes at max-length 10: the queue is full since 9940")
+        #expect(said[0] == "Policy 'cap' has been rejecting new messages at max-length 10 since 9940")
     }
 
     @Test mutating func whatIsOverComesBehindWhatGoesOn() {
@@ -63,7 +64,7 @@ import Testing
         had([.rejected: 1], ago: 600)
         #expect(
             said == [
-                "No consumer takes the message that waits",
+                "1 message is ready, but the queue has had no consumers",
                 "The queue has dead-lettered 12 messages that consumers rejected since 9340",
             ])
         had([.rejected: 1], ago: 4_000)
@@ -82,13 +83,23 @@ import Testing
     @Test mutating func withoutAHistoryTheCountsSinceTheStartAreTold() {
         (facts.endings[.expired], facts.messageTTL) = (1_200, .init(500))
         #expect(
-            said == ["The queue has dropped 1,200 messages that expired at message-ttl 500 ms or their own expiration"])
+            said == ["The queue has dropped 1,200 messages that expired (message-ttl 500 ms, or a per-message TTL)"])
     }
 
     @Test mutating func aMinorityHidesWhatFollowsFromIt() {
         (facts.members, facts.ready) = (3, 100)
         facts.down = [("a", 9_000), ("b", 9_500)]
-        #expect(said == ["2 of 3 nodes are down (a, b): the queue takes and delivers nothing since 9500"])
+        #expect(said == ["2 of 3 replicas are down (a, b), so the queue has had no quorum since 9500"])
+    }
+
+    @Test mutating func aNodeInAMinoritySaysWhoseViewItIs() {
+        (facts.members, facts.down, facts.minorityNode) = (3, [("a", 9_000), ("b", 9_500)], "c")
+        let view = "c cannot reach a or b; they may still be serving. The queue has been unavailable through c"
+        #expect(said == [view + " since 9500"])
+        #expect(facts.findings.map(\.cause) == [.minority])
+        (facts.members, facts.down) = (1, [("a", nil)])
+        #expect(said == ["c cannot reach a; it may still be serving. The queue has been unavailable through c"])
+        #expect(facts.findings.map(\.cause) == [.noLeader])
     }
 
     @Test mutating func aByteLimitIsBlamedOnlyNearIt() {
@@ -96,13 +107,13 @@ import Testing
         facts.maxLengthBytes = .init(1_000)
         #expect(facts.findings.map(\.cause) == [.noConsumer])
         facts.bytes = 1_100
-        #expect(said[0] == "The queue refuses 10/s at max-length-bytes 1,000")
+        #expect(said[0] == "The queue is rejecting 10 messages/s at max-length-bytes 1,000")
     }
 
     @Test mutating func aConsumerThatDoesNotReadIsNamed() {
         consume(.init(held: 0, prefetch: 0, quietSince: nil, acknowledges: false))
         facts.unacknowledged = 150
-        #expect(said == ["150 messages are on the way to a consumer that does not read its socket"])
+        #expect(said == ["150 messages are in transit to a consumer that is not reading from its socket"])
     }
 
     @Test mutating func aConsumerThatHasJustLeftMadeNoGets() {
@@ -121,7 +132,7 @@ import Testing
     @Test mutating func aDeadLetterExchangeThatIsNotThereIsNamed() {
         (facts.deadLetterExchange, facts.lacksDeadLetterExchange) = ("dlx", true)
         had([.rejected: 10])
-        let sentence = "The queue drops 2/s that consumers rejected, as its dead letter exchange 'dlx' is not there"
-        #expect(said == [sentence + " since 9940"])
+        let sentence = "The queue has been dropping 2 messages/s that consumers rejected"
+        #expect(said == [sentence + " (its dead-letter exchange 'dlx' does not exist) since 9940"])
     }
 }

@@ -23,7 +23,7 @@ const changes = (what, form, keys, own, done) => [
 /** @param {HTMLFormElement} rights gets the name of a new user, who is of no use without any */
 const userForm = rights => editor("User", "Save user", ["name"], [
   field("Name", "name", { required: true }),
-  field("Password", "password", { type: "password", autocomplete: "new-password", placeholder: "as it is" }),
+  field("Password", "password", { type: "password", autocomplete: "new-password", placeholder: "unchanged" }),
   tags.map(tag => check(tag, tag)),
 ], async ({ name }) => {
   const user = await find("users/" + path(name))
@@ -44,7 +44,7 @@ const rightsForm = () => editor("Permissions", "Save permissions", ["user", "vho
   field("Write", "write", { value: ".*" }), field("Read", "read", { value: ".*" }),
 ], ({ user, vhost }) => find("permissions/" + path(vhost, user)), async ({ user, vhost, ...rights }) => {
   await put("permissions/" + path(vhost, user), rights)
-  return `${user} may enter ${vhost}.`
+  return `The permissions of ${user} in ${vhost} were saved.`
 })
 
 function people() {
@@ -60,10 +60,11 @@ function people() {
         { ...column("User", "name"), kind: "name" }, { ...column("Tags", "tags", all => all.join(", ")), kind: "name" },
         { title: "Password", value: one => one.password_hash ? "yes" : "none" },
         { title: "", value: ({ name }) =>
-          changes("user " + name, user, { name }, "users/" + path(name), "The user is deleted.") },
+          changes("user " + name, user, { name }, "users/" + path(name), "The user was deleted.") },
       ],
     }), user,
-    h("h2", null, "Permissions"), h("p", { class: "faint" }, "Regular expressions of the names that a user may use."),
+    h("h2", null, "Permissions"),
+    h("p", { class: "faint" }, "Each regular expression matches the queue and exchange names that the user may use."),
     list({
       label: "Permissions", id: "permissions.", source: () => get("permissions"), sort: "user", hasHosts: true,
       key: one => [one.user, one.vhost], texts: one => [one.user], interval: 5000,
@@ -72,7 +73,7 @@ function people() {
         column("Configure", "configure", expression), column("Write", "write", expression),
         column("Read", "read", expression),
         { title: "", value: ({ user, vhost }) => changes(`permissions of ${user} in ${vhost}`, rights, { user, vhost },
-          "permissions/" + path(vhost, user), "The permissions are taken back.") },
+          "permissions/" + path(vhost, user), "The permissions were revoked.") },
       ],
     }), rights,
   ]
@@ -83,11 +84,11 @@ export function accessPage() {
     field("Name", "name", { required: true }), field("Description", "description"),
   ], ({ name }) => find("vhosts/" + path(name)), async ({ name, description }) => {
     await put("vhosts/" + path(name), { description })
-    return `Virtual host ${name} is there.`
+    return `Virtual host ${name} was saved.`
   })
   return [
     h("h1", null, "Access"),
-    isAdministrator() ? people() : h("p", { class: "faint" }, "Administrators see users and permissions here."),
+    isAdministrator() ? people() : h("p", { class: "faint" }, "Only administrators can see users."),
     h("h2", null, "Virtual hosts"),
     list({
       label: "Virtual hosts", id: "hosts.", source: () => get("vhosts"), key: one => one.name, interval: 5000,
@@ -96,7 +97,7 @@ export function accessPage() {
         { ...column("Name", "name"), kind: "name" }, figure("Messages", "messages", number),
         { ...column("Description", "description"), kind: "long" }, column("Default queue type", "default_queue_type"),
         { title: "", value: ({ name }) => host && changes("virtual host " + name, host, { name },
-          "vhosts/" + path(name), "The virtual host is deleted with all that was in it.") },
+          "vhosts/" + path(name), "The virtual host and all its contents were deleted.") },
       ],
     }), host,
   ]

@@ -72,7 +72,7 @@ export async function request(method, path, { body, headers, seconds = 15 } = {}
     })
     text = await answer.text()
   } catch {
-    throw new Refusal(0, "This node does not answer.")
+    throw new Refusal(0, "This node is not responding.")
   } finally {
     clearTimeout(timer)
   }
@@ -100,15 +100,6 @@ export const post = (path, body = {}) => ask("POST", path, body)
 /** @param {string} path @param {string} [reason] what a client is told whose connection it is */
 export const remove = (path, reason) =>
   request("DELETE", path, { headers: reason ? { "x-reason": octets(reason) } : {} })
-
-/**
- * A health check's answer, whatever it says.
- * @param {string} path
- */
-export const checkHealth = path => get("health/checks/" + path).catch(error => {
-  if (error.answer?.status === "failed") return error.answer
-  throw error
-})
 
 /**
  * What is at a path of the API; null where there is nothing.

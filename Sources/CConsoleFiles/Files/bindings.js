@@ -37,9 +37,9 @@ function drawing(bindings) {
     places.set(one, { x: 10 + place * 260, y: 10 + filled[place]++ * 34 })
   }
   const size = { width: used.length * 260 - 50, height: Math.max(...filled) * 34 + 10 }
-  return h("details", null, h("summary", null, "These as a drawing"), h("figure", null,
-    h("div", { class: "scroll", tabindex: 0, role: "region", "aria-label": "Drawing of the bindings" },
-      s("svg", { ...size, role: "img", "aria-label": "Exchanges and what is bound to them, as in the table" },
+  return h("details", null, h("summary", null, "Show as a diagram"), h("figure", null,
+    h("div", { class: "scroll", tabindex: 0, role: "region", "aria-label": "Diagram of the bindings" },
+      s("svg", { ...size, role: "img", "aria-label": "The bindings of the table above" },
         edges.map(({ from, to, key }) => {
           const a = places.get(from), b = places.get(to), [x, y, z, w] = [a.x + 190, a.y + 12, b.x, b.y + 12]
           return s("path", { class: "edge", d: `M${x} ${y} C${x + 35} ${y}, ${z - 35} ${w}, ${z} ${w}` },
@@ -53,7 +53,7 @@ function drawing(bindings) {
               s("title", null, `${type} ${name}`)),
           ]
         }))),
-    h("figcaption", null, "Round: exchanges. Square: queues.")))
+    h("figcaption", null, "Exchanges have rounded corners and queues have square ones.")))
 }
 
 /**
@@ -75,7 +75,7 @@ export const bindingList = (sources, hasHosts = false) => list({
     { ...column("Routing key", "routing_key"), kind: "name" },
     { title: "Arguments", kind: "long", value: one => settings(one.arguments) },
     ...hasHosts ? [column("Virtual host", "vhost")] : [],
-    { title: "", value: one => action("Unbind", () => remove(own(one)), "The binding is gone.", {
+    { title: "", value: one => action("Unbind", () => remove(own(one)), "The binding was removed.", {
       question: `Unbind ${one.destination} from ${one.source}?`, label: `Unbind ${one.destination} from ${one.source}`,
     }) },
   ],
@@ -89,12 +89,12 @@ export const bindingForm = ({ vhost, exchange, queue }) => form("New binding", "
   !queue && [choice("To", "kind", ["queue", "exchange"]), field("Name", "destination", { required: true })],
   !vhost && hostField(),
   pairs("Arguments", "arguments", {
-    "x-match": ["Whether all or any of the other arguments have to be among a message's headers",
+    "x-match": ["Whether all or any of the other arguments must match the message's headers",
       ["all", "any", "all-with-x", "any-with-x"]],
   }),
 ], async values => {
   const source = exchange ?? values.source, destination = queue ?? values.destination
   await post(ends({ vhost: vhost ?? values.vhost, source, destination_type: values.kind ?? "queue", destination }),
     { routing_key: values.key, arguments: values.arguments })
-  return `${destination} gets messages of ${source}.`
+  return `${destination} is now bound to ${source}.`
 })

@@ -32,6 +32,7 @@ addEventListener("hashchange", () => pointers.clear())
 /** @param {string} unit @returns {(value: number) => string} */
 function writer(unit) {
   if (unit.startsWith("bytes")) return value => bytes(value) + unit.slice("bytes".length)
+  if (unit === "ms") return value => value.toFixed(value < 1 ? 2 : value < 100 ? 1 : 0) + " ms"
   return unit.endsWith("/s") ? rate : number
 }
 
@@ -44,7 +45,7 @@ function levels({ lines, unit }) {
   const base = unit.startsWith("bytes") ? 1024 ** Math.floor(Math.log2(most) / 10) : 1
   const power = base * 10 ** Math.floor(Math.log10(most / base / 4))
   const fitting = [1, 2, 5, 10].map(factor => factor * power).find(one => one * 4 >= most) ?? most
-  const step = unit === "messages/s" ? fitting : Math.max(1, fitting)
+  const step = unit === "messages/s" || unit === "ms" ? fitting : Math.max(1, fitting)
   return Array.from({ length: Math.ceil(most / step) + 1 }, (_, index) => index * step)
 }
 
@@ -64,17 +65,36 @@ function ticks({ from, to, tick }) {
 }
 
 /**
+ * Combines marks that would be drawn close together. `kind` is that of the most serious mark in a group.
+ * @param {Chart} chart
+ */
+function markGroups({ marks, from, to }) {
+  /** @type {Item[][]} */
+  const groups = []
+  for (const mark of marks) {
+    const last = groups[groups.length - 1]
+    if (last && mark.timestamp - last[0].timestamp <= (to - from) / 14) last.push(mark); else groups.push([mark])
+  }
+  return groups.map(members => ({
+    members, first: members[0].timestamp, last: members[members.length - 1].timestamp,
+    kind: ["alarm", "restart", "election"].find(kind => members.some(mark => mark.kind === kind)) ?? members[0].kind,
+  }))
+}
+
+/**
  * What there was at the pointer.
  * @param {Chart} chart @param {number} share
  */
-function reading({ lines, from, to, step, marks }, share) {
+function reading(chart, share) {
+  const { lines, from, to, step } = chart, reach = (to - from) / 50
   const pointed = from + share * (to - from)
   const near = lines.flatMap(line => line.points).filter(point => Math.abs(point.time - pointed) < 0.9 * step)
     .sort((a, b) => Math.abs(a.time - pointed) - Math.abs(b.time - pointed))
   const time = near[0]?.time ?? pointed
   return {
     time, values: lines.map(line => line.points.find(point => point.time === time)?.value),
-    marks: marks.filter(mark => Math.abs(mark.timestamp - pointed) <= (to - from) / 50),
+    marks: markGroups(chart).filter(({ first, last }) => pointed >= first - reach && pointed <= last + reach)
+      .flatMap(group => group.members),
   }
 }
 
@@ -89,9 +109,8 @@ function plot(chart) {
   const x = time => (100 * (time - from) / (to - from)).toFixed(2)
   /** @param {number} value */
   const y = value => (height * (1 - value / top)).toFixed(1)
-  /** @param {number} time @param {string} kind @param {Node} [title] */
-  const upright = (time, kind, title) =>
-    s("line", { x1: x(time) + "%", x2: x(time) + "%", y1: 0, y2: height, class: kind }, title)
+  /** @param {number} time @param {string} kind */
+  const upright = (time, kind) => s("line", { x1: x(time) + "%", x2: x(time) + "%", y1: 0, y2: height, class: kind })
   const share = pointers.get(chart.title)
   return s("svg", { height, "aria-hidden": "true" },
     s("g", { class: "levels" }, heights.map(value => [
@@ -101,7 +120,11 @@ function plot(chart) {
       upright(time, "grid"),
       s("text", { x: x(time) + "%", y: height + 16, "text-anchor": "middle" },
         clock(time, chart.tick < 60000 ? "seconds" : "minutes"))])),
-    s("g", null, chart.marks.map(mark => upright(mark.timestamp, "happening " + mark.kind))),
+    s("g", null, markGroups(chart).map(({ members, first, kind }) => s("g", { class: "happening " + kind },
+      s("line", { x1: x(first) + "%", x2: x(first) + "%", y1: -4, y2: 6 }),
+      s("circle", { cx: x(first) + "%", cy: -12, r: members.length > 1 ? 9 : 4 }),
+      members.length > 1 && s("text", { x: x(first) + "%", y: -8, "text-anchor": "middle" },
+        members.length > 99 ? "…" : members.length)))),
     s("svg", { viewBox: `0 0 100 ${height}`, height, preserveAspectRatio: "none" }, lines.map((line, index) =>
       s("path", {
         class: `line series-${index}`,
@@ -122,7 +145,8 @@ function tip(chart) {
       const value = values[index]
       return h("div", { class: `key series-${index}` }, `${name} ${value == null ? "–" : writer(chart.unit)(value)}`)
     }),
-    marks.slice(-3).map(mark => h("div", { class: "key " + mark.kind }, mark.text)))
+    marks.slice(-3).map(mark => h("div", { class: "key " + mark.kind }, mark.text)),
+    marks.length > 3 && h("div", { class: "faint" }, `and ${marks.length - 3} earlier`))
 }
 
 /** @param {Chart} chart @returns {HTMLElement} */
@@ -157,7 +181,7 @@ export function drawChart(chart) {
   return h("figure", { class: "chart", key: title },
     h("figcaption", null, h("b", null, title), " ", unit),
     h("div", {
-      class: "plot", tabindex: 0, role: "group", "aria-label": `${title} over time; the arrow keys read it`,
+      class: "plot", tabindex: 0, role: "group", "aria-label": `${title} over time; use the arrow keys to read values`,
       onpointermove: follow, onpointerdown: follow, onkeydown,
       onblur: (/** @type {Event} */ event) => point(event, null),
       // A finger leaves when it is lifted, and only then is the chart seen.

@@ -36,7 +36,8 @@ const channelList = source => list({
   columns: [
     { title: "Channel", kind: "name", sort: "name",
       value: one => link(one.name, "clients", one.connection_details.name) },
-    figure("Unacked", "messages_unacknowledged", number), figure("Prefetch", "prefetch_count", count => count || "any"),
+    figure("Unacked", "messages_unacknowledged", number),
+    figure("Prefetch", "prefetch_count", count => count || "unlimited"),
     figure("Consumers", "consumer_count", number), figure("Unconfirmed", "messages_unconfirmed", number),
     figure("Published", "message_stats.publish", number), figure("Delivered", "message_stats.deliver_get", number),
     column("Confirms", "confirm", yesOrNo), column("User", "user"), column("Node", "node"),
@@ -55,7 +56,7 @@ export const clientsPage = () => [
       column("Node", "node"), column("Virtual host", "vhost"), column("TLS", "ssl", yesOrNo),
       figure("Channels", "channels", number), figure("Received", "recv_oct", bytes), figure("Sent", "send_oct", bytes),
       { title: "", value: one => (isAdministrator() || one.user === session.user.name) && action(
-        "Close", () => remove("connections/" + path(one.name)), "The connection is closed.",
+        "Close", () => remove("connections/" + path(one.name)), "The connection was closed.",
         { question: `Close ${one.title}?`, label: "Close " + one.title }) },
     ],
   }),
@@ -66,10 +67,10 @@ export const clientsPage = () => [
 export function connectionPage(name) {
   const own = "connections/" + path(name)
   const top = heading(name, "connection")
-  const closing = form("Close the connection", "Close", field("Reason, which the client is told", "reason"),
+  const closing = form("Close the connection", "Close", field("Reason (sent to the client)", "reason"),
     async ({ reason }) => {
       await remove(own, reason)
-      tell("The connection is closed.")
+      tell("The connection was closed.")
     })
   const consumers = async () => /** @type {Item[]} */ (await get("consumers"))
     .filter(one => one.channel_details.connection_name === name)
@@ -89,7 +90,7 @@ export function connectionPage(name) {
           ["TLS", yesOrNo(one.ssl)], ["Heartbeat", one.timeout ? one.timeout + " s" : "none"],
           ["Client", settings(properties)]),
       ]
-    }, () => ["This connection has ended. ", link("All clients", "clients")],
+    }, () => ["This connection is closed. ", link("All clients", "clients")],
     actions,
     charts(own, [
       { title: "Data", unit: "bytes/s", samples: "data_rates", lines: { Received: "recv_oct", Sent: "send_oct" } }]),

@@ -10,6 +10,7 @@ import { eventsPage } from "./events.js"
 import { exchangePage, exchangesPage } from "./exchanges.js"
 import { complaint } from "./format.js"
 import { field, form, tell } from "./forms.js"
+import { watchHealth } from "./health.js"
 import { leavePage } from "./live.js"
 import { askOpener } from "./lost.js"
 import { nodePage, nodesPage } from "./nodes.js"
@@ -86,6 +87,7 @@ async function enter() {
     button("Log out", () => { logOut(); location.reload() })])
   addEventListener("hashchange", show)
   addEventListener("keydown", onKey)
+  watchHealth()
   show()
 }
 

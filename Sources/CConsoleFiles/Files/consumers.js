@@ -32,7 +32,8 @@ export const consumerList = (source, name) => list({
     names[name], figure("Unacked", "messages_unacknowledged", number),
     { title: "Acks", kind: "number", sort: "ack_rate",
       value: one => one.ack_required ? rate(one.ack_rate) : "automatic" },
-    figure("Prefetch", "prefetch_count", count => count || "any"), column("No answer since", "quiet_since", quiet),
+    figure("Prefetch", "prefetch_count", count => count || "unlimited"),
+    column("No ack since", "quiet_since", quiet),
     column("Tag", "consumer_tag"), column("Node", "channel_details.node"),
   ],
 })

@@ -8,7 +8,7 @@ import { list } from "./lists.js"
 import { column } from "./page.js"
 import { effects, readDocument } from "./preview.js"
 
-const outcomes = { changed: "is changed", new: "is added", stays: "differs, and stays as it is" }
+const outcomes = { changed: "will be updated", new: "will be added", stays: "differs, but will not be changed" }
 
 /** @param {string} vhost empty for the whole cluster */
 const source = vhost => "definitions" + (vhost && "/" + path(vhost))
@@ -26,13 +26,13 @@ function scope(title, whole) {
   return h("label", null, title, select)
 }
 
-const exportForm = () => form("Export", "Export", scope("Of", "the whole cluster"), async ({ vhost }) => {
+const exportForm = () => form("Export", "Export", scope("Scope", "the whole cluster"), async ({ vhost }) => {
   const href = URL.createObjectURL(new Blob([await exported(vhost)], { type: "application/json" }))
   const day = new Date().toLocaleDateString("sv"), time = clock(Date.now()).replace(":", "")
   const download = `definitions-${day}-${time}.json`
   h("a", { href, download }).click()
   setTimeout(() => URL.revokeObjectURL(href), 60000)
-  return `They are in ${download}.`
+  return `Exported to ${download}.`
 }, { keeps: true })
 
 /** @param {File} file @param {string} vhost */
@@ -41,8 +41,8 @@ async function preview(file, vhost) {
   try {
     document = readDocument(await file.arrayBuffer())
   } catch {
-    return h("p", { class: "warn" }, "There is no preview: this is no JSON that the browser reads. ",
-      "The node reads more, and says where a mistake is.")
+    return h("p", { class: "warn" }, "No preview is available, because the browser cannot parse this file. ",
+      "The node accepts more syntax, and reports the position of any error.")
   }
   const all = effects(document ?? {}, JSON.parse(await exported("")), vhost)
   /** @param {string} outcome */
@@ -50,14 +50,14 @@ async function preview(file, vhost) {
   const rows = all.filter(effect => effect.outcome !== "same").map((effect, place) => ({ ...effect, place }))
   return [
     h("p", { class: "verdict" }, `The import adds ${number(count("new"))} and changes ${number(count("changed"))}; `,
-      `${counted(count("same") + count("stays"), "stays as it is", "stay as they are")}. Nothing is deleted.`),
+      `${counted(count("same") + count("stays"), "remains", "remain")} unchanged. Nothing is deleted.`),
     !vhost && document?.original_vhost_name != null
-      && h("p", { class: "warn" }, "These are of a single virtual host: choose the one to import them into."),
+      && h("p", { class: "warn" }, "This file was exported from one virtual host. Choose where to import it."),
     rows.length > 0 && list({
       label: "Changes", id: "changes.", source: async () => rows, sort: "outcome", key: row => row.place,
       texts: row => [row.noun, row.name, row.vhost], interval: 60000,
       columns: [
-        { title: "What", kind: "name", sort: "name", value: row => `${row.noun} ${row.name}` },
+        { title: "Object", kind: "name", sort: "name", value: row => `${row.noun} ${row.name}` },
         { ...column("Effect", "outcome", outcome => Reflect.get(outcomes, outcome)), kind: "name" },
         { ...column("Difference", "details"), kind: "long" }, column("Virtual host", "vhost"),
       ],
@@ -69,23 +69,23 @@ function importForm() {
   const shown = h("div", { class: "wide", "aria-live": "polite" })
   const element = form("Import", "Import", [
     field("File", "file", { type: "file", required: true, accept: ".json,application/json,text/plain" }),
-    scope("Into", "the virtual hosts that it names"), check("Leave out what Warren cannot take", "skips"), shown,
+    scope("Into", "the virtual hosts named in the file"), check("Skip unsupported definitions", "skips"), shown,
   ], async ({ file, vhost, skips }) => {
     const query = `?skip-unsupported=${!!skips}`
     const { kept, skipped } = JSON.parse(await request("POST", source(vhost) + query, { body: file, seconds: 600 }))
-    fill(shown, [...skipped.map((/** @type {string} */ text) => "Left out: " + text), ...kept]
+    fill(shown, [...skipped.map((/** @type {string} */ text) => "Skipped: " + text), ...kept]
       .map(text => h("p", { class: "warn" }, text)))
-    return `${file.name} is imported.`
+    return `${file.name} was imported.`
   })
   let asked = 0
   element.addEventListener("change", async event => {
     const file = control(element, "file"), vhost = control(element, "vhost")
     if (event.target !== file && event.target !== vhost) return
     const turn = ++asked
-    fill(shown, file.files?.[0] && h("p", { class: "faint", "aria-busy": "true" }, "comparing …"))
+    fill(shown, file.files?.[0] && h("p", { class: "faint", "aria-busy": "true" }, "Comparing …"))
     if (!file.files?.[0]) return
     const content = await preview(file.files[0], vhost.value)
-      .catch(error => h("p", { class: "problem" }, "There is no preview: " + complaint(error)))
+      .catch(error => h("p", { class: "problem" }, "No preview is available: " + complaint(error)))
     if (turn === asked) fill(shown, content)
   })
   element.addEventListener("reset", () => asked++)
@@ -94,7 +94,7 @@ function importForm() {
 
 export const definitionsPage = () => [
   h("h1", null, "Definitions"),
-  h("p", { class: "faint" }, "Users with the hashes of their passwords, virtual hosts, policies, queues, exchanges ",
-    "and bindings as one file, in RabbitMQ's format. Messages are not in it."),
+  h("p", { class: "faint" }, "A definitions file holds users with their password hashes, virtual hosts, policies, ",
+    "queues, exchanges and bindings, in RabbitMQ's format. It does not contain messages."),
   h("h2", null, "Export"), exportForm(), h("h2", null, "Import"), importForm(),
 ]

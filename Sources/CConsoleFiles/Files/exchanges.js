@@ -8,7 +8,7 @@ import { action, check, choice, field, form, hostField, jump } from "./forms.js"
 import { charts } from "./history.js"
 import { list } from "./lists.js"
 import { whileThere } from "./live.js"
-import { cards, column, exchangeLink, facts, figure, heading, link, policyLink, settings } from "./page.js"
+import { cards, collapsed, column, exchangeLink, facts, figure, heading, link, policyLink, settings } from "./page.js"
 import { pairs } from "./pairs.js"
 import { publishForm } from "./publish.js"
 import { session } from "./session.js"
@@ -17,12 +17,12 @@ import { exchangeArguments } from "./settings.js"
 export function exchangesPage() {
   const creation = form("New exchange", "Declare", [
     field("Name", "name", { required: true }), hostField(), choice("Type", "type", session.exchangeTypes),
-    check("Internal", "internal"), check("Ends with its last binding", "passing"),
+    check("Internal", "internal"), check("Auto-delete", "passing"),
     pairs("Arguments", "arguments", exchangeArguments),
   ], async ({ vhost, name, type, internal, passing, arguments: given }) => {
     await put("exchanges/" + path(vhost, name),
       { type, durable: true, internal: !!internal, auto_delete: !!passing, arguments: given })
-    return `Exchange ${name} is there.`
+    return `Exchange ${name} was declared.`
   })
   const binding = bindingForm({})
   return [
@@ -55,20 +55,20 @@ export function exchangePage(vhost, name) {
       cards(
         ["Type", exchange.type], ["In", rate(stats?.publish_in_details.rate)],
         ["Out", rate(stats?.publish_out_details.rate)],
-        ["Unroutable", rate(stats?.unroutable_details.rate), stats && number(stats.unroutable) + " so far"]),
+        ["Unroutable", rate(stats?.unroutable_details.rate), stats && number(stats.unroutable) + " in total"]),
       facts(
         ["Durable", yesOrNo(exchange.durable)], ["Internal", exchange.internal && "clients cannot publish to it"],
-        ["Lasts", exchange.auto_delete && "until its last binding is taken away"],
+        ["Deleted", exchange.auto_delete && "when its last binding is removed"],
         ["Policy", policyLink(vhost, exchange.policy) ?? "none"], ["Arguments", settings(exchange.arguments)]),
-    ], () => ["There is no such exchange: it was deleted, or never declared. ", link("All exchanges", "exchanges")],
+    ], () => ["This exchange does not exist. It was deleted or never declared. ", link("All exchanges", "exchanges")],
     h("p", { class: "actions" }, jump("Publish", publishing), !isDefault && jump("Bind", binding),
-      !name.startsWith("amq.") && action("Delete", () => remove(own), "The exchange is deleted.",
+      !name.startsWith("amq.") && action("Delete", () => remove(own), "The exchange was deleted.",
         { question: `Delete exchange ${name}?`, then: "#/exchanges" })),
     charts(own, [{ title: "Rates", unit: "messages/s", samples: "msg_rates", lines: {
       In: "message_stats.publish_in", Out: "message_stats.publish_out", Unroutable: "message_stats.unroutable" } }]),
     h("h2", null, "Bindings"),
-    isDefault ? h("p", { class: "faint" }, "Every queue is bound to it, with its name as the routing key.")
-      : [bindingList([own + "/bindings/source", own + "/bindings/destination"]), binding],
-    h("h2", null, "Publish"), publishing),
+    isDefault ? h("p", { class: "faint" }, "Every queue is bound to this exchange by its own name.")
+      : [bindingList([own + "/bindings/source", own + "/bindings/destination"]), collapsed("Add a binding", binding)],
+    collapsed("Publish a message", publishing)),
   ]
 }

@@ -1,4 +1,4 @@
-// Failovers as they were for queues: how long each was without a leader.
+// Elections from the nodes' journals: how long each queue had no leader after the failure was detected.
 
 import { duration, moment, number } from "./format.js"
 import { column, figure, table } from "./page.js"
@@ -6,17 +6,20 @@ import { column, figure, table } from "./page.js"
 
 /** @type {Record<string, string>} */
 const reasons = {
-  silence: "it was not heard", link_reset: "its link was lost", disk_stall: "its disk stood still",
-  loop_stall: "it stood still", stopping: "it stops", new_incarnation: "it has started again",
-  never_heard: "it was never heard",
+  silence: "it sent no heartbeats", link_reset: "its link was lost", disk_stall: "its disk stalled",
+  loop_stall: "its event loop stalled", stopping: "it shut down", new_incarnation: "it restarted",
+  never_heard: "it has not been reachable yet", lost: "it was unreachable", stepped_down: "it stepped down",
 }
 
+/** @param {string} reason */
+export const reasonText = reason => reasons[reason] ?? reason
+
 /**
- * Why a node was given up.
+ * Why a node was suspected.
  * @param {Item} event
  */
 export const suspicion = ({ reason, duration_microseconds: time }) =>
-  (reasons[reason] ?? reason) + (time == null ? "" : " for " + duration(time / 1000))
+  reasonText(reason) + (time == null ? "" : " for " + duration(time / 1000))
 
 /**
  * In whole milliseconds, as the log has it.
@@ -71,7 +74,8 @@ export function failoverTable(events, count) {
   })
   return table("Failovers", [
     column("When", "began", time => moment(time / 1000, "seconds")),
-    figure("Queues", "queues", number), figure("Median gap", "median", gap), figure("Longest gap", "longest", gap),
-    figure("Metadata's gap", "metadata", gap), column("Leader before", "node"), column("Because", "cause"),
+    figure("Queues", "queues", number), figure("Median leaderless time", "median", gap),
+    figure("Longest", "longest", gap), figure("Metadata", "metadata", gap),
+    column("Previous leader", "node"), column("Cause", "cause"),
   ], rows, { key: row => [row.node, row.began] })
 }

@@ -65,10 +65,10 @@ export const yesOrNo = value => value ? "yes" : "no"
  */
 export function complaint(error) {
   const text = (error instanceof Error ? error.message : String(error)).trim()
-  if (text === "vhost_or_user_not_found") return "There is no such user or virtual host."
+  if (text === "vhost_or_user_not_found") return "The user or virtual host does not exist."
   if (text.endsWith("are not recognised policy settings")) {
     const settings = [...text.matchAll(/[[,]\{<<"(.*?)">>,/g)].map(match => match[1])
-    return `This kind of policy has no setting ${settings.join(", ")}.`
+    return `Unknown setting for this kind of policy: ${settings.join(", ")}.`
   }
   return text.replace(/<<(".*?")>>/g, "$1")
 }

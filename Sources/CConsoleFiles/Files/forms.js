@@ -145,7 +145,7 @@ export function editor(title, verb, keys, fields, load, submit) {
     const current = Object.values(values).every(Boolean) ? await load(values) : null
     await stillness()
     if (JSON.stringify(values) !== JSON.stringify(meant())) return
-    hint.textContent = current ? "This one exists: saving changes it." : ""
+    hint.textContent = current ? "This already exists. Saving will update it." : ""
     for (const one of controls(element)) {
       if (keys.includes(one.name) || changed.has(one)) continue
       const value = current?.[one.name]

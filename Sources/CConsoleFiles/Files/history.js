@@ -5,15 +5,17 @@ import { drawChart } from "./chart.js"
 import { h, morph } from "./dom.js"
 import { moment } from "./format.js"
 import { livePart } from "./live.js"
-import { at, button } from "./page.js"
+import { at, button, help } from "./page.js"
 /** @typedef {import("./api.js").Item} Item */
 
 /**
  * @typedef {object} Plan
  * @property {string} title
  * @property {string} unit one that ends in "/s" is of counters, whose growth is shown
- * @property {string} samples what the API calls them: "lengths", "msg_rates", "node_stats" or "data_rates"
+ * @property {string} samples what the API calls them: "lengths", "msg_rates", "node_stats", "data_rates" or
+ *   "latency"
  * @property {Record<string, string>} lines the paths of figures by their names in the legend
+ * @property {string} [help] explains the chart
  * @property {string[]} [rare] the names of lines that are left out while they are nothing but 0
  */
 
@@ -22,6 +24,16 @@ const ranges = [
   { name: "1 min", age: 60, step: 5, tick: 20 }, { name: "10 min", age: 600, step: 5, tick: 120 },
   { name: "1 h", age: 3600, step: 60, tick: 900 }, { name: "8 h", age: 28800, step: 600, tick: 7200 },
   { name: "1 day", age: 86400, step: 600, tick: 21600 },
+]
+
+/** @type {Plan[]} */
+export const latencyPlans = [
+  { title: "Confirm latency", unit: "ms", samples: "latency",
+    lines: { Mean: "confirm_mean_microseconds", "99th percentile": "confirm_p99_microseconds" },
+    help: "The time from a message's arrival at the broker until its publisher confirm. One message per channel is "
+      + "timed at a time. The percentile is estimated from a histogram and needs 100 samples per point." },
+  { title: "Commit latency", unit: "ms", samples: "latency", lines: { Mean: "commit_mean_microseconds" },
+    help: "The time that a leader takes to store a log entry on a majority of the replicas." },
 ]
 
 const chosenRange = () => ranges.find(range => range.name === localStorage.getItem("range")) ?? ranges[1]
@@ -42,13 +54,17 @@ function pointsOf(samples, isCounter, step) {
   return points
 }
 
+/** @param {Item[]} samples oldest first @param {string} field */
+const latencyPoints = (samples, field) => samples.flatMap((sample, index) => sample[field] == null ? []
+  : [{ time: sample.timestamp, value: sample[field] / 1000, begins: samples[index - 1]?.[field] == null }])
+
 /** @param {Item[]} marks */
 function happenings(marks) {
   /** @type {Record<string, string>} */
-  const kindNames = { policy: "policy changes", restart: "nodes lost or started" }
+  const kindNames = { policy: "policy changes", restart: "node failures and starts" }
   const kinds = [...new Set(marks.map(mark => mark.kind))].sort()
   return h("details", { class: "marks" },
-    h("summary", null, "Marked:", kinds.map(kind =>
+    h("summary", null, "Event marks:", kinds.map(kind =>
       h("span", { class: "key " + kind }, kindNames[kind] ?? kind + "s"))),
     marks.slice(-50).reverse().map(mark => h("div", { class: "key " + mark.kind, key: mark.timestamp + mark.text },
       `${moment(mark.timestamp, "seconds")} ${mark.text}`)))
@@ -56,41 +72,46 @@ function happenings(marks) {
 
 /**
  * @param {string} source the path of what has the samples @param {Plan[]} plans
- * @param {Record<string, string>} about the queue, whose own marks are shown
+ * @param {Record<string, string>} about the `vhost` and `queue` whose marks are shown, or the `node` whose latency is
  */
 export function charts(source, plans, about = {}) {
   async function load() {
     const range = chosenRange()
     // Some more, since a rate is the difference of two samples.
-    const query = [...new Set(plans.map(plan => plan.samples))]
+    const families = new Set(plans.map(plan => plan.samples))
+    const hasLatency = families.delete("latency")
+    const query = [...families]
       .map(name => `${name}_age=${range.age + range.step}&${name}_incr=${range.step}`).join("&")
-    const [subject, marks] = await Promise.all([
+    const [subject, marks, latency] = await Promise.all([
       find(`${source}?${query}&recorded_samples=true`),
       // Charts are of use without them.
       get("warren/marks?" + new URLSearchParams({ age: `${range.age}`, ...about })).catch(() => []),
+      hasLatency && find("warren/latency?"
+        + new URLSearchParams({ age: `${range.age}`, incr: `${range.step}`, ...about })),
     ])
-    return { range, subject: subject ?? {}, marks: /** @type {Item[]} */ (marks), to: now() }
+    return { range, subject: subject ?? {}, marks: /** @type {Item[]} */ (marks), latency: latency || [], to: now() }
   }
 
-  const part = livePart(load, ({ range, subject, marks, to }) => {
+  const part = livePart(load, ({ range, subject, marks, latency, to }) => {
     const from = to - range.age * 1000, step = range.step * 1000
-    marks = marks.filter(mark => mark.timestamp >= from)
-    const all = plans.map(({ title, unit, lines, rare }) => ({
+    marks = marks.filter(mark => mark.timestamp >= Math.max(from, subject.connected_at ?? 0))
+    const all = plans.map(({ title, unit, samples, lines, rare }) => ({
       title, unit, from, to, step, marks, tick: range.tick * 1000,
       lines: Object.entries(lines).map(([name, member]) => ({
-        name, points: pointsOf(at(subject, member + "_details.samples") ?? [], unit.endsWith("/s"), step)
+        name, points: (samples === "latency" ? latencyPoints(latency, member)
+          : pointsOf(at(subject, member + "_details.samples") ?? [], unit.endsWith("/s"), step))
           .filter(point => point.time >= from),
       })).filter(line => !rare?.includes(line.name) || line.points.some(point => point.value > 0)),
     })).filter(chart => chart.lines.length)
     const isEmpty = all.every(chart => chart.lines.every(line => !line.points.length))
     return [
       h("div", { class: "charts" }, all.map(drawChart)),
-      isEmpty && h("p", { class: "faint" }, "The nodes have no samples of this time: it is new, or history is off."),
+      isEmpty && h("p", { class: "faint" }, "There are no samples for this period yet, or the history is disabled."),
       marks.length > 0 && happenings(marks),
     ]
   }, 5000)
 
-  const choices = h("div", { class: "ranges", role: "group", "aria-label": "Time that the charts show" })
+  const choices = h("div", { class: "ranges", role: "group", "aria-label": "Time range of the charts" })
   function offer() {
     morph(choices, ranges.map(range => button(range.name, () => {
       localStorage.setItem("range", range.name)
@@ -99,5 +120,10 @@ export function charts(source, plans, about = {}) {
     }, { "aria-pressed": `${range === chosenRange()}` })))
   }
   offer()
-  return [h("div", { class: "heading" }, h("h2", null, "History"), choices), part.element]
+  /** @type {[string, string][]} */
+  const terms = plans.flatMap(plan => plan.help ? [[plan.title, plan.help]] : [])
+  return [
+    h("div", { class: "heading" }, h("h2", null, "History"), choices), part.element,
+    terms.length > 0 && help("About these charts", ...terms),
+  ]
 }

@@ -14,6 +14,7 @@ import { at, button, table } from "./page.js"
  * @property {string} label what is listed, in the plural
  * @property {string} [id] stands before its parameters in the address; a page's main list has none
  * @property {string | (() => Promise<Item[]>)} source a path of the API that makes pages itself, or all rows
+ * @property {Record<string, string>} [query] further parameters for a path of the API
  * @property {Column[]} columns
  * @property {(row: Item) => unknown} key tells rows apart
  * @property {(row: Item) => unknown[]} [texts] what the filter looks at; the name, unless it is said
@@ -67,19 +68,19 @@ function pageOfRows(rows, { texts = row => [row.name] }, wish, size) {
   return { items, page, filtered_count: found.length, total_count: rows.length }
 }
 
-/** @param {string} source @param {Wish} wish @param {number} size @returns {Promise<Page>} */
-async function pageOfAPI(source, wish, size) {
+/** @param {string} source @param {List} list @param {Wish} wish @param {number} size @returns {Promise<Page>} */
+async function pageOfAPI(source, list, wish, size) {
   if (!matcher(wish)) return { items: [], page: 1, filtered_count: 0, total_count: 0 }
   const { by, isReversed } = order(wish), isFirst = pageNumber(wish) === 1
   const query = new URLSearchParams({
     page: `${pageNumber(wish)}`, page_size: `${size}`, name: wish.q, use_regex: `${!!wish.regex}`, sort: by,
-    sort_reverse: `${isReversed}`,
+    sort_reverse: `${isReversed}`, ...list.query,
   })
   const page = await get(`${source}${wish.vhost && "/" + path(wish.vhost)}?${query}`).catch(error => {
     if (isFirst || statusOf(error) !== 400) throw error
   })
   // The list has shrunk, and the page is behind its end.
-  return isFirst || page?.items.length ? page : pageOfAPI(source, { ...wish, page: "" }, size)
+  return isFirst || page?.items.length ? page : pageOfAPI(source, list, { ...wish, page: "" }, size)
 }
 
 /**
@@ -88,7 +89,7 @@ async function pageOfAPI(source, wish, size) {
  */
 function filter({ label, hasHosts }, wish, change) {
   const text = h("input", {
-    type: "search", value: wish.q, placeholder: "Filter", "aria-label": "Filter of " + label, autocapitalize: "off",
+    type: "search", value: wish.q, placeholder: "Filter", "aria-label": "Filter " + label, autocapitalize: "off",
     spellcheck: "false", oninput: () => change({ q: text.value }),
   })
   const regex = h("input", {
@@ -141,7 +142,7 @@ export function list(list) {
       { disabled: to < 1 || to > last, "aria-label": `${title} page of ${label}` })
     return h("p", { class: "pager", key: "pager" },
       h("span", { class: "faint" }, last > 1 && `${number(first + 1)}–${number(first + items.length)} of `,
-        number(found), found < total ? ` that match, of ${number(total)}` : last < 2 && " in all"),
+        number(found), found < total ? ` matching, of ${number(total)}` : last < 2 && " in total"),
       last > 1 && [turn("Previous", page - 1), turn("Next", page + 1)])
   }
 
@@ -151,7 +152,7 @@ export function list(list) {
     const isFiltered = !!(wish.q || wish.vhost)
     // A few rows beside the page's subject need no filter. One that was shown stays.
     if (isFiltered || page.total_count > 10) fields.hidden = false
-    const empty = !matcher(wish) ? "This is no regular expression." : isFiltered ? "Nothing matches." : list.empty
+    const empty = !matcher(wish) ? "Invalid regular expression." : isFiltered ? "No matches." : list.empty
     return [
       !fields.hidden && pager(page),
       table(label, list.columns, page.items, { key: list.key, sorting: { ...order(wish), choose }, empty }),
@@ -170,7 +171,7 @@ export function list(list) {
     part.element.querySelector("td:first-child")?.querySelector("a")?.click()
   }
   /** @type {() => Promise<Page | Item[]>} */
-  const load = typeof source === "string" ? () => pageOfAPI(source, wish, size) : source
+  const load = typeof source === "string" ? () => pageOfAPI(source, list, wish, size) : source
   const part = livePart(load, render, list.interval)
   return h("div", { class: "list" }, fields, part.element)
 }

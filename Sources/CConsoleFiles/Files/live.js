@@ -24,7 +24,7 @@ export const refreshPage = () => Promise.all([...parts].map(part => part.refresh
  * @returns {Part}
  */
 export function livePart(load, render, interval = 2000) {
-  const element = h("div", { "aria-busy": "true" }, h("p", { class: "faint" }, "loading …"))
+  const element = h("div", { "aria-busy": "true" }, h("p", { class: "faint" }, "Loading …"))
   const part = { element, refresh, redraw }
   /** @type {{value: Value} | null} */
   let last = null

@@ -74,8 +74,14 @@ export function askOpener(enter) {
   opener.postMessage(greeting, "*")
 }
 
+/** Links that open the current page on each of the other nodes. */
+export const otherNodeLinks = () => others().map(({ name, target }) => [h("a", {
+  href: target + "/",
+  onclick: (/** @type {Event} */ event) => { event.preventDefault(); goOn(target) },
+}, "Open " + name), " "])
+
 /**
- * Shows or takes away the word that the node is gone.
+ * Shows or hides the notice that the node is not responding.
  * @param {boolean} hasAnswered
  */
 export function noteAnswer(hasAnswered) {
@@ -83,11 +89,7 @@ export function noteAnswer(hasAnswered) {
   session.lostAt = hasAnswered ? 0 : Date.now()
   document.body.classList.toggle("lost", !hasAnswered)
   fill(byID("lost"), !hasAnswered && [
-    h("b", null, `${session.node || "This node"} is gone`),
-    `: no answer since ${moment(session.lostAt, "seconds")}. What is shown is from before. `,
-    others().map(({ name, target }) => [h("a", {
-      href: target + "/",
-      onclick: (/** @type {Event} */ event) => { event.preventDefault(); goOn(target) },
-    }, "Ask " + name), " "]),
+    h("b", null, `${session.node || "This node"} has not responded`),
+    ` since ${moment(session.lostAt, "seconds")}. The data on this page is out of date. `, otherNodeLinks(),
   ])
 }

@@ -9,7 +9,7 @@ const shownBytes = 4096
 
 /** @param {import("./api.js").Item} message */
 function body({ payload, payload_encoding: encoding, payload_bytes: size }) {
-  const remarks = [encoding === "base64" && "binary, shown as base64", size > shownBytes && "the first 4 KiB"]
+  const remarks = [encoding === "base64" && "binary, shown as base64", size > shownBytes && "truncated to 4 KiB"]
   return [h("pre", null, payload), h("span", { class: "faint" }, remarks.filter(Boolean).join("; "))]
 }
 
@@ -26,11 +26,13 @@ export function messageViewer(queue) {
       const messages = await post(queue + "/get",
         { count: 20, ackmode: "ack_requeue_true", encoding: "auto", truncate: shownBytes })
       fill(element, [
-        h("p", { class: "pager" }, counted(messages.length, "message") + ", left in the queue", button("Hide", clear)),
+        h("p", { class: "pager" }, counted(messages.length, "message") + " (not removed from the queue)",
+          button("Hide", clear)),
         messages.length > 0 && table("Messages", [
-          { title: "Body", kind: "long", value: body },
+          { title: "Body", kind: "body", value: body },
           { title: "Properties", kind: "long", value: message => settings(message.properties) },
-          column("Exchange", "exchange", name => name || "(default)"), column("Routing key", "routing_key"),
+          { ...column("Exchange", "exchange", name => name || "(default)"), kind: "name" },
+          { ...column("Routing key", "routing_key"), kind: "name" },
           column("Redelivered", "redelivered", yesOrNo), figure("Size", "payload_bytes", bytes),
         ], messages),
       ])
@@ -39,5 +41,5 @@ export function messageViewer(queue) {
     }
   }
 
-  return { button: button("Look at the first 20", look), element, clear }
+  return { button: button("View the first 20 messages", look), element, clear }
 }

@@ -3,7 +3,7 @@
 import { path } from "./api.js"
 import { h } from "./dom.js"
 import { bytes, duration, number } from "./format.js"
-import { charts } from "./history.js"
+import { charts, latencyPlans } from "./history.js"
 import { live, whileThere } from "./live.js"
 import { cards, column, facts, figure, heading, link, nodeLink, table } from "./page.js"
 import { loadNodes, session } from "./session.js"
@@ -15,13 +15,13 @@ import { loadNodes, session } from "./session.js"
  * @param {Item} node
  */
 function condition(node) {
-  if (session.lostAt) return node.name === session.node ? ["bad", "gone"] : ["faint", "not known"]
+  if (session.lostAt) return node.name === session.node ? ["bad", "not responding"] : ["faint", "unknown"]
   if (!node.running) return ["bad", "down"]
-  if (node.being_drained) return ["warn", "out of service"]
+  if (node.being_drained) return ["warn", "in maintenance"]
   if (node.rejoining) {
     return ["warn", `rejoining, ${number(node.rejoining.whole)} of ${number(node.rejoining.queues)} queues`]
   }
-  if (node.not_linked?.length) return ["bad", "not linked with " + node.not_linked.join(", ")]
+  if (node.not_linked?.length) return ["bad", "not connected to " + node.not_linked.join(", ")]
   return node.not_ready ? ["bad", "not ready"] : ["good", "up"]
 }
 
@@ -43,22 +43,23 @@ const disk = node => h("span", { class: node.disk_free_alarm && "bad" }, bytes(n
 export const nodeTroubles = nodes => nodes.map(node => [
   node.not_ready && h("p", { class: "problem" }, `${node.name}: ${node.not_ready}`),
   node.set_aside?.map((/** @type {string} */ directory) => h("p", { class: "warn" },
-    `${node.name} has set ${directory} aside, its former data. `,
-    "It may hold confirmed messages that the cluster does not have. Delete it when nothing is missing.")),
+    `${node.name} has moved its previous data to ${directory}. `,
+    "It may hold confirmed messages that the cluster lacks. Delete it once you have checked that none are missing.")),
 ])
 
 /** @type {Column[]} */
 export const nodeColumns = [
   { title: "Node", kind: "name", value: node => nodeLink(node.name) }, { title: "State", value: state },
   { title: "Memory", kind: "number", value: memory }, { title: "Disk free", kind: "number", value: disk },
-  figure("Connections", "sockets_used", number), figure("Up for", "uptime", duration),
+  figure("Connections", "sockets_used", number), figure("Uptime", "uptime", duration),
 ]
 
 /** @param {Item[]} nodes */
-const links = nodes => table("How the nodes hear each other", [
-  { title: "Node", kind: "name", value: one => one.from }, { title: "hears", kind: "name", value: one => one.name },
-  figure("last heard", "silence_microseconds", time => duration(time / 1000) + " ago"),
-  figure("Received", "recv_bytes", bytes), figure("Sent", "send_bytes", bytes), figure("Waits", "pending_bytes", bytes),
+const links = nodes => table("Connections between nodes", [
+  { title: "Node", kind: "name", value: one => one.from }, { title: "Peer", kind: "name", value: one => one.name },
+  figure("Last heartbeat", "silence_microseconds", time => duration(time / 1000) + " ago"),
+  figure("Received", "recv_bytes", bytes), figure("Sent", "send_bytes", bytes),
+  figure("Send buffer", "pending_bytes", bytes),
 ], nodes.flatMap(node => (node.cluster_links ?? []).map((/** @type {Item} */ one) => ({ ...one, from: node.name }))),
 { key: one => [one.from, one.name] })
 
@@ -68,12 +69,12 @@ export const nodesPage = () => [
     nodeTroubles(nodes),
     table("Nodes", [
       ...nodeColumns,
-      { title: "Of memory limit", kind: "number",
+      { title: "Memory limit used", kind: "number",
         value: node => node.mem_limit ? Math.round(100 * node.mem_used / node.mem_limit) + " %" : "–" },
-      column("Release", "product_version"), column("Metadata", "cluster_leader", leads => leads && "leader"),
+      column("Version", "product_version"), column("Metadata", "cluster_leader", leads => leads && "leader"),
       column("AMQP", "client_address"), column("HTTP", "management_address"),
     ], nodes, { key: node => node.name }),
-    h("h2", null, "Links"), links(nodes),
+    h("h2", null, "Peer connections"), links(nodes),
   ], 1000),
 ]
 
@@ -81,9 +82,10 @@ export const nodesPage = () => [
 const plans = [
   { title: "Memory", unit: "bytes", samples: "node_stats", lines: { Used: "mem_used" } },
   { title: "Disk", unit: "bytes", samples: "node_stats", lines: { Free: "disk_free" } },
-  { title: "Writing", unit: "bytes/s", samples: "node_stats", lines: { Written: "io_write_bytes" } },
+  { title: "Disk writes", unit: "bytes/s", samples: "node_stats", lines: { Written: "io_write_bytes" } },
   { title: "Open", unit: "files and sockets", samples: "node_stats", lines: {
-    Descriptors: "fd_used", Connections: "sockets_used" } },
+    "File descriptors": "fd_used", Connections: "sockets_used" } },
+  ...latencyPlans,
 ]
 
 /** @param {string} name */
@@ -96,15 +98,15 @@ export function nodePage(name) {
       cards(
         ["State", state(node), node.uptime != null && !session.lostAt && "for " + duration(node.uptime)],
         ["Memory", memory(node), "limit " + bytes(node.mem_limit)],
-        ["Disk free", disk(node), "at least " + bytes(node.disk_free_limit)],
+        ["Disk free", disk(node), "alarm below " + bytes(node.disk_free_limit)],
         ["Connections", number(node.sockets_used)],
-        ["Descriptors", number(node.fd_used), "of " + number(node.fd_total)]),
+        ["File descriptors", number(node.fd_used), "of " + number(node.fd_total)]),
       facts(
-        ["Release", node.product_version], ["Metadata", node.cluster_leader && "led by this node"],
-        ["AMQP", node.client_address], ["HTTP", node.management_address], ["Peers", node.peer_address],
-        ["Processors", node.processors], ["Process", node.os_pid]),
-    ], () => ["The cluster has no such node. ", link("All nodes", "nodes")],
-    charts("nodes/" + path(name), plans),
-    h("h2", null, "Links"), live(load, node => links(node ? [node] : []))),
+        ["Version", node.product_version], ["Metadata", node.cluster_leader && "led by this node"],
+        ["AMQP", node.client_address], ["HTTP", node.management_address], ["Peer address", node.peer_address],
+        ["Processors", node.processors], ["Process ID", node.os_pid]),
+    ], () => ["This node is not a member of the cluster. ", link("All nodes", "nodes")],
+    charts("nodes/" + path(name), plans, { node: name }),
+    h("h2", null, "Peer connections"), live(load, node => links(node ? [node] : []))),
   ]
 }

@@ -1,15 +1,14 @@
 // What the whole cluster does and has done, and how its last failovers went.
 
-import { checkHealth, get } from "./api.js"
+import { get } from "./api.js"
 import { h } from "./dom.js"
-import { failoverTable } from "./failovers.js"
 import { counted, number, rate } from "./format.js"
-import { charts } from "./history.js"
+import { charts, latencyPlans } from "./history.js"
 import { live } from "./live.js"
 import { nodeColumns, nodeTroubles } from "./nodes.js"
+import { recentFailovers } from "./outages.js"
 import { cards, column, figure, queueLink, table } from "./page.js"
 import { isMonitor, loadNodes } from "./session.js"
-import { timeline } from "./timeline.js"
 /** @typedef {import("./api.js").Item} Item */
 
 /** @type {import("./history.js").Plan[]} */
@@ -20,22 +19,8 @@ const plans = [
     Published: "message_stats.publish", Delivered: "message_stats.deliver_get", Acknowledged: "message_stats.ack",
     Redelivered: "message_stats.redeliver", Unroutable: "message_stats.drop_unroutable",
     Returned: "message_stats.return_unroutable" } },
+  ...latencyPlans,
 ]
-
-/** @param {Item[]} nodes @param {Item[]} leaderless */
-function troubles(nodes, leaderless) {
-  const down = nodes.filter(node => !node.running).map(node => node.name)
-  const alarms = nodes.flatMap(node =>
-    [node.mem_alarm && "memory on " + node.name, node.disk_free_alarm && "disk on " + node.name]).filter(Boolean)
-  return [
-    down.length > 0 && h("p", { class: "problem" }, "Down: " + down.join(", ")),
-    nodeTroubles(nodes),
-    leaderless.length > 0 && h("p", { class: "problem" }, counted(leaderless.length, "queue"), " without a leader: ",
-      leaderless.slice(0, 10).map(queue => [queueLink({ name: queue.name, vhost: queue.virtual_host }), " "]),
-      leaderless.length > 10 && "…"),
-    alarms.length > 0 && h("p", { class: "problem" }, "Publishers have to wait: low on " + alarms.join(", ")),
-  ]
-}
 
 /** @param {Item} cluster */
 const totals = ({ message_stats: stats, queue_totals: messages, object_totals: objects }) => cards(
@@ -50,21 +35,18 @@ const busiest = "queues?page=1&page_size=10&sort=message_stats.publish_details.r
 
 export const overviewPage = () => [
   h("h1", null, "Overview"),
-  live(() => Promise.all([
-    get("overview"), loadNodes(), checkHealth("quorum-queues-without-elected-leaders/all-vhosts"),
-  ]), ([cluster, nodes, led]) => [
-    troubles(nodes, led.queues ?? []), totals(cluster),
+  live(() => Promise.all([get("overview"), loadNodes()]), ([cluster, nodes]) => [
+    nodeTroubles(nodes), totals(cluster),
     isMonitor() && table("Nodes", nodeColumns, nodes, { key: node => node.name }),
   ]),
   isMonitor() && charts("overview", plans),
+  h("h2", null, "Recent failovers"), recentFailovers(),
   h("h2", null, "Busiest queues"),
-  live(() => get(busiest), page => table("Queues with the most publishes", [
+  live(() => get(busiest), page => table("Queues with the highest publish rates", [
     { title: "Queue", kind: "name", value: queueLink },
     figure("Messages", "messages", number),
     figure("In", "message_stats.publish_details.rate", rate),
     figure("Out", "message_stats.deliver_get_details.rate", rate),
     column("Virtual host", "vhost"),
   ], page.items, { key: queue => [queue.vhost, queue.name] }), 5000),
-  h("h2", null, "Last failovers"),
-  live(timeline, events => failoverTable(events, 5)),
 ]

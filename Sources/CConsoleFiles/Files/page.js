@@ -10,8 +10,8 @@ import { isMonitor } from "./session.js"
  * On a phone the first two or three columns are in sight, so the one that people come for follows the name.
  * @typedef {object} Column
  * @property {string} title
- * @property {(row: Item) => Child} value makes the cell of a row
- * @property {"name" | "number" | "long"} [kind] names and long texts are broken into lines
+ * @property {(row: Item, rows: Item[]) => Child} value makes the cell of one of the rows that are shown
+ * @property {"name" | "number" | "long" | "body"} [kind] all but numbers are wrapped; a body gets the most room
  * @property {string} [sort] the path of the member to sort by
  */
 /** @typedef {{by: string, isReversed: boolean, choose: (column: Column) => void}} Sorting */
@@ -39,14 +39,14 @@ export const figure = (title, member, show) => ({ ...column(title, member, show)
  * @param {string} label @param {Column[]} columns @param {Item[]} rows
  * @param {{key?: (row: Item) => unknown, sorting?: Sorting, empty?: string}} options `key` tells rows apart
  */
-export function table(label, columns, rows, { key, sorting, empty = "none" } = {}) {
+export function table(label, columns, rows, { key, sorting, empty = "None" } = {}) {
   const heads = columns.map(column => {
     const order = sorting && sorting.by === column.sort && (sorting.isReversed ? "descending" : "ascending")
     return h("th", { scope: "col", class: column.kind, "aria-sort": order },
       sorting && column.sort ? button(column.title, () => sorting.choose(column)) : column.title)
   })
   const body = rows.map(row => h("tr", { key: key && JSON.stringify(key(row)) },
-    columns.map(column => h("td", { class: column.kind }, column.value(row)))))
+    columns.map(column => h("td", { class: column.kind }, column.value(row, rows)))))
   if (!rows.length) body.push(h("tr", null, h("td", { colspan: columns.length, class: "faint" }, empty)))
   return h("div", { class: "scroll", tabindex: 0, role: "region", "aria-label": label, key: label },
     h("table", null, h("thead", null, h("tr", null, heads)), h("tbody", null, body)))
@@ -66,6 +66,18 @@ export const cards = (...all) => h("div", { class: "cards", key: "cards" }, all.
  */
 export const facts = (...all) => h("dl", null, all.filter(([, value]) => value != null && value !== false)
   .map(([name, value]) => h("div", { key: name }, h("dt", null, name), h("dd", null, value))))
+
+/**
+ * A section that stays collapsed until the user opens it.
+ * @param {string} title @param {Child[]} content
+ */
+export const collapsed = (title, ...content) => h("details", null, h("summary", null, title), content)
+
+/**
+ * Collapsed explanations of the figures nearby.
+ * @param {string} title @param {[term: string, explanation: string][]} terms
+ */
+export const help = (title, ...terms) => h("details", { class: "help" }, h("summary", null, title), facts(...terms))
 
 /**
  * Arguments, headers or settings; null for none.

@@ -33,7 +33,7 @@ function valueOf(name, text, kind) {
   let value
   try { value = JSON.parse(text) } catch { /* said below */ }
   if (value === undefined || (kind !== "JSON" && typeof value !== kind)) {
-    throw new Error(`${name} has to be ${{ number: "a number", boolean: "true or false" }[kind] ?? kind}.`)
+    throw new Error(`${name} must be ${{ number: "a number", boolean: "true or false" }[kind] ?? kind}.`)
   }
   if (Number.isInteger(value) && !Number.isSafeInteger(value)) throw new Error(`${name} is too large for a browser.`)
   return value
@@ -45,7 +45,7 @@ function makeRow(known, first, present) {
   const plain = { autocomplete: "off", autocapitalize: "off" }
   const name = h("input", { "aria-label": "Name", placeholder: "name", value: first, oninput: explain, ...plain })
   const value = h("input", { "aria-label": "Value", placeholder: "value", list: offers.id, ...plain })
-  const kind = h("select", { "aria-label": "Kind of value" }, kinds.map(one => new Option(one)))
+  const kind = h("select", { "aria-label": "Value type" }, kinds.map(one => new Option(one)))
   const help = h("span", { class: "faint" })
 
   function explain() {
@@ -61,7 +61,7 @@ function makeRow(known, first, present) {
     kind.value = kindOf(present)
     value.value = typeof present === "string" ? present : JSON.stringify(present)
   }
-  const remove = h("button", { type: "button", "aria-label": "Remove the line" }, "×")
+  const remove = h("button", { type: "button", "aria-label": "Remove this entry" }, "×")
   return { name, value, kind, remove, element: h("div", { class: "pair" }, name, value, kind, remove, help, offers) }
 }
 
@@ -110,7 +110,7 @@ export function pairs(title, name, known = {}) {
       const keys = filled.map(row => row.name.value)
       if (keys.includes("")) throw new Error(`${title}: a value has no name.`)
       const twice = keys.find((key, place) => keys.indexOf(key) !== place)
-      if (twice) throw new Error(`${title}: ${twice} is there twice.`)
+      if (twice) throw new Error(`${title}: ${twice} appears twice.`)
       return Object.fromEntries(filled.map((row, place) =>
         [keys[place], valueOf(keys[place], row.value.value, row.kind.value)]))
     },

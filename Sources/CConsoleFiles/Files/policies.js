@@ -19,9 +19,9 @@ const policyForm = (title, source, known) => editor(title, "Save " + title.toLow
   const policy = await find(`${source}/${path(vhost, name)}`)
   return policy && { ...policy, scope: policy["apply-to"] }
 }, async ({ name, vhost, pattern, scope, priority, definition }) => {
-  if (!Object.keys(definition).length) throw new Error("A policy needs a setting.")
+  if (!Object.keys(definition).length) throw new Error("A policy needs at least one setting.")
   await put(`${source}/${path(vhost, name)}`, { pattern, "apply-to": scope, priority: Number(priority), definition })
-  return `Policy ${name} is saved. Where several match, only the one with the highest priority applies.`
+  return `Policy ${name} was saved. If several policies match, only the one with the highest priority applies.`
 })
 
 /**
@@ -38,7 +38,7 @@ const policyList = (label, id, source, noun, form) => list({
     figure("Priority", "priority"), column("Virtual host", "vhost"),
     { title: "", value: ({ name, vhost }) => form && [
       edit(`${noun} ${name}`, form, { name, vhost }), " ",
-      action("Delete", () => remove(`${source}/${path(vhost, name)}`), "The policy is deleted.",
+      action("Delete", () => remove(`${source}/${path(vhost, name)}`), "The policy was deleted.",
         { question: `Delete ${noun} ${name}?`, label: `Delete ${noun} ${name}` }),
     ] },
   ],

@@ -40,7 +40,7 @@ const sections = {
   permissions: { noun: "permissions", keys: ["vhost", "user"], isOfCluster: true, name: one => one.user,
     state: ({ configure, write, read }) => ({ configure, write, read }) },
   topic_permissions: { noun: "topic permissions", keys: ["vhost", "user", "exchange"], isOfCluster: true,
-    name: one => `${one.user} at ${one.exchange}`, state: ({ write, read }) => ({ write, read }) },
+    name: one => `${one.user} on ${one.exchange}`, state: ({ write, read }) => ({ write, read }) },
   global_parameters: { noun: "global parameter", keys: ["name"], isOfCluster: true, state: ({ value }) => ({ value }) },
   parameters: { noun: "parameter", keys: ["vhost", "component", "name"], name: one => `${one.component} ${one.name}`,
     state: ({ value }) => ({ value }) },
@@ -55,7 +55,7 @@ const sections = {
     return { type, durable, auto_delete, arguments: others }
   } },
   bindings: { noun: "binding", keys: ["vhost", "source", "destination_type", "destination", "routing_key", "arguments"],
-    name: one => `${one.source} to ${one.destination}` + (one.routing_key ? ` by ${one.routing_key}` : ""),
+    name: one => `${one.source} to ${one.destination}` + (one.routing_key ? ` with key ${one.routing_key}` : ""),
     state: () => ({}) },
 }
 
@@ -67,7 +67,7 @@ const identity = ({ keys }, item) =>
 const differences = (present, wanted) => Object.keys(wanted)
   .filter(name => wanted[name] !== undefined && canonical(wanted[name]) !== canonical(present[name]))
   // Parameters may hold passwords, too.
-  .map(name => name === "password" || name === "value" ? "another " + name
+  .map(name => name === "password" || name === "value" ? "different " + name
     : `${name}: ${canonical(present[name]) ?? "none"} → ${canonical(wanted[name])}`)
 
 /**

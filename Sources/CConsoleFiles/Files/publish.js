@@ -7,13 +7,15 @@ import { pairs } from "./pairs.js"
 
 /** @type {import("./pairs.js").Known} */
 const properties = {
-  content_type: ["Such as application/json", "text"], content_encoding: ["Such as gzip", "text"],
-  priority: ["0 to 255; higher ones are delivered first", "number"],
-  expiration: ["Milliseconds after which it expires", "text"], message_id: ["Its own identifier", "text"],
-  correlation_id: ["The request that it answers", "text"], reply_to: ["Where the answer is to go", "text"],
-  timestamp: ["Seconds since 1970", "number"], type: ["What kind of message it is", "text"],
-  user_id: ["Has to be the user who is logged in", "text"], app_id: ["The application that sends it", "text"],
-  cluster_id: ["Unused by the broker", "text"],
+  content_type: ["MIME type, such as application/json", "text"],
+  content_encoding: ["Encoding, such as gzip", "text"],
+  priority: ["0 to 255; higher priorities are delivered first", "number"],
+  expiration: ["Per-message TTL in milliseconds", "text"], message_id: ["The message's identifier", "text"],
+  correlation_id: ["The request that this message answers", "text"],
+  reply_to: ["The queue for the reply", "text"],
+  timestamp: ["Seconds since 1970", "number"], type: ["Application-defined message type", "text"],
+  user_id: ["Must be the logged-in user", "text"], app_id: ["The publishing application", "text"],
+  cluster_id: ["Not used by the broker", "text"],
 }
 
 /** @param {string} vhost @param {string} exchange @param {string} [key] where the routing key is no choice */
@@ -31,6 +33,6 @@ export const publishForm = (vhost, exchange, key) => form("Publish", "Publish", 
       ...Object.keys(values.headers).length && { headers: values.headers },
     },
   })
-  if (!routed) throw new Error("The message was published, but no queue took it: no binding matches.")
-  return "The message is stored."
+  if (!routed) throw new Error("The message was published, but not routed to any queue: no binding matches.")
+  return "The message was published."
 }, { keeps: true })

@@ -1,24 +1,27 @@
-// One queue: why it is as it is, since when, and what can be done with it.
+// The page of one queue: its diagnosis, replicas, history and actions.
 
 import { find, path, post, remove } from "./api.js"
 import { bindingForm, bindingList } from "./bindings.js"
 import { consumerList } from "./consumers.js"
+import { verdict } from "./diagnosis.js"
 import { h } from "./dom.js"
-import { bytes, counted, moment, number, rate } from "./format.js"
+import { bytes, counted, number, rate } from "./format.js"
 import { action, field, form, jump } from "./forms.js"
 import { charts } from "./history.js"
 import { live, whileThere } from "./live.js"
 import { messageViewer } from "./messages.js"
-import { cards, column, facts, figure, heading, link, nodeLink, policyLink, settings, table } from "./page.js"
+import {
+  cards, collapsed, column, facts, figure, heading, link, nodeLink, policyLink, settings, table,
+} from "./page.js"
 import { publishForm } from "./publish.js"
-import { queueState } from "./queues.js"
+import { queueHelp, queueState } from "./queues.js"
 import { replicas } from "./replicas.js"
 /** @typedef {import("./api.js").Item} Item */
 
 /** The ways to leave a queue without an acknowledgement. */
 const endings = {
-  "Beyond the length limit": "maxlen", Expired: "expired", Rejected: "rejected",
-  "Failed too often": "delivery_limit", Purged: "purged",
+  "Over the length limit": "maxlen", Expired: "expired", Rejected: "rejected",
+  "Over the delivery limit": "delivery_limit", Purged: "purged",
 }
 
 /** @type {import("./history.js").Plan[]} */
@@ -28,23 +31,10 @@ const plans = [
   { title: "Rates", unit: "messages/s", samples: "msg_rates", rare: ["Redelivered"], lines: {
     In: "message_stats.publish", Out: "message_stats.deliver_get", Acknowledged: "message_stats.ack",
     Redelivered: "message_stats.redeliver" } },
-  { title: "Subscribed", unit: "consumers", samples: "lengths", lines: { Consumers: "consumers" } },
+  { title: "Consumers", unit: "subscribed", samples: "lengths", lines: { Consumers: "consumers" } },
   { title: "Dropped", unit: "messages/s", samples: "msg_rates", rare: Object.keys(endings),
     lines: Object.fromEntries(Object.entries(endings).map(([words, kind]) => [words, "messages_ended." + kind])) },
 ]
-
-const harmless = ["none", "draining", "delayed"]
-const grave = ["minority", "no_leader", "disk_alarm", "memory_alarm"]
-
-/** @param {Item} finding */
-const sentence = ({ sentence, since }) => sentence + (since ? " since " + moment(since) : "") + "."
-
-/** @param {Item} why */
-function verdict(why) {
-  const quality = harmless.includes(why.cause) ? "calm" : grave.includes(why.cause) ? "grave" : "troubled"
-  return h("div", { class: "verdict " + quality, key: "verdict" }, h("b", null, sentence(why)),
-    why.findings?.slice(1).map((/** @type {Item} */ finding) => h("div", null, sentence(finding))))
-}
 
 /** @param {Item} queue */
 const figures = ({ message_stats: stats, ...queue }) => cards(
@@ -53,20 +43,21 @@ const figures = ({ message_stats: stats, ...queue }) => cards(
   ["In", rate(stats?.publish_details.rate)],
   ["Out", rate(stats?.deliver_get_details.rate), rate(stats?.ack_details.rate) + " acknowledged"],
   ["Size", bytes(queue.message_bytes), queue.type],
-  ["State", queueState(queue), queue.leader ? ["led by ", nodeLink(queue.leader)] : "without a leader"])
+  ["State", queueState(queue), queue.leader ? ["leader: ", nodeLink(queue.leader)] : "no leader"])
 
 /** @param {Item} queue @param {string} own */
 function dropped({ messages_ended: counts, messages_dlx: waiting }, own) {
   const rows = Object.entries(endings).map(([why, kind]) => ({ why, count: counts?.[kind] })).filter(row => row.count)
   return [
-    rows.length ? table("Dropped", [column("Why", "why"), figure("Messages", "count", number)], rows)
-      : h("p", { class: "faint" }, counts ? "Nothing, since its leader's node started." : "Not known."),
-    counts?.dropped > 0 && h("p", null, `${number(counts.dropped)} are gone, as there is no dead letter exchange.`),
+    rows.length ? table("Dropped", [column("Reason", "why"), figure("Messages", "count", number)], rows)
+      : h("p", { class: "faint" }, counts ? "None since the leader's node started." : "Unknown."),
+    counts?.dropped > 0 && h("p", null,
+      `${counted(counts.dropped, "message was", "messages were")} discarded because there is no dead-letter exchange.`),
     waiting > 0 && h("p", { key: "dead letters" },
-      `${number(waiting)} dead letters wait to be published elsewhere, or failed too often. `,
-      action("Put back", () => post(own + "/dead-letters/requeue"), "They are in the queue again."), " ",
-      action("Delete them", () => remove(own + "/dead-letters"), "They are deleted.",
-        { question: "Delete all dead letters?" })),
+      `${counted(waiting, "message is", "messages are")} parked or waiting to be dead-lettered. `,
+      action("Requeue", () => post(own + "/dead-letters/requeue"), "The messages were requeued."), " ",
+      action("Delete them", () => remove(own + "/dead-letters"), "The messages were deleted.",
+        { question: "Delete all parked and dead-lettered messages?" })),
   ]
 }
 
@@ -76,8 +67,8 @@ const rules = queue => facts(
   ["Operator policy", policyLink(queue.vhost, queue.operator_policy, "operator.")],
   ["Effective policy", settings(queue.effective_policy_definition)], ["Arguments", settings(queue.arguments) ?? "none"],
   ["Delivery limit", typeof queue.delivery_limit === "number" ? queue.delivery_limit
-    : queue.leader ? "none" : "not known"],
-  ["Lasts", queue.exclusive ? "as long as its connection" : queue.auto_delete && "until its last consumer leaves"])
+    : queue.leader ? "none" : "unknown"],
+  ["Deleted", queue.exclusive ? "when its connection closes" : queue.auto_delete && "when its last consumer leaves"])
 
 /** @param {string} own @param {() => void} onMove */
 const moveForm = (own, onMove) => form("Move all messages", "Move all messages",
@@ -86,7 +77,7 @@ const moveForm = (own, onMove) => form("Move all messages", "Move all messages",
       const step = await post(own + "/move", { destination })
       moved += step.messages
       onMove()
-      if (!step.messages) return `${counted(moved, "message is", "messages are")} in ${destination} now.`
+      if (!step.messages) return `Moved ${counted(moved, "message")} to ${destination}.`
       say(`${number(moved)} messages moved …`)
     }
   })
@@ -106,20 +97,22 @@ export function queuePage(vhost, name) {
       const [queue, why] = await Promise.all([load(), find(own + "/why")])
       return queue && { queue, why }
     }, ({ queue, why }) => [why && verdict(why), figures(queue)],
-    () => ["There is no such queue: it was deleted, or never declared. ", link("All queues", "queues")],
+    () => ["This queue does not exist. It was deleted or never declared. ", link("All queues", "queues")],
     h("p", { class: "actions" },
       viewer.button, jump("Publish", publishing), jump("Move", moving), jump("Bind", binding),
-      action("Purge", () => remove(own + "/contents").then(viewer.clear), "The queue is empty.",
-        { question: `Delete all messages of ${name}?` }),
-      action("Delete", () => remove(own), "The queue is deleted.",
-        { question: `Delete ${name} with its messages?`, then: "#/queues" })),
-    viewer.element, charts(own, plans, { vhost, queue: name }),
+      action("Purge", () => remove(own + "/contents").then(viewer.clear), "The queue was purged.",
+        { question: `Delete all ready messages in ${name}?` }),
+      action("Delete", () => remove(own), "The queue was deleted.",
+        { question: `Delete ${name} and all its messages?`, then: "#/queues" })),
+    viewer.element, queueHelp(),
+    h("h2", null, "Replicas"), live(() => find(`queues/quorum/${path(vhost, name)}/status`), replicas),
+    charts(own, plans, { vhost, queue: name }),
     h("h2", null, "Consumers"), consumerList(async () => (await load())?.consumer_details ?? [], "connection"),
     live(load, queue => queue && h("div", { class: "halves" },
       h("section", null, h("h2", null, "Dropped"), dropped(queue, own)),
       h("section", null, h("h2", null, "Policy and arguments"), rules(queue)))),
-    h("h2", null, "Bindings"), bindingList([own + "/bindings"]), binding,
-    h("h2", null, "Publish"), publishing, h("h2", null, "Move"), moving,
-    h("h2", null, "Replicas"), live(() => find(`queues/quorum/${path(vhost, name)}/status`), replicas)),
+    h("h2", null, "Bindings"), bindingList([own + "/bindings"]),
+    collapsed("Add a binding", binding), collapsed("Publish a message", publishing),
+    collapsed("Move messages", moving)),
   ]
 }

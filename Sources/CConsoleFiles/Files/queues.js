@@ -1,21 +1,30 @@
 // The list of queues, and declaring one.
 
 import { path, put } from "./api.js"
+import { diagnosisCell } from "./diagnosis.js"
 import { h } from "./dom.js"
 import { bytes, number, rate } from "./format.js"
 import { choice, field, form, hostField, jump } from "./forms.js"
 import { list } from "./lists.js"
-import { column, figure, queueLink } from "./page.js"
+import { column, figure, help, queueLink } from "./page.js"
 import { pairs } from "./pairs.js"
 import { session } from "./session.js"
 import { queueArguments } from "./settings.js"
 
 /** @param {import("./api.js").Item} queue */
 export function queueState({ state, online, members }) {
-  if (session.lostAt) return h("span", { class: "faint" }, "not known")
-  const quality = state !== "running" ? "bad" : online.length < members.length ? "warn" : "good"
+  if (session.lostAt) return h("span", { class: "faint" }, "unknown")
+  // A running queue is not green, because it may still be stuck. The diagnosis says whether it is healthy.
+  const quality = state !== "running" ? "bad" : online.length < members.length && "warn"
   return h("span", { class: quality }, `${state} ${online.length}/${members.length}`)
 }
+
+export const queueHelp = () => help("What these figures mean",
+  ["Diagnosis", "The most serious reason why messages pile up or disappear, as in warren queue why."],
+  ["Ready", "Messages that are waiting for a consumer."],
+  ["Unacknowledged", "Messages that were delivered and have not been acknowledged yet."],
+  ["In, Out", "Messages published to the queue and delivered from it, per second."],
+  ["State", "The queue's state, then its reachable and total replicas. It needs a majority of them to serve."])
 
 export function queuesPage() {
   const creation = form("New queue", "Declare", [
@@ -24,15 +33,17 @@ export function queuesPage() {
   ], async values => {
     const given = { "x-queue-type": values.type, ...values.arguments }
     await put("queues/" + path(values.vhost, values.name), { durable: true, arguments: given })
-    return `Queue ${values.name} is there.`
+    return `Queue ${values.name} was declared.`
   })
   return [
     h("div", { class: "heading" }, h("h1", null, "Queues"), jump("New queue", creation)),
     list({
-      label: "Queues", source: "queues", hasHosts: true, key: queue => [queue.vhost, queue.name],
+      label: "Queues", source: "queues", query: { diagnosis: "true" }, hasHosts: true,
+      key: queue => [queue.vhost, queue.name],
       columns: [
         { title: "Queue", kind: "name", sort: "name", value: queueLink },
-        figure("Ready", "messages_ready", number), figure("Unacked", "messages_unacknowledged", number),
+        figure("Ready", "messages_ready", number), { title: "Diagnosis", kind: "long", value: diagnosisCell },
+        figure("Unacked", "messages_unacknowledged", number),
         figure("In", "message_stats.publish_details.rate", rate),
         figure("Out", "message_stats.deliver_get_details.rate", rate),
         figure("Consumers", "consumers", number), figure("Size", "message_bytes", bytes),
@@ -40,6 +51,6 @@ export function queuesPage() {
         column("Leader", "leader", leader => leader ?? "none"),
       ],
     }),
-    h("h2", null, "New queue"), creation,
+    queueHelp(), h("h2", null, "New queue"), creation,
   ]
 }

@@ -2,7 +2,7 @@
 
 import { h, s } from "./dom.js"
 import { number } from "./format.js"
-import { column, figure, table } from "./page.js"
+import { collapsed, column, facts, figure, table } from "./page.js"
 /** @typedef {import("./api.js").Item} Item */
 
 /**
@@ -17,7 +17,7 @@ function drawing(all) {
   const width = entries => Math.max(0, 100 * entries / (last - first)) + "%"
   const rows = all.map((member, row) => {
     const y = 12 + row * 34, snapshot = member["Snapshot Index"], committed = width(member["Commit Index"] - first)
-    if (!known.includes(member)) return s("text", { y }, member["Node Name"] + " does not answer")
+    if (!known.includes(member)) return s("text", { y }, member["Node Name"] + " is not responding")
     return [
       s("text", { y }, member["Node Name"]), s("rect", { y: y + 5, width: "100%", height: 10, class: "track" }),
       s("rect", {
@@ -29,11 +29,11 @@ function drawing(all) {
   })
   const height = all.length * 34 + 12
   return h("figure", { class: "log" },
-    s("svg", { height, role: "img", "aria-label": "The log on each member" }, rows,
+    s("svg", { height, role: "img", "aria-label": "The log on each replica" }, rows,
       s("text", { y: height - 2 }, number(first)),
       s("text", { x: "100%", y: height - 2, "text-anchor": "end" }, number(last))),
     h("figcaption", null,
-      "Filled: what is on the member's disk behind its snapshot. Line: what it knows to be committed."))
+      "The bar shows the entries on the replica's disk since its snapshot. The line marks its commit index."))
 }
 
 /** @param {Item[] | null} all */
@@ -41,7 +41,7 @@ export function replicas(all) {
   if (!all) return null
   const leader = all.find(member => member["Raft State"] === "leader")
   return [
-    table("Members", [
+    table("Replicas", [
       { ...column("Node", "Node Name"), kind: "name" },
       column("State", "Raft State", state => state === "noproc" ? h("span", { class: "bad" }, "down") : state),
       figure("Behind", "Last Written", written =>
@@ -50,6 +50,9 @@ export function replicas(all) {
       figure("Applied", "Last Applied", number), figure("Committed", "Commit Index", number),
       figure("On disk", "Last Written", number),
     ], all, { key: member => member["Node Name"] }),
-    drawing(all),
+    collapsed("Log positions, and what these figures mean", drawing(all), facts(
+      ["Behind", "The number of log entries that the leader has written and this replica has not."],
+      ["Term", "The Raft term. It increases with each election."],
+      ["Snapshot, Applied, Committed, On disk", "The index of the last log entry that has reached each stage."])),
   ]
 }

@@ -4,31 +4,31 @@
 
 /** @type {Known} */
 const ofQueues = {
-  "max-length": ["Messages that may be ready", "number"],
-  "max-length-bytes": ["Bytes of bodies that may be ready", "number"],
-  overflow: ["What happens at the limit: the oldest is dropped, or the newest refused",
+  "max-length": ["Maximum number of ready messages", "number"],
+  "max-length-bytes": ["Maximum total body size of ready messages, in bytes", "number"],
+  overflow: ["Whether a full queue drops its oldest message or rejects new ones",
     ["drop-head", "reject-publish", "reject-publish-dlx"]],
   "message-ttl": ["Milliseconds after which a message expires", "number"],
   expires: ["Milliseconds without use after which the queue is deleted", "number"],
-  "dead-letter-exchange": ["Where messages go that expire, are rejected or are dropped", "text"],
-  "dead-letter-routing-key": ["The routing key that they get", "text"],
-  "dead-letter-strategy": ["Whether they are kept until another queue has them", ["at-most-once", "at-least-once"]],
-  "delivery-limit": ["Failed deliveries that a message may have; -1 for any number", "number"],
-  "delivery-limit-action": ["What becomes of it then, without a dead letter exchange", ["park", "drop"]],
-  "consumer-timeout": ["Milliseconds that a consumer has to acknowledge", "number"],
-  "delayed-retry-type": ["Which messages wait before they are delivered again",
+  "dead-letter-exchange": ["Exchange that receives expired, rejected and dropped messages", "text"],
+  "dead-letter-routing-key": ["Routing key for dead-lettered messages", "text"],
+  "dead-letter-strategy": ["Delivery guarantee for dead-lettered messages", ["at-most-once", "at-least-once"]],
+  "delivery-limit": ["Maximum failed deliveries per message; -1 for unlimited", "number"],
+  "delivery-limit-action": ["Action at the delivery limit without a dead-letter exchange", ["park", "drop"]],
+  "consumer-timeout": ["Acknowledgement timeout in milliseconds", "number"],
+  "delayed-retry-type": ["Which requeued messages are delayed before redelivery",
     ["all", "failed", "returned", "disabled"]],
-  "delayed-retry-min": ["Milliseconds that they wait at first", "number"],
-  "delayed-retry-max": ["Milliseconds that they wait at most", "number"],
-  "queue-leader-locator": ["Which node leads a new queue", ["client-local", "balanced"]],
+  "delayed-retry-min": ["Initial retry delay in milliseconds", "number"],
+  "delayed-retry-max": ["Maximum retry delay in milliseconds", "number"],
+  "queue-leader-locator": ["How the leader of a new queue is chosen", ["client-local", "balanced"]],
 }
 
 /** @type {Known} */
-const ofExchanges = { "alternate-exchange": ["Where messages go that no binding matches", "text"] }
+const ofExchanges = { "alternate-exchange": ["Exchange that receives unroutable messages", "text"] }
 
 /** @type {Known} */
 export const policySettings = {
-  ...ofQueues, "target-group-size": ["Nodes that are to have a copy of the queue", "number"], ...ofExchanges,
+  ...ofQueues, "target-group-size": ["Target number of replicas", "number"], ...ofExchanges,
 }
 
 /** @type {Known} */
@@ -40,13 +40,13 @@ export const operatorSettings = Object.fromEntries([
 /** @type {Known} */
 export const queueArguments = {
   ...Object.fromEntries(Object.entries(ofQueues).map(([name, meaning]) => ["x-" + name, meaning])),
-  "x-single-active-consumer": ["Whether one consumer at a time gets the messages", "boolean"],
-  "x-max-priority": ["The highest priority that a classic queue tells apart", "number"],
-  "x-quorum-initial-group-size": ["Nodes that have a copy at first", "number"],
+  "x-single-active-consumer": ["Deliver to only one consumer at a time", "boolean"],
+  "x-max-priority": ["Highest priority that a classic queue supports", "number"],
+  "x-quorum-initial-group-size": ["Initial number of replicas", "number"],
 }
 
 /** @type {Known} */
 export const exchangeArguments = {
   ...ofExchanges,
-  "x-delayed-type": ["How an exchange of type x-delayed-message routes", ["direct", "fanout", "topic", "headers"]],
+  "x-delayed-type": ["Routing type of an x-delayed-message exchange", ["direct", "fanout", "topic", "headers"]],
 }

@@ -46,4 +46,4 @@ export const eventKey = event => [event.observer, event.sequence, event.microsec
  * @param {Item} event
  */
 export const groupName = ({ queue, group }) =>
-  queue ?? (group === 0 ? "the cluster's metadata" : `a deleted queue (group ${group})`)
+  queue ?? (group === 0 ? "the cluster metadata" : `a deleted queue (group ${group})`)

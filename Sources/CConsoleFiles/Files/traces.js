@@ -11,13 +11,13 @@ import { isAdministrator } from "./session.js"
 
 /** @type {Record<string, (step: Item) => string>} */
 const words = {
-  received: step => "was read for queue " + step.queue, unrouted: () => "found no queue",
-  appended: step => "became part of entry " + step.index, stored: step => "is on the disk of " + step.member,
-  committed: () => "is on the disks of a majority", confirmed: () => "was confirmed to its publisher",
-  refused: () => "was refused by a queue",
-  delivered: step => "went to a consumer of queue " + step.queue, acknowledged: () => "was acknowledged",
-  returned: () => "was given back", rejected: () => "was rejected",
-  dead_lettered: step => "went from queue " + step.queue + " to its dead letter exchange",
+  received: step => "was received for queue " + step.queue, unrouted: () => "was not routed to any queue",
+  appended: step => "was appended to log entry " + step.index, stored: step => "was written to disk on " + step.member,
+  committed: () => "was committed by a majority", confirmed: () => "was confirmed to its publisher",
+  refused: () => "was rejected by a queue",
+  delivered: step => "was delivered from queue " + step.queue, acknowledged: () => "was acknowledged",
+  returned: () => "was requeued", rejected: () => "was rejected by a consumer",
+  dead_lettered: step => "was dead-lettered from queue " + step.queue,
 }
 
 /** @param {Item} message */
@@ -35,30 +35,32 @@ function trace({ name, steps, began }) {
 async function traceOneIn({ every }) {
   if (Number(every) > 0) {
     await put("global-parameters/trace_every", { value: Number(every) })
-    return `One message in ${every} is traced from now on.`
+    return `One message in ${every} is now traced.`
   }
   await remove("global-parameters/trace_every").catch(error => { if (error.status !== 404) throw error })
-  return "Only messages with the header are traced."
+  return "Only messages with the x-trace header are traced."
 }
 
 export function tracesPage() {
   const silence = h("p", { class: "warn" })
   async function source() {
     const { traces, silent_nodes: silent } = await get("warren/traces")
-    morph(silence, silent.length > 0 && "What these nodes saw is missing, as they do not answer: " + silent.join(", "))
+    morph(silence, silent.length > 0 && "Steps are missing from nodes that did not respond: " + silent.join(", "))
     return traces.map((/** @type {Item} */ one) => ({ ...one, began: one.steps[0].microseconds }))
   }
   return [
     h("h1", null, "Traces"),
-    h("p", null, "Messages with a header x-trace are followed through the cluster, and of all others one in so many."),
+    h("p", null, "Messages with an x-trace header are traced through the cluster. Others can be sampled."),
     isAdministrator() && form("Trace messages", "Set",
-      field("One in", "every", { type: "number", min: 0, placeholder: "none" }), traceOneIn),
+      field("Sample one message in", "every", { type: "number", min: 0, placeholder: "none" }), traceOneIn),
     silence,
     list({
-      label: "Traces", source, key: one => one.name, sort: "-began", size: 10, empty: "No message was traced yet.",
+      label: "Traces", source, key: one => one.name, sort: "-began", size: 10,
+      empty: "No messages have been traced yet.",
       columns: [
         { ...column("Message", "name"), kind: "name" },
-        column("Since", "began", time => moment(time / 1000, "milliseconds")), figure("Steps", "steps.length", number),
+        column("Started", "began", time => moment(time / 1000, "milliseconds")),
+        figure("Steps", "steps.length", number),
       ],
       below: rows => rows.map(trace),
     }),

@@ -6,8 +6,14 @@ import Primitives
 import Replication
 import Topology
 
-/// `/api/queues/VHOST/NAME/why`: why a queue's messages pile up or vanish, in sentences.
+/// `/api/queues/VHOST/NAME/why`, and the `diagnosis` field of the queue list: why a queue's messages pile up or
+/// disappear.
 struct QueueDiagnoses {
+    /// The largest page of the queue list that can be diagnosed in one request.
+    static let largestPage = 100
+    /// Each request for consumers scans all of a node's consumers. Above this many queues, one request serves them all.
+    private static let separateRequests = 3
+
     let view: NodeView
 
     private struct FindingView: ResponseEncodable {
@@ -15,7 +21,7 @@ struct QueueDiagnoses {
         var sentence: String
         /// Milliseconds since 1970.
         var since: Int?
-        /// Only around them: all of them, this one first.
+        /// Only at the top level: all findings, this one first.
         var findings: [FindingView]?
 
         init(_ finding: Finding) {
@@ -25,38 +31,90 @@ struct QueueDiagnoses {
         }
     }
 
+    /// What the diagnoses of all queues have in common.
+    private struct Situation: Sendable {
+        var topology: Topology
+        var node: NodeID
+        /// Seconds since 1970.
+        var now: Int
+        /// The unreachable nodes, each with the time at which this process lost contact, if its journal has it.
+        var down: [NodeID: Int?] = [:]
+        var alarms: [(node: NodeID, resource: String)]
+
+        init(_ broker: NodeBroker) {
+            (topology, node) = (broker.topology, broker.nodeID)
+            now = Int(broker.commonMilliseconds(at: .now, WallClock()) / 1_000)
+            alarms = (broker.loop?.alarmedNodes ?? []).flatMap { node in
+                (broker.loop?.resources(of: node)?.alarms.resources ?? []).map { (node: node, resource: $0.rawValue) }
+            }
+            for peer in topology.nodes where !broker.isUp(peer.id) {
+                down.updateValue(broker.lastLoss(of: peer.id), forKey: peer.id)
+            }
+        }
+    }
+
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("queues/:vhost/:name/why") { _, context in
-            let facts = try await facts(of: try await view.queue(context), for: context.visitor)
-            let findings = facts.findings.map { FindingView($0) }
+            let record = try await view.queue(context)
+            let queue = try await view.describeWithConsumers(record)
+            let (situation, history) = (try await view.look { Situation($0) }, await view.keeper.history)
+            let findings = facts(of: record, queue, situation, history, context.visitor).findings.map(FindingView.init)
             var answer = findings[0]
             answer.findings = findings
             return answer
         }
     }
 
-    private func facts(of record: QueueRecord, for visitor: Visitor) async throws -> QueueFacts {
-        let queue = try await view.describeWithConsumers(record)
-        let history = await view.keeper.history
-        let (topology, down, alarms, now) = try await view.look { broker in
-            let alarms = (broker.loop?.alarmedNodes ?? []).flatMap { node in
-                (broker.loop?.resources(of: node)?.alarms.resources ?? []).map { (node: node, resource: $0.rawValue) }
-            }
-            let now = broker.commonMilliseconds(at: .now, WallClock())
-            let down = record.members.filter { !broker.isUp($0) }.map { (node: $0, since: broker.lastLoss(of: $0)) }
-            return (broker.topology, down, alarms, now)
+    /// Adds the most serious finding to each item of a page of the queue list.
+    func add(to items: [JSON], for visitor: Visitor) async throws -> [JSON] {
+        let (situation, history) = (try await view.look { Situation($0) }, await view.keeper.history)
+        let found = items.indices.compactMap { index in
+            situation.topology.queue(items[index]["name"]?.string ?? "", vhost: items[index]["vhost"]?.string ?? "")
+                .map { (index: index, record: $0) }
         }
+        let queues = try await withConsumers(try await view.describe(found.map(\.record)))
+        var items = items
+        for ((index, record), queue) in zip(found, queues) {
+            let finding = facts(of: record, queue, situation, history, visitor).findings[0]
+            items[index] = items[index].setting("diagnosis", to: try JSON(of: FindingView(finding)))
+        }
+        return items
+    }
+
+    /// Fetches consumers only for the queues that hold messages, because they explain nothing about the others.
+    private func withConsumers(_ queues: [QueueView]) async throws -> [QueueView] {
+        let names = queues.map { ConsumerView.Queue(name: $0.name, vhost: $0.vhost) }
+        let wanted = queues.indices.filter { queues[$0].consumers > 0 && queues[$0].messages > 0 }
+        var (queues, all) = (queues, [ConsumerView]?.none)
+        if wanted.count > QueueDiagnoses.separateRequests {
+            all = try await view.askAll(ConsumersQuestion(queue: nil)).flatMap { $0 }
+        }
+        for index in wanted {
+            let candidates =
+                if let all { all } else { try await view.askAll(ConsumersQuestion(queue: names[index])).flatMap { $0 } }
+            queues[index].summary.consumer_details = candidates.filter { $0.queue == names[index] }
+        }
+        return queues
+    }
+
+    private func facts(
+        of record: QueueRecord, _ queue: QueueView, _ situation: Situation, _ history: ClusterHistory,
+        _ visitor: Visitor
+    ) -> QueueFacts {
+        let topology = situation.topology
+        func name(_ node: NodeID) -> String { Nodes.name(of: node, in: topology) }
         func since(_ kind: Mark.Kind, _ node: NodeID, _ name: String = "") -> Int? {
             let last = history.marks.last { $0.node == node && $0.name == name }
             return last?.kind == kind ? last?.time : nil
         }
-        var facts = QueueFacts(now: Int(now / 1_000))
+        var facts = QueueFacts(now: situation.now)
         facts.members = record.members.count
         // The history learns of a loss seconds later. Until then its last mark may be that of an earlier outage.
-        facts.down = down.map { (Nodes.name(of: $0.node, in: topology), $0.since ?? since(.lost, $0.node)) }
-        facts.alarms = alarms.map {
-            (Nodes.name(of: $0.node, in: topology), $0.resource, since(.alarmRaised, $0.node, $0.resource))
+        facts.down = record.members.compactMap { node in
+            situation.down[node].map { (name(node), $0 ?? since(.lost, node)) }
         }
+        if situation.down.count * 2 >= topology.nodes.count { facts.minorityNode = name(situation.node) }
+        facts.alarms = situation.alarms.map { (name($0.node), $0.resource, since(.alarmRaised, $0.node, $0.resource)) }
         facts.history = history.times.map { (history[.queue(record.group)].points, $0.upperBound) }
         facts.take(queue)
         facts.takeLimits(of: record, in: topology)

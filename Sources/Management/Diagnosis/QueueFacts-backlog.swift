@@ -18,9 +18,9 @@ extension QueueFacts {
         // Rates lag: what a consumer acknowledged that has just left were no gets. Nor is a look one.
         let hadConsumers = history.map { $0.points.values(of: .consumers, at: [$0.end - 10, $0.end - 5, $0.end]) }
         if consumerCount == 0, rates.acknowledged == 0 || hadConsumers?.contains(where: { $0 > 0 }) == true {
-            let many = ready == 1 ? "the message that waits" : "the \(Words.number(ready)) messages that wait"
+            let many = Words.count(ready, "message is", "messages are")
             let since = history?.points.start { $0[.consumers] == 0 && $0[.ready] > 0 && $0[.acknowledged] == 0 }
-            return [Finding(.noConsumer, "No consumer takes \(many)", since: since)] + holding
+            return [Finding(.noConsumer, "\(many) ready, but the queue has had no consumers", since: since)] + holding
         }
         return holding + (pace.map { [$0] } ?? [])
     }
@@ -32,42 +32,52 @@ extension QueueFacts {
             quiet.count == consumers.count
             ? Words.count(quiet.count, "consumer", "consumers") : "\(quiet.count) of \(consumers.count) consumers"
         let held = quiet.reduce(0) { $0 + $1.held }
-        let what =
-            quiet.contains { $0.prefetch == 0 }
-            ? Words.count(held, "message", "messages")
-            : "\(Words.number(held)) of \(Words.number(quiet.reduce(0) { $0 + $1.prefetch })) allowed"
+        let prefetch = quiet.reduce(0) { $0 + $1.prefetch }
+        let state =
+            if quiet.allSatisfy({ $0.prefetch > 0 && $0.held >= $0.prefetch }) {
+                isOne
+                    ? "is at its prefetch limit (\(Words.number(prefetch)))"
+                    : "are at their prefetch limits (\(Words.number(prefetch)) in total)"
+            } else {
+                "\(isOne ? "holds" : "hold") \(Words.count(held, "message", "messages"))"
+            }
         return Finding(
-            .notAcknowledging, "\(who) \(isOne ? "holds" : "hold") \(what) and acknowledge\(isOne ? "s" : "") nothing",
+            .notAcknowledging, "\(who) \(state) and \(isOne ? "has" : "have") not acknowledged",
             since: quiet.compactMap(\.quietSince).max())
     }
 
-    /// Messages that none of the consumers holds that are to be seen. While they move, the two counts differ anyway.
+    /// Unacknowledged messages that no listed consumer holds. While messages flow, the two counts differ anyway.
     private var strangers: Finding? {
         let count = unacknowledged - consumers.reduce(0) { $0 + $1.held }
         guard count > 0, rates.delivered == 0, rates.acknowledged == 0 else { return nil }
-        let many = Words.count(count, "message is", "messages are")
         if consumers.contains(where: { !$0.acknowledges }) {
-            return Finding(.notAcknowledging, "\(many) on the way to a consumer that does not read its socket")
+            let many = Words.count(count, "message is", "messages are")
+            return Finding(.notAcknowledging, "\(many) in transit to a consumer that is not reading from its socket")
         }
-        let who = down.isEmpty ? "basic.get or a cancelled consumer" : "basic.get or consumers of a node that is down"
-        return Finding(.notAcknowledging, "\(many) held by \(who), and not acknowledged")
+        let isIncomplete = !down.isEmpty || consumers.count < consumerCount
+        let who = isIncomplete ? "a consumer on a node that does not answer" : "a cancelled consumer"
+        let many = Words.count(count, "unacknowledged message is", "unacknowledged messages are")
+        return Finding(.notAcknowledging, "\(many) held by a basic.get client or by \(who)")
     }
 
-    /// Consumers work, and there is a backlog.
+    /// Consumers are working, but there is a backlog.
     private var pace: Finding? {
         let taken = rates.acknowledged > 0 ? rates.acknowledged : rates.delivered
         let least = QueueFacts.backlogLeast
         guard ready >= least.messages, Double(ready) >= taken * least.seconds else { return nil }
+        let isPrefetchOne = !consumers.isEmpty && consumers.allSatisfy { $0.prefetch == 1 }
         let who =
-            consumerCount == 0 ? "Clients' gets take" : Words.count(consumerCount, "consumer takes", "consumers take")
-        let wait = Words.count(ready, "message waits", "messages wait")
-        let rest = "\(Words.rate(taken)) while \(Words.rate(rates.published)) come in: \(wait)"
-        let since = history?.points.start { $0[.ready] >= least.messages }
-        if !consumers.isEmpty, consumers.allSatisfy({ $0.prefetch == 1 }) {
-            return Finding(.prefetchOne, "With prefetch 1, one message at a time, \(who) \(rest)", since: since)
+            consumerCount == 0 ? "Clients that use basic.get" : Words.count(consumerCount, "consumer", "consumers")
+        let flow =
+            "\(who)\(isPrefetchOne ? " with a prefetch of 1" : "") \(consumerCount == 1 ? "processes" : "process") "
+            + "\(Words.rate(taken)) while publishers send \(Words.rate(rates.published))"
+        let many = Words.count(ready, "message", "messages")
+        if !isPrefetchOne, rates.ready < 0 {
+            let time = Words.time(seconds: Double(ready) / -rates.ready)
+            return Finding(.draining, "\(flow). The backlog of \(many) will clear in about \(time)")
         }
-        guard rates.ready < 0 else { return Finding(.slowConsumer, "\(who) only \(rest)", since: since) }
-        let time = Words.time(seconds: Double(ready) / -rates.ready)
-        return Finding(.draining, "\(who) \(rest), and will be gone in about \(time)")
+        return Finding(
+            isPrefetchOne ? .prefetchOne : .slowConsumer, "\(flow). The queue has had a backlog (now \(many))",
+            since: history?.points.start { $0[.ready] >= least.messages })
     }
 }

@@ -1,7 +1,7 @@
 import History
 
 extension QueueFacts {
-    /// The gravest first, and what goes on before what is over; never empty.
+    /// The most serious first, and ongoing conditions before past ones. Never empty.
     package var findings: [Finding] {
         if let outage { return [outage] + alarmFindings }
         let (current, past) = vanishings
@@ -10,55 +10,64 @@ extension QueueFacts {
     }
 
     private var outage: Finding? {
-        let since = down.compactMap(\.since).max()
-        let names = down.map(\.node).joined(separator: ", ")
-        if members > 1, members - down.count <= members / 2 {
-            let many = "\(down.count) of \(members) nodes \(down.count == 1 ? "is" : "are") down"
-            return Finding(.minority, "\(many) (\(names)): the queue takes and delivers nothing", since: since)
+        let lacksQuorum = members > 1 && members - down.count <= members / 2
+        guard lacksQuorum || members == down.count || !hasLeader else { return nil }
+        let (names, since) = (down.map(\.node), down.compactMap(\.since).max())
+        let cause: Finding.Cause = lacksQuorum ? .minority : .noLeader
+        // A node in a minority cannot tell failed nodes from nodes that serve on the other side of a partition.
+        if let node = minorityNode, !down.isEmpty {
+            let view = "\(node) cannot reach \(Words.list(names, "or")); \(down.count == 1 ? "it" : "they")"
+            return Finding(
+                cause, "\(view) may still be serving. The queue has been unavailable through \(node)", since: since)
+        }
+        if lacksQuorum {
+            let many = "\(down.count) of \(members) replicas \(down.count == 1 ? "is" : "are") down"
+            return Finding(
+                cause, "\(many) (\(names.joined(separator: ", "))), so the queue has had no quorum", since: since)
         }
         if members == down.count {
-            return Finding(.noLeader, "The queue's only node, \(names), is down", since: since)
+            return Finding(cause, "The queue's only node, \(names.joined()), has been down", since: since)
         }
-        return hasLeader ? nil : Finding(.noLeader, "The queue has no leader: it takes and delivers nothing")
+        return Finding(cause, "The queue has no leader, so it cannot accept or deliver messages")
     }
 
     private var alarmFindings: [Finding] {
-        [(Finding.Cause.diskAlarm, "disk", "disk space"), (.memoryAlarm, "memory", "memory")].compactMap {
-            cause, resource, words in
+        [(Finding.Cause.diskAlarm, "disk"), (.memoryAlarm, "memory")].compactMap { cause, resource in
             let raised = alarms.filter { $0.resource == resource }
             guard !raised.isEmpty else { return nil }
-            let nodes = raised.map(\.node).joined(separator: ", ") + (raised.count == 1 ? " is" : " are")
             return Finding(
-                cause, "Publishers have to wait: \(nodes) low on \(words)", since: raised.compactMap(\.since).min())
+                cause, "A \(resource) alarm on \(Words.list(raised.map(\.node), "and")) has been blocking publishers",
+                since: raised.compactMap(\.since).min())
         }
     }
 
     private var misroutings: [Finding] {
-        // What a queue that gets messages does not get is likely not meant for it.
+        // If the queue receives other messages, the unroutable ones are probably not meant for it.
         guard rates.published == 0 else { return [] }
         return losses.sorted { $0.rate > $1.rate }.prefix(3).map { loss in
             let exchange = loss.exchange.isEmpty ? "the default exchange" : "exchange '\(loss.exchange)'"
-            let key = loss.lostKey.map { " with keys such as '\($0)'" } ?? ""
+            let key = loss.lostKey.map { " with routing keys such as '\($0)'" } ?? ""
             let keys =
                 loss.keys.prefix(3).map { "'\($0)'" }.joined(separator: ", ") + (loss.keys.count > 3 ? ", …" : "")
-            let here = loss.keys.isEmpty ? "This queue has no binding" : "This queue waits for \(keys)"
+            let here = loss.keys.isEmpty ? "This queue has no bindings, and" : "This queue is bound with \(keys), but"
             return Finding(
-                .unroutable, "\(here), and \(exchange) finds no queue for \(Words.rate(loss.rate))\(key)",
+                .unroutable, "\(here) \(exchange) has been unable to route \(Words.rate(loss.rate))\(key)",
                 since: loss.since)
         }
     }
 
     private var waiting: [Finding] {
         guard delayed > 0 else { return [] }
-        return [Finding(.delayed, Words.count(delayed, "message waits for its time", "messages wait for their time"))]
+        return [Finding(.delayed, Words.count(delayed, "message is", "messages are") + " delayed and not due yet")]
     }
 
     private var calm: String {
         if rates.published > 0 || rates.delivered > 0 {
-            return "Nothing piles up: \(Words.rate(rates.published)) come in and \(Words.rate(rates.delivered)) go out"
+            return "The queue is keeping up: it receives \(Words.rate(rates.published)) and delivers "
+                + Words.rate(rates.delivered)
         }
         let held = ready + unacknowledged
-        guard held > 0 else { return "The queue is empty, and nothing comes in" }
-        return "Nothing piles up: the queue has \(Words.count(held, "message", "messages")), and no more come in"
+        guard held > 0 else { return "The queue is empty and idle" }
+        return "The queue holds \(Words.count(held, "message", "messages")) and is not receiving any more"
     }
 }

@@ -9,7 +9,7 @@ extension QueueFacts {
 
     /// How messages have lately left in one way.
     private struct Drain {
-        /// `15/s` or `3 messages`.
+        /// `15 messages/s` or `3 messages`.
         var amount: String
         var since: Int?
         var goesOn: Bool
@@ -37,8 +37,8 @@ extension QueueFacts {
             guard let drain else { return }
             let isGone = deadLetterExchange == nil || lacksDeadLetterExchange
             let lack = lacksDeadLetterExchange ? deadLetterExchange : nil
-            let reason = lack.map { ", as its dead letter exchange '\($0)' is not there" } ?? ""
-            let verbs = isGone ? ("drops", "has dropped") : ("dead-letters", "has dead-lettered")
+            let reason = lack.map { " (its dead-letter exchange '\($0)' does not exist)" } ?? ""
+            let verbs = isGone ? ("has been dropping", "has dropped") : ("has been dead-lettering", "has dead-lettered")
             let finding = Finding(
                 cause, sentence("\(drain.isSteady ? verbs.0 : verbs.1) \(drain.amount)") + reason, since: drain.since)
             if drain.goesOn { current.append(finding) } else { past.append(finding) }
@@ -50,18 +50,18 @@ extension QueueFacts {
         }
         let failures = drain(.failedTooOften)
         if deadLetterExchange == nil, deadLetters > 0 {
-            let many = Words.count(deadLetters, "message that failed", "messages that failed")
-            let sentence = "\(many) \(tooOften) \(deadLetters == 1 ? "is" : "are") set aside"
+            let many = Words.count(deadLetters, "message", "messages")
+            let sentence = "\(many) that \(tooOften) \(deadLetters == 1 ? "has" : "have") been parked"
             let finding = Finding(.poisonMessage, sentence, since: failures?.since)
             if failures?.goesOn ?? false { current.append(finding) } else { past.append(finding) }
         } else {
-            tell(.poisonMessage, failures) { "The queue \($0) that failed \(tooOften)" }
+            tell(.poisonMessage, failures) { "The queue \($0) that \(tooOften)" }
         }
         if let returns { current.append(returns) }
         tell(.expired, drain(.expired)) { does in
-            guard let messageTTL else { return "The queue \(does) that expired at the time their publishers gave them" }
-            return "\(author(of: messageTTL)) \(does) that expired at message-ttl \(Words.number(messageTTL.value)) ms"
-                + " or their own expiration"
+            guard let messageTTL else { return "The queue \(does) whose per-message TTL expired" }
+            return "\(author(of: messageTTL)) \(does) that expired "
+                + "(message-ttl \(Words.number(messageTTL.value)) ms, or a per-message TTL)"
         }
         tell(.rejected, drain(.rejected)) { "The queue \($0) that consumers rejected" }
         if let stuckLetters { current.append(stuckLetters) }
@@ -74,11 +74,11 @@ extension QueueFacts {
         let limits = [("max-length", maxLength), ("max-length-bytes", maxLengthBytes)].compactMap { name, limit in
             limit.map { "\(name) \(Words.number($0.value))" }
         }
-        return limits.isEmpty ? "a length limit that it had then" : limits.joined(separator: " or ")
+        return limits.isEmpty ? "an earlier length limit" : limits.joined(separator: " or ")
     }
 
     private var tooOften: String {
-        deliveryLimit.map { "more than \(Words.count($0.value, "time", "times"))" } ?? "too often"
+        "exceeded the delivery limit" + (deliveryLimit.map { " (\(Words.number($0.value)))" } ?? "")
     }
 
     /// A full queue that keeps what it has.
@@ -87,7 +87,7 @@ extension QueueFacts {
         let letters = deadLetterExchange == nil ? 0 : deadLetters
         if let maxLength, ready + letters >= maxLength.value {
             return Finding(
-                .lengthLimit, "\(author(of: maxLength)) refuses publishes at \(lengths): the queue is full",
+                .lengthLimit, "\(author(of: maxLength)) has been rejecting new messages at \(lengths)",
                 since: history?.points.start { $0[.ready] >= maxLength.value })
         }
         // Nobody tells how many bytes count, but what is published and does not arrive was refused.
@@ -95,14 +95,14 @@ extension QueueFacts {
         guard let maxLengthBytes, bytes >= maxLengthBytes.value / 2, ready > 0, delayed == 0,
             missing >= max(1, rates.published / 10), drain(.expired)?.goesOn != true, drain(.purged)?.goesOn != true
         else { return nil }
-        return Finding(.lengthLimit, "\(author(of: maxLengthBytes)) refuses \(Words.rate(missing)) at \(lengths)")
+        return Finding(.lengthLimit, "\(author(of: maxLengthBytes)) is rejecting \(Words.rate(missing)) at \(lengths)")
     }
 
     /// Messages that go round between the queue and its consumers. One that restarts gives back what it held, once.
     private var returns: Finding? {
         guard let (points, end) = history else {
             guard rates.redelivered > 0, rates.redelivered >= rates.delivered / 2 else { return nil }
-            return Finding(.poisonMessage, "Consumers give messages back: \(Words.rate(rates.redelivered)) come again")
+            return Finding(.poisonMessage, "Consumers are requeueing \(Words.rate(rates.redelivered))")
         }
         guard let run = points.lastRun(of: .redelivered, pause: QueueFacts.lately), end - run.end <= QueueFacts.lately
         else { return nil }
@@ -112,8 +112,8 @@ extension QueueFacts {
         let acknowledged = points.count(of: .acknowledged, from: run.start, to: end)
         let goesRound = run.end - run.start > 2 * ClusterHistory.interval && run.count > held + acknowledged
         guard goesRound || (delayed > 0 && run.count > max(held, 1)) else { return nil }
-        let again = Words.count(run.count, "delivery was a repeat", "deliveries were repeats")
-        return Finding(.poisonMessage, "Consumers give messages back again and again: \(again)", since: run.start)
+        let again = Words.count(run.count, "redelivery", "redeliveries")
+        return Finding(.poisonMessage, "Consumers keep requeueing messages: \(again)", since: run.start)
     }
 
     /// More dead letters than have lately died are not just on their way.
@@ -125,8 +125,8 @@ extension QueueFacts {
             points.contains(where: { point in measures.contains { point.readings[$0] > 0 } })
                 || rates.published == 0
         else { return nil }
-        let many = Words.count(deadLetters, "dead letter waits", "dead letters wait")
+        let many = Words.count(deadLetters, "dead-lettered message is", "dead-lettered messages are")
         let exchange = deadLetterExchange.isEmpty ? "the default exchange" : "exchange '\(deadLetterExchange)'"
-        return Finding(.deadLettersWait, "\(many) for a queue behind \(exchange) that takes them")
+        return Finding(.deadLettersWait, "\(many) waiting for a target queue of \(exchange)")
     }
 }

@@ -55,6 +55,8 @@ package struct QueueFacts: Sendable {
     package var members = 1
     /// Members that are not heard, and since when.
     package var down: [(node: String, since: Int?)] = []
+    /// The name of the node that makes the diagnosis, if it cannot reach a majority of the cluster.
+    package var minorityNode: String?
     package var hasLeader = true
     /// Of all nodes: `resource` is `disk` or `memory`.
     package var alarms: [(node: String, resource: String, since: Int?)] = []

@@ -1,4 +1,4 @@
-/// Numbers as sentences have them.
+/// Formats numbers and lists for sentences.
 enum Words {
     /// `4,500`.
     static func number(_ value: some BinaryInteger) -> String {
@@ -7,10 +7,17 @@ enum Words {
         return (value < 0 ? "-" : "") + groups.reversed().joined(separator: ",")
     }
 
-    /// `15/s`, `0.4/s`.
+    /// `15 messages/s`, `0.4 messages/s`.
     static func rate(_ value: Double) -> String {
         let tenths = Int(min(max(value, 0), 1e15) * 10 + 0.5)
-        return (tenths < 100 && tenths % 10 != 0 ? "\(tenths / 10).\(tenths % 10)" : number((tenths + 5) / 10)) + "/s"
+        let digits = tenths < 100 && tenths % 10 != 0 ? "\(tenths / 10).\(tenths % 10)" : number((tenths + 5) / 10)
+        return digits + (digits == "1" ? " message/s" : " messages/s")
+    }
+
+    /// `a`, `a or b`, `a, b or c`.
+    static func list(_ items: [String], _ conjunction: String) -> String {
+        guard let last = items.last, items.count > 1 else { return items.joined() }
+        return "\(items.dropLast().joined(separator: ", ")) \(conjunction) \(last)"
     }
 
     /// `1 consumer holds`, `2 consumers hold`.

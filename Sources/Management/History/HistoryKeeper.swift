@@ -13,10 +13,20 @@ actor HistoryKeeper {
     /// Bytes of the history that are asked for at once: queues share the link.
     private static let partSize = 512 << 10
 
+    /// How often the journal is checked for failovers. A new leader may fail before its next regular report.
+    private static let journalInterval = Duration.milliseconds(200)
+    /// How often a message is sent at most while a reachable node does not answer it.
+    private static let attempts = 3
+    /// One report in this many repeats the failover log, for nodes that have missed it.
+    private static let failoverRounds: UInt64 = 12
+
     private(set) var history: ClusterHistory
     private var reporter = Reporter()
     /// The node whose history goes furthest back, if further than this one's.
     private var elder: ReportQuestion.Sender?
+
+    /// This node, from its first report on. It receives its own reports too.
+    private var own: NodeID?
 
     nonisolated let isOn: Bool
 
@@ -40,11 +50,10 @@ actor HistoryKeeper {
             let clock = WallClock()
             let (shared, own) = reporter.report(reading) { (Int(clock.microseconds(at: $0) / 1_000) - error) / 1_000 }
             history.take(own)
-            let sender = history.times.map {
-                ReportQuestion.Sender(node: reading.node.rawValue, began: $0.lowerBound, size: history.size)
-            }
+            var question = ReportQuestion(report: Data(shared.encoded), sender: sender(reading.node))
+            if round % HistoryKeeper.failoverRounds == 0 { question.failovers = Data(history.failovers.encoded) }
             // After this process has stood still, time limits are over: the next round is like any other.
-            _ = try? await view.askAll(ReportQuestion(report: Data(shared.encoded), sender: sender))
+            _ = try? await view.askAll(question)
             let patience = HistoryKeeper.reportPatience
             try await Task.sleep(for: .milliseconds(min(end + patience - now(), patience)))
             // First, or a node that has just started would note that the queues at rest hold nothing.
@@ -54,10 +63,68 @@ actor HistoryKeeper {
         }
     }
 
-    fileprivate func take(_ report: Report, from sender: ReportQuestion.Sender?) {
+    /// Records the failovers that this node observes and sends them to the other nodes, until the task is cancelled.
+    func trackFailovers(_ view: NodeView) async throws {
+        guard isOn else { return }
+        try await catchUp(view)
+        var (tracker, attemptsLeft) = (FailoverTracker(), 0)
+        while true {
+            let (records, topology, error) = try await view.look { [after = tracker.lastEvent] broker in
+                let shard = broker.replication.shard
+                return (shard.journal.records(after: after), broker.topology, Int(shard.clockError))
+            }
+            let clock = WallClock()
+            let found = tracker.take(
+                records, microseconds: { Int(clamping: clock.microseconds(at: $0)) - error * 1_000 },
+                queue: { topology.queue(group: $0).map { ($0.name, $0.vhost) } })
+            if !found.isEmpty { history.take(found) }
+            let hasNewPeer = records.contains { if case .nodeUp = $0.event { true } else { false } }
+            if !found.isEmpty || (hasNewPeer && !history.failovers.isEmpty) { attemptsLeft = HistoryKeeper.attempts }
+            if attemptsLeft > 0 { attemptsLeft = await share(view) ? 0 : attemptsLeft - 1 }
+            try await Task.sleep(for: HistoryKeeper.journalInterval)
+        }
+    }
+
+    /// Fetches the history as soon as this node is back in the cluster. A rolling restart can replace all nodes
+    /// between two regular reports.
+    private func catchUp(_ view: NodeView) async throws {
+        var pause = Duration.milliseconds(10)
+        while try await !view.look({ $0.replication.shard.isMetadataCurrent }) {
+            try await Task.sleep(for: pause)
+            pause = min(pause + .milliseconds(1), HistoryKeeper.journalInterval)
+        }
+        for _ in 0..<HistoryKeeper.attempts {
+            let isComplete = await share(view, isStarting: true)
+            await gather(view)
+            if isComplete { return }
+        }
+    }
+
+    /// Sends the failover log and the extent of this node's history to all reachable nodes.
+    ///
+    /// - Returns: whether all of them answered.
+    @discardableResult
+    fileprivate func share(_ view: NodeView, isStarting: Bool = false) async -> Bool {
+        let state = try? await view.look { broker in
+            (node: broker.nodeID, reachable: broker.topology.nodes.count { broker.isUp($0.id) })
+        }
+        guard let state else { return false }
+        let question = ReportQuestion(
+            report: Data(Report().encoded), sender: sender(state.node), failovers: Data(history.failovers.encoded),
+            starting: isStarting ? state.node.rawValue : nil)
+        return ((try? await view.askAll(question))?.count ?? 0) >= state.reachable
+    }
+
+    private func sender(_ node: NodeID) -> ReportQuestion.Sender? {
+        own = node
+        return history.beginning.map { ReportQuestion.Sender(node: node.rawValue, began: $0, size: history.size) }
+    }
+
+    fileprivate func take(_ report: Report, _ failovers: FailoverLog?, from sender: ReportQuestion.Sender?) {
         history.take(report)
-        guard let sender, sender.began < min(elder?.began ?? .max, history.times?.lowerBound ?? .max) else { return }
-        elder = sender
+        if let failovers, failovers != history.failovers { history.take(failovers) }
+        guard let sender, sender.node != own?.rawValue else { return }
+        if sender.began < min(elder?.began ?? .max, history.times?.lowerBound ?? .max) { elder = sender }
     }
 
     private func forgetWhatIsGone(_ reading: NodeReading) {
@@ -94,7 +161,7 @@ actor HistoryKeeper {
     }
 }
 
-/// Brings a node what another has seen.
+/// Delivers one node's report to another.
 struct ReportQuestion: PeerQuestion {
     static let name = "history-report"
 
@@ -110,10 +177,17 @@ struct ReportQuestion: PeerQuestion {
     var report: Data
     /// Nil while its history is empty.
     var sender: Sender?
+    /// The sender's encoded `FailoverLog`. Older releases ignore this field and the next.
+    var failovers: Data?
+    /// The sender, if it has just started and wants the other nodes to share what they have.
+    var starting: UInt16?
 
     func answer(_ view: NodeView) async throws -> Bool {
         guard view.keeper.isOn else { return false }
-        await view.keeper.take(try Report(decoding: Bytes([UInt8](report))), from: sender)
+        // A log in a later release's format must not cost the report.
+        let log = failovers.flatMap { try? FailoverLog(decoding: Bytes([UInt8]($0))) }
+        await view.keeper.take(try Report(decoding: Bytes([UInt8](report))), log, from: sender)
+        if let starting, try await view.look({ $0.nodeID.rawValue }) != starting { await view.keeper.share(view) }
         return true
     }
 }

@@ -5,7 +5,8 @@ import Primitives
 import Topology
 
 /// `/api/warren/marks`: elections, alarms, restarts and changes of policies within the last `age` seconds, oldest
-/// first. With `vhost` and `queue`, the elections are that queue's and the policies its virtual host's.
+/// first. With `vhost` and `queue`, it lists that queue's elections and its virtual host's policy changes, and leaves
+/// out everything from before the queue was declared.
 struct Marks {
     let view: NodeView
 
@@ -29,7 +30,9 @@ struct Marks {
             let history = await view.keeper.history
             let age = min(max(request.query.get("age", as: Int.self) ?? ClusterHistory.span, 0), ClusterHistory.span)
             let first = (history.times?.upperBound ?? 0) - age
+            let declared = queue.map { Int(clamping: $0.createdAt.milliseconds / 1_000) } ?? 0
             let marks = history.marks.filter { mark in
+                guard mark.time >= declared else { return false }
                 guard mark.node == nil else { return visitor.seesEverything }
                 return (queue?.vhost.hasSameBytes(as: mark.vhost) ?? true)
                     && (visitor.seesEverything || visitor.makesPolicies(vhost: mark.vhost, in: topology))
@@ -55,12 +58,12 @@ struct Marks {
         let who = node ?? ""
         let (kind, text) =
             switch mark.kind {
-            case .started: ("restart", "\(who) starts")
-            case .lost: ("restart", "\(who) is given up")
-            case .alarmRaised: ("alarm", "\(who) is low on \(mark.name): publishers have to wait")
-            case .alarmCleared: ("alarm", "\(who) has enough \(mark.name) again")
-            case .policySet: ("policy", "policy '\(mark.name)' of '\(mark.vhost)' is set")
-            case .policyCleared: ("policy", "policy '\(mark.name)' of '\(mark.vhost)' is cleared")
+            case .started: ("restart", "\(who) started")
+            case .lost: ("restart", "\(who) became unreachable")
+            case .alarmRaised: ("alarm", "\(mark.name) alarm on \(who): publishers are blocked")
+            case .alarmCleared: ("alarm", "\(mark.name) alarm on \(who) cleared")
+            case .policySet: ("policy", "policy '\(mark.name)' was set in virtual host '\(mark.vhost)'")
+            case .policyCleared: ("policy", "policy '\(mark.name)' was deleted in virtual host '\(mark.vhost)'")
             }
         return MarkView(timestamp: mark.time * 1_000, kind: kind, text: text, node: node)
     }

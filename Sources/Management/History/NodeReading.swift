@@ -13,6 +13,7 @@ struct NodeReading: Sendable {
         var virtualHosts: [Bytes: VirtualHostTraffic]
         var exchanges: [ExchangeTally]
         var connections: [ConnectionBytes]
+        var confirmTimes: BucketHistogram
     }
 
     var node: NodeID
@@ -23,6 +24,7 @@ struct NodeReading: Sendable {
     var events: [EventJournal.Record]
     var resources: ResourceReading?
     var bytesWritten: UInt64
+    var commitTimes: BucketHistogram
     var loops: [Clients]
     var descriptors = 0
     var queues: [QueueActivity] = []
@@ -42,7 +44,8 @@ extension NodeView {
             [
                 NodeReading.Clients(
                     traffic: loop.traffic, virtualHosts: loop.trafficByVirtualHost,
-                    exchanges: loop.takeExchangeTallies(), connections: loop.connectionBytes())
+                    exchanges: loop.takeExchangeTallies(), connections: loop.connectionBytes(),
+                    confirmTimes: loop.statistics.confirmTimes)
             ]
         }) { broker, loops in
             let shard = broker.replication.shard
@@ -50,7 +53,7 @@ extension NodeView {
                 node: broker.nodeID, at: .now, startedAt: broker.replication.startedAt, topology: broker.topology,
                 isMetadataCurrent: shard.isMetadataCurrent, events: shard.journal.records(after: sequence),
                 resources: broker.loop?.resources(of: broker.nodeID)?.reading,
-                bytesWritten: broker.replication.logTotals.bytes, loops: loops)
+                bytesWritten: broker.replication.logTotals.bytes, commitTimes: shard.times.commits, loops: loops)
             return (reading, shard.hostedGroups)
         }
         reading.descriptors = DescriptorCount().open ?? 0

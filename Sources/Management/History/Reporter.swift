@@ -13,6 +13,7 @@ struct Reporter: Sendable {
     private var traffic = MessageTraffic()
     private var virtualHosts: [Bytes: VirtualHostTraffic] = [:]
     private var bytesWritten: UInt64 = 0
+    private var times = (confirms: BucketHistogram.times, commits: BucketHistogram.times)
     /// Also of queues that others lead: whoever leads one next goes on where they have ended.
     private var queues: [GroupID: QueueTraffic] = [:]
     private(set) var connections: [String: (received: UInt64, sent: UInt64)] = [:]
@@ -37,6 +38,12 @@ struct Reporter: Sendable {
             if let mark = Mark(record.event, of: reading.node, at: seconds(record.at)) { shared.marks.append(mark) }
         }
         shared.entries = [clusterEntry(reading, elections: elections.values.reduce(0, +)), nodeEntry(reading)]
+        let confirms = reading.loops.reduce(BucketHistogram.times) { $0 + $1.confirmTimes }
+        for index in shared.entries.indices {
+            shared.entries[index].readings.setLatencies(
+                confirms: (times.confirms, confirms), commits: (times.commits, reading.commitTimes))
+        }
+        times = (confirms, reading.commitTimes)
         shared.entries += virtualHostEntries(reading)
         for activity in reading.queues {
             if let entry = entry(activity, elections: elections[activity.group] ?? 0) { shared.entries.append(entry) }

@@ -163,7 +163,8 @@ extension SampledFigure {
 }
 
 extension JSON {
-    fileprivate func setting(_ key: String, to value: JSON) -> JSON {
+    /// The same object with one field added or replaced.
+    func setting(_ key: String, to value: JSON) -> JSON {
         guard case .object(var members) = self else { return self }
         members[key] = value
         return .object(members)

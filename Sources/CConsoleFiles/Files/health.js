@@ -1,0 +1,74 @@
+// The banner at the top of every page: what is wrong with the cluster, and how many more failures it can tolerate.
+
+import { get } from "./api.js"
+import { byID, h, morph, stillness } from "./dom.js"
+import { complaint, counted } from "./format.js"
+import { otherNodeLinks } from "./lost.js"
+import { queueLink } from "./page.js"
+/** @typedef {import("./api.js").Item} Item */
+
+const interval = 2000
+
+/** @param {string[]} names @param {string} conjunction */
+const joined = (names, conjunction) =>
+  names.length < 2 ? names.join() : `${names.slice(0, -1).join(", ")} ${conjunction} ${names[names.length - 1]}`
+
+/** @param {string[]} names @param {string} state */
+const nodesAre = (names, state) =>
+  names.length > 0 && `${joined(names, "and")} ${names.length > 1 ? "are" : "is"} ${state}. `
+
+/** @param {Item} health */
+function tolerance({ nodes, fault_tolerance: cluster, queue_fault_tolerance: least, least_tolerant_queues: queues }) {
+  if (nodes === 1) return "A single node has no fault tolerance. "
+  return [
+    cluster ? `The cluster can tolerate ${counted(cluster, "node failure")}. `
+      : "No fault tolerance is left: one more node failure stops the replicated queues. ",
+    least != null && least < cluster
+      && `${counted(queues, "queue")} can tolerate ${least ? "only " + counted(least, "failure") : "no failure"}. `,
+  ]
+}
+
+/**
+ * A node in a minority cannot tell whether the others are down or are serving on the other side of a partition.
+ * @param {Item} health
+ */
+const minority = ({ node, unreachable }) => h("p", null,
+  h("b", null, `${node} cannot reach ${joined(unreachable, "or")}; `,
+    `${unreachable.length > 1 ? "they" : "it"} may still be serving. `),
+  "This page shows only the view of this node, which is in a minority. ", otherNodeLinks())
+
+/** @param {Item} health */
+function majority(health) {
+  const { nodes, unreachable, not_ready: unready, leaderless, leaderless_count: count } = health
+  const allUp = nodes === 1 ? "The node is up. " : `All ${nodes} nodes are up. `
+  return [
+    h("p", null,
+      h("b", null, nodesAre(unreachable, "down or unreachable"), nodesAre(unready, "not ready"),
+        !unreachable.length && !unready.length && allUp),
+      tolerance(health)),
+    count > 0 && h("p", { key: "leaderless" }, h("b", null, counted(count, "queue has", "queues have"), " no leader: "),
+      leaderless.map((/** @type {Item} */ queue, /** @type {number} */ index) => [index > 0 && ", ", queueLink(queue)]),
+      count > leaderless.length && ", …"),
+  ]
+}
+
+/** @param {Item} health */
+function banner(health) {
+  /** @type {string[]} */
+  const alarms = health.alarms.map((/** @type {Item} */ { resource, node }) => `${resource} alarm on ${node}`)
+  const isGrave = !health.in_majority || alarms.length > 0 || health.leaderless_count > 0
+  const isDegraded = health.unreachable.length + health.not_ready.length > 0
+    || (health.nodes > 1 && (!health.fault_tolerance || health.queue_fault_tolerance === 0))
+  return h("div", { class: isGrave ? "grave" : isDegraded ? "troubled" : "calm" },
+    health.in_majority ? majority(health) : minority(health),
+    alarms.length > 0 && h("p", { key: "alarms" }, h("b", null, "Publishers are blocked: "), alarms.join(", "), "."))
+}
+
+/** Keeps the banner current for as long as the tab is open. */
+export async function watchHealth() {
+  const content = await get("warren/health")
+    .then(banner, error => h("div", null, h("p", null, "The cluster's health is unknown: ", complaint(error))))
+  await stillness()
+  morph(byID("health"), content)
+  setTimeout(watchHealth, document.hidden ? interval * 5 : interval)
+}

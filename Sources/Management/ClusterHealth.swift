@@ -1,0 +1,84 @@
+import Gateway
+import Hummingbird
+import Primitives
+import Replication
+import Topology
+
+/// `/api/warren/health`: what this node knows about the cluster's health and its remaining fault tolerance. The queue
+/// figures cover the virtual hosts that the user can see.
+struct ClusterHealth {
+    /// The number of leaderless queues that are named.
+    private static let namedQueues = 10
+    /// How long peers may take to report their readiness.
+    private static let timeout = Interval.milliseconds(500)
+
+    let view: NodeView
+
+    private struct Answer: ResponseEncodable {
+        /// The node whose view this is.
+        var node: String
+        var nodes: Int
+        /// Whether this node reaches a majority of the nodes, counting itself.
+        var in_majority: Bool
+        var unreachable: [String]
+        /// Reachable nodes that cannot do their part yet, for example because they are rejoining.
+        var not_ready: [String]
+        var alarms: [Alarm]
+        /// How many more nodes can fail before the cluster loses its majority.
+        var fault_tolerance: Int
+        /// The same for the replicated queues that tolerate the fewest failures, and their number.
+        var queue_fault_tolerance: Int?
+        var least_tolerant_queues: Int
+        var leaderless_count: Int
+        var leaderless: [Name]
+    }
+
+    private struct Alarm: Encodable {
+        var node: String
+        var resource: String
+    }
+
+    private struct Name: Encodable, Sendable {
+        var name: String
+        var vhost: String
+    }
+
+    private struct QueueHealth: Sendable {
+        var name: Name
+        var hasLeader: Bool
+        var tolerance: Int
+    }
+
+    func addRoutes(to group: RouterGroup<ManagementContext>) {
+        group.get("warren/health") { _, context in try await answer(for: context.visitor) }
+    }
+
+    private static func tolerance(ready: Int, of members: Int) -> Int { max(ready - (members / 2 + 1), 0) }
+
+    private func answer(for visitor: Visitor) async throws -> Answer {
+        let nodes = try await Nodes(view: view).list(within: ClusterHealth.timeout)
+        let running = nodes.filter(\.running)
+        let unready = running.filter { $0.not_ready != nil || $0.rejoining != nil }
+        let ready = Set(running.compactMap(\.id)).subtracting(unready.compactMap(\.id))
+        let queues = try await view.lookAtQueues { queue, broker -> QueueHealth? in
+            guard !queue.isTransient, visitor.sees(vhost: queue.vhost, in: broker.topology) else { return nil }
+            return QueueHealth(
+                name: Name(name: queue.name, vhost: queue.vhost),
+                hasLeader: broker.leader(of: queue.group).node.map { broker.isUp($0) } ?? false,
+                tolerance: ClusterHealth.tolerance(
+                    ready: queue.members.count { ready.contains($0.rawValue) }, of: queue.members.count))
+        }
+        let (least, leaderless) = (queues.map(\.tolerance).min(), queues.filter { !$0.hasLeader })
+        let alarms = running.flatMap { node in
+            [("memory", node.mem_alarm), ("disk", node.disk_free_alarm)].filter { $0.1 == true }
+                .map { Alarm(node: node.name, resource: $0.0) }
+        }
+        return Answer(
+            node: try await view.look { Nodes.name(of: $0.nodeID, in: $0.topology) }, nodes: nodes.count,
+            in_majority: running.count > nodes.count / 2, unreachable: nodes.filter { !$0.running }.map(\.name),
+            not_ready: unready.map(\.name), alarms: alarms,
+            fault_tolerance: ClusterHealth.tolerance(ready: ready.count, of: nodes.count), queue_fault_tolerance: least,
+            least_tolerant_queues: queues.count { $0.tolerance == least }, leaderless_count: leaderless.count,
+            leaderless: leaderless.prefix(ClusterHealth.namedQueues).map(\.name))
+    }
+}

@@ -1,0 +1,95 @@
+package import History
+import PeerLink
+package import Primitives
+package import Replication
+
+/// Turns a node's journal into failover records, for the elections that this node won.
+package struct FailoverTracker: Sendable {
+    /// A leader that hands over to another node within this time has not failed.
+    private static let handoverLimit = Interval.seconds(1)
+    /// A suspicion explains the loss of a leader only if it came at most this long before.
+    private static let causeLimit = Interval.seconds(2)
+    /// The number of suspicions that are remembered.
+    private static let suspicionLimit = 256
+
+    private struct Suspicion {
+        var node: NodeID
+        var at: Instant
+        var reason: SuspicionReason
+        /// When the node was reachable again.
+        var endedAt: Instant?
+    }
+
+    private struct Election {
+        var at: Instant
+        var lost: LostLeader
+    }
+
+    /// The sequence number of the last event that was processed.
+    package private(set) var lastEvent: UInt64 = 0
+    /// Oldest first.
+    private var suspicions: [Suspicion] = []
+    /// Elections whose first entry is not committed yet. An entry goes when its leadership commits or ends.
+    private var pending: [GroupID: Election] = [:]
+
+    package init() {}
+
+    /// - Parameters:
+    ///   - microseconds: converts an instant to the history's time.
+    ///   - queue: the name and virtual host of a group; nil if the queue was deleted.
+    /// - Returns: the failovers that these events complete.
+    package mutating func take(
+        _ records: [EventJournal.Record], microseconds: (Instant) -> Int,
+        queue: (GroupID) -> (name: String, vhost: String)?
+    ) -> FailoverLog {
+        var found: [Failover] = []
+        for record in records {
+            lastEvent = record.sequence
+            switch record.event {
+            case .nodeSuspected(let node, let reason) where reason != .neverHeard:
+                suspicions.append(Suspicion(node: node, at: record.at, reason: reason))
+                if suspicions.count > FailoverTracker.suspicionLimit { suspicions.removeFirst() }
+            case .nodeUp(let node, _):
+                for index in suspicions.indices where suspicions[index].node == node {
+                    suspicions[index].endedAt = suspicions[index].endedAt ?? record.at
+                }
+            case .elected(let group, _, let lost): pending[group] = lost.map { Election(at: record.at, lost: $0) }
+            case .committed(let group, _), .steppedDown(let group, _):
+                guard let election = pending.removeValue(forKey: group),
+                    let (reason, stages) = analyze(election, endedAt: record.at)
+                else { continue }
+                let (node, began) = (election.lost.node, max(microseconds(record.at) - stages.total, 0))
+                if group == .topology {
+                    found.append(Failover(ofMetadata: node, reason: reason, began: began, stages))
+                } else {
+                    let (name, vhost) = queue(group) ?? ("", "")
+                    found.append(Failover(of: node, reason: reason, began: began, stages, queue: name, vhost: vhost))
+                }
+            default: continue
+            }
+        }
+        return FailoverLog(observed: found)
+    }
+
+    /// Nil for an orderly handover.
+    private func analyze(_ election: Election, endedAt: Instant) -> (reason: String, stages: Failover.Stages)? {
+        let lost = election.lost
+        // In microseconds before the election, which keeps the arithmetic signed.
+        func lead(_ instant: Instant) -> Int {
+            Int((election.at - instant).nanoseconds / 1_000) - Int((instant - election.at).nanoseconds / 1_000)
+        }
+        let leaderless = Int(lost.gap.nanoseconds / 1_000)
+        let earliest = leaderless + Int(FailoverTracker.causeLimit.nanoseconds / 1_000)
+        let cause = suspicions.first { suspicion in
+            suspicion.node == lost.node && lead(suspicion.at) <= earliest
+                && (suspicion.endedAt.map { lead($0) <= leaderless } ?? true)
+        }
+        let hasFailed = !lost.isUp || cause.map { $0.reason != .stopping } ?? false
+        guard hasFailed || lost.gap >= FailoverTracker.handoverLimit else { return nil }
+        let words = cause.map { EventView.words(for: $0.reason) }
+        let failure = cause.map { lead($0.at) + Int(clamping: min(words?.1 ?? 0, 1 << 50)) } ?? 0
+        let stages = Failover.Stages(
+            detection: max(failure - leaderless, 0), election: leaderless, recovery: max(-lead(endedAt), 0))
+        return (words?.0 ?? (lost.isUp ? "stepped_down" : "lost"), stages)
+    }
+}

@@ -1,0 +1,45 @@
+import Gateway
+import History
+import Hummingbird
+
+/// `/api/warren/failovers`: the failovers of the last day, oldest first. It needs the `monitoring` tag.
+struct Failovers {
+    let view: NodeView
+
+    private struct FailoverView: ResponseEncodable {
+        /// When the failover began, in milliseconds since 1970.
+        var timestamp: Int
+        /// The node that led before.
+        var node: String
+        var reason: String
+        var queues: Int
+        /// The sum of the three stages that follow, which are those of the slowest queue.
+        var unavailable_microseconds: Int
+        var detection_microseconds: Int
+        var election_microseconds: Int
+        var recovery_microseconds: Int
+        var fastest_microseconds: Int?
+        var metadata_microseconds: Int?
+        /// The slowest queue. It may have been deleted since.
+        var queue: String?
+        var vhost: String?
+    }
+
+    func addRoutes(to group: RouterGroup<ManagementContext>) {
+        group.get("warren/failovers") { _, context in
+            try context.visitor.checkMonitor()
+            let topology = try await view.look { $0.topology }
+            return await view.keeper.history.failovers.incidents.map { failover in
+                let (stages, isNamed) = (failover.stages, !failover.queue.isEmpty)
+                return FailoverView(
+                    timestamp: failover.began / 1_000, node: Nodes.name(of: failover.node, in: topology),
+                    reason: failover.reason, queues: failover.queues, unavailable_microseconds: stages.total,
+                    detection_microseconds: stages.detection, election_microseconds: stages.election,
+                    recovery_microseconds: stages.recovery,
+                    fastest_microseconds: failover.queues > 0 ? failover.fastest : nil,
+                    metadata_microseconds: failover.metadata, queue: isNamed ? failover.queue : nil,
+                    vhost: isNamed ? failover.vhost : nil)
+            }
+        }
+    }
+}
