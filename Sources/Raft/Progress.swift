@@ -52,6 +52,9 @@ struct Progress: Sendable {
     var state = ProgressState.probe
     /// While probing: one was sent and not answered.
     var probeIsOut = false
+    /// The log was compacted past the follower's position. It will probably reject the probe at the base and need a
+    /// snapshot, so entries in that probe would be sent twice.
+    var isBehindBase = false
     /// The last index of each append with entries on its way, ascending.
     var inflight = Ring<LogIndex>()
     /// The commit index last told to it while pipelining. Every later append repeats it, so the follower knows it as
@@ -89,9 +92,18 @@ struct Progress: Sendable {
         state = .probe
         probeIsOut = false
         let acknowledged = max(match, promised ?? .zero)
-        next = max(acknowledged > .zero ? acknowledged.next : next, base.next)
+        let position = acknowledged > .zero ? acknowledged.next : next
+        if position <= base { isBehindBase = true }
+        next = max(position, base.next)
         inflight.removeAll()
         toldCommit = .zero
+    }
+
+    /// The follower has accepted an append at or above the base, so entries are pipelined again.
+    mutating func startPipelining() {
+        state = .replicate
+        probeIsOut = false
+        isBehindBase = false
     }
 
     /// Appends cannot help any more.

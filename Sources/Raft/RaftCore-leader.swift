@@ -176,7 +176,8 @@ extension RaftCore {
         if peers[peer].isProbing {
             guard atLeastOne || peers[peer].next <= log.lastIndex else { return }
             let missing = log.lastIndex.next - peers[peer].next
-            let append = makeAppend(for: peer, withEntries: missing <= RaftLimits.entriesPerProbe)
+            let withEntries = missing <= RaftLimits.entriesPerProbe && !peers[peer].isBehindBase
+            let append = makeAppend(for: peer, withEntries: withEntries)
             peers[peer].probeIsOut = true
             ready.appends.append(AppendOrder(to: peers[peer].node, append: append))
             return
@@ -310,8 +311,7 @@ extension RaftCore {
             break
         case .probe, .replicate:
             peers[peer].next = max(peers[peer].next, known.next)
-            peers[peer].state = .replicate
-            peers[peer].probeIsOut = false
+            peers[peer].startPipelining()
         }
         advanceCommit(into: &ready)
         guard role == .leader else { return }

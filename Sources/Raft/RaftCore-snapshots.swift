@@ -42,7 +42,7 @@ extension RaftCore {
         _ reply: AppendReply, known: LogIndex, pending: LogIndex, from peer: Int, into ready: inout RaftReady
     ) {
         if reply.index >= log.baseIndex {
-            peers[peer].state = .replicate
+            peers[peer].startPipelining()
             peers[peer].next = max(peers[peer].match, known).next
         } else if reply.index >= pending {
             // It has the snapshot it was sent, but the log has been compacted beyond that since.

@@ -97,7 +97,9 @@ import Testing
         #expect(core.progress(of: NodeID(3))?.next == LogIndex(16))
         #expect(core.needsCommitBroadcast)
         core.retransmit(NodeID(3), into: &ready)
-        #expect(ready.appends.map(\.append.entries) == [LogIndex(16)...LogIndex(20)])
+        // The follower will probably reject this probe, so it carries no entries.
+        #expect(ready.appends.map(\.append.prevIndex) == [LogIndex(15)])
+        #expect(ready.appends.map(\.append.count) == [0])
         #expect(ready.snapshotNeeded.isEmpty)
         // An answer to what was sent before proves nothing about the base; one that reaches it opens the pipeline.
         core.receive(accepted(9), from: NodeID(3), into: &ready)
