@@ -1,5 +1,6 @@
 """Two nodes with a wire between them that the test listens to."""
 import contextlib
+import pathlib
 import re
 import socket
 import ssl
@@ -95,6 +96,13 @@ class Member:
             assert time.monotonic() < deadline, self.log.read_text()[-2000:]
             time.sleep(0.05)
 
+    def wait_until_listening(self, port):
+        """Reads the kernel's table, because a probing connection would appear in the node's log."""
+        deadline = time.monotonic() + 20
+        while not re.search(rf":{port:04X} 0+:0000 0A", pathlib.Path("/proc/net/tcp").read_text()):
+            assert time.monotonic() < deadline, self.log.read_text()[-2000:]
+            time.sleep(0.01)
+
     def connect(self):
         deadline = time.monotonic() + 30
         while True:
@@ -114,8 +122,10 @@ def pair(tmp_path):
         ports = free_port(), free_port()
         wires.append(wire(("127.0.0.2", ports[1])))
         own = {1: f"127.0.0.1:{ports[0]}", 2: f"127.0.0.2:{ports[1]}"}
-        members.append(Member(tmp_path, 1, {**own, 2: f"127.0.0.1:{wires[0].port}"}, *first))
         members.append(Member(tmp_path, 2, own, *second))
+        # After a failed dial, node 1 would try the address that node 2 announces, and so bypass the wire.
+        members[0].wait_until_listening(ports[1])
+        members.insert(0, Member(tmp_path, 1, {**own, 2: f"127.0.0.1:{wires[0].port}"}, *first))
         return (*members, wires[0])
 
     yield start
