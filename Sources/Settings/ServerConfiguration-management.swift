@@ -53,8 +53,16 @@ extension ServerConfiguration {
             port: port ?? secureManagement?.port ?? 15_671)
     }
 
-    /// Where HTTP is spoken: nowhere when only `management.ssl` is configured.
+    /// The address of the HTTP listener, or nil if only `management.ssl` is configured.
     package var plainManagement: ListenAddress? {
         hasPlainManagement || secureManagement == nil ? management : nil
+    }
+
+    /// The management address that the node publishes in the cluster's metadata. Tools on other machines use it, so an
+    /// HTTP listener on a loopback address gives way to an HTTPS listener that they can reach.
+    package var advertisedManagement: ListenAddress? {
+        guard let plain = plainManagement else { return secureManagement }
+        guard let secure = secureManagement, plain.isLoopback, !secure.isLoopback else { return plain }
+        return secure
     }
 }

@@ -169,7 +169,7 @@ final class RunningNode {
             id: own.id, name: "\(own.name)@\(own.address.host)", store: replication.shard.store,
             peerAddress: "\(own.address)",
             clientAddress: own.found((configuration.amqp.addresses + configuration.amqps.addresses).first),
-            managementAddress: own.found(configuration.plainManagement ?? configuration.secureManagement))
+            managementAddress: own.found(configuration.advertisedManagement))
         let first = configuration.firstUser
         let user = UserRecord(
             name: first.name, passwordHash: PasswordHash(password: first.password, salt: .random(in: .min ... .max)),
@@ -197,7 +197,7 @@ final class RunningNode {
 }
 
 extension ConfiguredNode {
-    /// Where others find what listens at an address of this node: what listens everywhere is where the peers are.
+    /// The address at which other machines reach a listener. A wildcard host is replaced by the node's peer host.
     fileprivate func found(_ listener: ListenAddress?) -> String {
         guard var listener else { return "" }
         if ["0.0.0.0", "::"].contains(listener.host) { listener.host = address.host }

@@ -109,6 +109,10 @@ import Testing
             ["management.tcp.ip = 127.0.0.1", "management.ssl.ip = ::1"] + ConfigurationTests.certificate)
         #expect(both.plainManagement == ListenAddress(host: "127.0.0.1", port: 15_672))
         #expect(both.secureManagement == ListenAddress(host: "::1", port: 15_671))
+        #expect(both.advertisedManagement == both.plainManagement)
+        let local = try load(
+            ["management.tcp.ip = 127.0.0.1", "management.ssl.port = 443"] + ConfigurationTests.certificate)
+        #expect(local.advertisedManagement == everywhere(443))
     }
 
     /// Who needs a certificate for AMQPS needs one for the console, unless it is said otherwise; that is worth a line.
@@ -314,7 +318,7 @@ import Testing
             "w.conf:1: consumer_disconnected_timeout = 18446744073709551615: expected milliseconds, from 1"
         ),
         ("scrub_rate = 1kB", "w.conf:1: scrub_rate = 1kB: expected bytes per second, at least 64KiB"),
-        ("data_dir =", "w.conf:1: data_dir = : expected a text"),
+        ("data_dir =", "w.conf:1: data_dir = : expected a non-empty string"),
         (
             "log.level = loud",
             "w.conf:1: log.level = loud: expected debug, info, notice, warning, error, critical or none"
