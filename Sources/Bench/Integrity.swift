@@ -47,9 +47,9 @@ package struct Integrity: Hashable, Sendable {
         return counts.filter { $0.0 > 0 }.map { $0.0.counted($0.1) }
     }
 
-    /// `lost L, unexplained duplicates D, reordered R`, followed by any other failed check.
+    /// `lost L, duplicates D, reordered R`, followed by any other failed check.
     package var verdict: String {
-        var text = "lost \(lost), unexplained duplicates \(duplicatesUnexplained), reordered \(reordered)"
+        var text = "lost \(lost), duplicates \(duplicatesUnexplained), reordered \(reordered)"
         if corrupt > 0 { text += ", corrupt \(corrupt)" }
         if unconfirmed > 0 { text += ", unconfirmed \(unconfirmed)" }
         return text

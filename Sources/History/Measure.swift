@@ -1,4 +1,4 @@
-/// A quantity that the history records. Nodes exchange the raw values, so new cases go at the end; there is room for 64.
+/// A quantity that the history records. Nodes exchange the raw values, so new cases go last; there is room for 64.
 package enum Measure: Int, CaseIterable, Sendable {
     case ready, unacknowledged, consumers
     case published, delivered, acknowledged, redelivered

@@ -36,7 +36,7 @@ package struct Unreadiness: Hashable, Sendable {
 extension Unreadiness: CustomStringConvertible {
     /// One sentence: the reason, how far the node is or what to do, and the nodes that it misses.
     package var description: String {
-        let missing = [("not linked with ", unlinked), ("no heartbeats from ", unheard)].filter { !$0.1.isEmpty }
+        let missing = [("not connected to ", unlinked), ("no heartbeats from ", unheard)].filter { !$0.1.isEmpty }
             .map { $0.0 + $0.1.joined(separator: ", ") }
         return reason + (missing.isEmpty ? "" : " (" + missing.joined(separator: "; ") + ")")
     }
@@ -73,10 +73,10 @@ extension Unreadiness: CustomStringConvertible {
         case .late(let copies): "\(copies) replicas on this node have not caught up yet"
         case .refilling(let progress):
             "the node lost its data directory and is rejoining: \(progress.whole) of \(progress.queues) queues "
-                + "are whole here again"
+                + "have caught up"
                 + (progress.orphans.isEmpty
                     ? ""
-                    : "; \(progress.orphans.count) had no other replica: put the old directory back, or delete them")
+                    : "; \(progress.orphans.count) had no other replica: restore the old directory, or delete them")
         }
     }
 }

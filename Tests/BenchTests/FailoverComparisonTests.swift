@@ -40,7 +40,8 @@ import Testing
         let run = report([20, 30, 40])
         let comparison = try compare(run, with: run)
         #expect(comparison.isFine)
-        #expect(comparison.text.hasPrefix("Fault kill compared with the baseline (tolerance for the median: 25 % + 5 ms)"))
+        #expect(
+            comparison.text.hasPrefix("Fault kill compared with the baseline (tolerance for the median: 25 % + 5 ms)"))
         #expect(comparison.text.contains("unavailable, median: 30.0 ms before, 30.0 ms now (+0 %), limit 42.5 ms"))
         #expect(!comparison.text.contains("REGRESSION") && !comparison.text.contains("elections"))
     }
@@ -81,7 +82,8 @@ import Testing
         let before = FailoverSuiteReport(runs: [run(.kill, 900, isCompared: true), run(.kill, 20), run(.pause, 300)])
         let baselines = try JSONDecoder().decode(FailoverBaseline.File.self, from: Data(before.json.utf8)).runs
         func verdicts(_ runs: FailoverReport...) throws -> [Bool] {
-            try FailoverComparison.all(of: FailoverSuiteReport(runs: runs), with: baselines, tolerance: .init()).map(\.isFine)
+            try FailoverComparison.all(of: FailoverSuiteReport(runs: runs), with: baselines, tolerance: .init()).map(
+                \.isFine)
         }
         #expect(try verdicts(run(.pause, 300), run(.stop, 5), run(.kill, 300)) == [true, false])
         #expect(throws: BenchError.self) { try verdicts(run(.stop, 5)) }

@@ -57,12 +57,14 @@ import Testing
     }
 
     /// A leader with a stalled disk serves on for a while, so the outage is shorter than the time until detection.
-    @Test(arguments: [
-        (0, 40, [3, 15, 22]), (2, 38, [1, 15, 22]), (10, 30, [0, 8, 22]), (0, 10, [3, 7, 0]), (20, 5, [0, 0, 5]),
-    ] as [(UInt64, UInt64, [UInt64])])
+    @Test(
+        arguments: [
+            (0, 40, [3, 15, 22]), (2, 38, [1, 15, 22]), (10, 30, [0, 8, 22]), (0, 10, [3, 7, 0]), (20, 5, [0, 0, 5]),
+        ] as [(UInt64, UInt64, [UInt64])])
     func theStagesAddUpToTheOutage(began: UInt64, length: UInt64, expected: [UInt64]) {
         let stages = OutageStages(
-            began: .milliseconds(began), length: .milliseconds(length), noticed: .milliseconds(3), elected: .milliseconds(18))
+            began: .milliseconds(began), length: .milliseconds(length), noticed: .milliseconds(3),
+            elected: .milliseconds(18))
         #expect([stages.detection, stages.election, stages.recovery] == expected.map(Interval.milliseconds))
     }
 

@@ -49,7 +49,7 @@ import Testing
                 confirmed message was lost in 2 trials.
                 """)
         #expect(clean.text.hasPrefix(TerminalText.wrap(clean.result)))
-        #expect(clean.text.hasSuffix("lost 0, unexplained duplicates 0, reordered 0"))
+        #expect(clean.text.hasSuffix("lost 0, duplicates 0, reordered 0"))
         #expect(clean.json.hasPrefix(#"{"server":"Warren 0.2.0""#))
         #expect(clean.json.contains(#""unavailability_ms":{"n":2,"min":40.000,"p50":50.000"#))
         #expect(clean.json.contains(#""summary":{"ok":true"#))
@@ -67,10 +67,13 @@ import Testing
         func words(_ text: String) -> String { text.split(separator: " ").joined(separator: " ") }
         #expect(words(staged.heading).contains("unavailable detection election recovery"))
         #expect(words(staged.text(of: 2)) == "1/2 node 0 40.0 ms 3.00 ms 15.0 ms 22.0 ms 2 0 ok")
-        #expect(words(told.text).contains("worst detection election recovery\n kill Warren 0.2.0 2 40.0 40.0 3.0 15.0 22.0"))
+        #expect(
+            words(told.text).contains("worst detection election recovery\n kill Warren 0.2.0 2 40.0 40.0 3.0 15.0 22.0")
+        )
         #expect(told.json.contains(#""detection_ms":{"n":2,"min":3.000"#))
         #expect(told.json.contains(#""stages":{"noticed_ms":3.000,"elected_ms":18.000,"first_commit_ms":19.000"#))
-        #expect(told.json.contains(#""outage_stages":{"detection_ms":3.000,"election_ms":15.000,"recovery_ms":22.000}"#))
+        #expect(
+            told.json.contains(#""outage_stages":{"detection_ms":3.000,"election_ms":15.000,"recovery_ms":22.000}"#))
         #expect(told.svg.contains("<title>election 15.0 ms</title>"))
         // A broker without an event journal has no stages.
         let silent = report([trial(1, unavailable: 40), trial(2, unavailable: 60)])
@@ -154,7 +157,8 @@ import Testing
             ComparisonReport(rows: [ComparisonRow(scenario: LoadScenario(options), reports: reports)])
         }
         let two = comparison([runs("A 1", 300, 100, 200), runs("B <2>", 40, 10, 30, 20)])
-        #expect(two.text.hasPrefix("A 1 confirmed 200 messages per second against 25 for B <2>, and no message was lost."))
+        #expect(
+            two.text.hasPrefix("A 1 confirmed 200 messages per second against 25 for B <2>, and no message was lost."))
         #expect(two.text.contains("confirmed messages/s  200     25  × 8.0"))
         #expect(two.text.contains("median of 3 runs"))
         #expect(two.json.contains(#""ratios":{"confirmed_per_s":8.000}"#))

@@ -175,10 +175,10 @@ def test_a_lost_majority_is_told(queue):
     wait_for(lambda: ready()[0] == 503, what="the check's failure")
     assert b"no leader" in ready()[1]
     assert ask("overview", 1)["queue_totals"]["messages"] >= 3
-    wait_for(lambda: is_logged("out of service, as there is no leader"), what="a line in the log")
+    wait_for(lambda: is_logged("unavailable because there is no leader"), what="a line in the log")
     run("Cluster/node", 2, "start")
     wait_for(lambda: ready()[0] == 200, what="readiness")
-    wait_for(lambda: is_logged("everything has a leader again"), what="a line in the log")
+    wait_for(lambda: is_logged("all queues and the metadata have a leader again"), what="a line in the log")
     run("Cluster/node", 3, "start")
     judge([b"p-%d" % number for number in range(3)], drain(queue))
 

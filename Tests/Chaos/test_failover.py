@@ -43,7 +43,7 @@ def healthy():
 def test_each_fault_is_measured_and_healed(cluster, tmp_path, fault):
     picture = tmp_path / "report.svg"
     done, report = measure(tmp_path, "--fault", fault, "--trials", 2, "--svg", picture)
-    assert "lost 0, unexplained duplicates 0, reordered 0" in done.stdout
+    assert "lost 0, duplicates 0, reordered 0" in done.stdout
     assert report["fault"] == fault and report["summary"]["ok"] and len(report["trials"]) == 2
     for trial in report["trials"]:
         stages = trial["stages"]

@@ -211,7 +211,7 @@ def test_a_directory_that_was_put_back_is_noticed(alone, others):
     for node in (2, 1, 3) if others == "restart" else (2,):
         run("Cluster/node", node, "start", "--no-wait")
     after(2, offset, "was rolled back to an older copy")
-    after(2, offset, "node 2 has all of its")
+    after(2, offset, "node 2 has caught up on all of its")
     aside = CLUSTER / "node-2" / "data" / "set-aside-1"
     assert (aside / "store").exists() and str(aside) in log_of(2)[offset:]
     # It is worth as much as the others.
@@ -261,14 +261,14 @@ def test_an_older_copy_does_not_lead_before_the_others_are_there(alone, mistake)
     if mistake == "start":
         offset = len(log_of(2))
         run("Cluster/node", 2, "start", "--no-wait")
-        after(2, offset, "out of service, as there is no leader")
+        after(2, offset, "unavailable because there is no leader")
         run("Cluster/node", 2, "stop")
     offset = len(log_of(1))
     run("Cluster/node", 2, "start", "--no-wait")
     run("Cluster/node", 1, "start", "--no-wait")
     after(1, offset, "was rolled back to an older copy")
     run("Cluster/node", 3, "start", "--no-wait")
-    after(1, offset, "node 1 has all of its")
+    after(1, offset, "node 1 has caught up on all of its")
     assert count(2, "q") == 510
 
 
@@ -350,7 +350,7 @@ def test_a_new_machine_whose_clock_is_behind_gets_in(alone):
     shutil.rmtree(directory(2))
     offset = len(log_of(2))
     run("Cluster/node", 2, "start", "--no-wait", env=wrong_clock("-1h"))
-    after(2, offset, "node 2 has all of its")
+    after(2, offset, "node 2 has caught up on all of its")
     wait_for(lambda: leader("q") is not None, what="a leader")
     assert count(2, "q") == 10
 

@@ -125,7 +125,7 @@ def test_all_disks_are_replaced_one_after_the_other(alone):
         shutil.rmtree(directory(node))
         run("Cluster/node", node, "start", "--no-wait")
         reasons = until("ready", node)
-        said = [reason for reason in reasons if "queues are whole here again" in reason]
+        said = [reason for reason in reasons if "queues have caught up" in reason]
         assert said, f"node {node} was ready before its copies could be: {reasons}"
         print(f"node {node}: {len(reasons)} times no, at last: {reasons[-1]}")
         traveller.goes_on()
@@ -149,8 +149,8 @@ def test_a_queue_without_another_copy_is_named(alone):
     run("Cluster/node", 3, "kill")
     shutil.rmtree(directory(3))
     run("Cluster/node", 3, "start", "--no-wait")
-    wait_for(lambda: "1 of 2 queues are whole here again" in (check("ready", 3) or ""), what="all but one copy")
-    assert "put the old directory back, or delete them: queue 'alone' in vhost '/'" in check("ready", 3)
+    wait_for(lambda: "1 of 2 queues have caught up" in (check("ready", 3) or ""), what="all but one copy")
+    assert "restore the old directory, or delete them: queue 'alone' in vhost '/'" in check("ready", 3)
     status = warren("status", node=1, check=False)
     assert status.returncode == 1 and "rejoining 1/2" in status.stdout
     warren("queue", "delete", "alone", node=1)
@@ -224,7 +224,7 @@ def test_a_node_has_a_certificate_that_the_others_do_not_know(encrypted):
         reason = check("quorum", node)
         assert reason and "with warren-3@" in reason, reason
     # Without the others it does not know their names.
-    assert re.search(r"not linked with (node|warren)-1", check("ready", 3))
+    assert re.search(r"not connected to (node|warren)-1", check("ready", 3))
     status = warren("status", node=1, check=False)
     assert status.returncode == 1, status.stdout
     assert "warren-1 and warren-3 are not connected" in status.stdout.splitlines()[-1], status.stdout

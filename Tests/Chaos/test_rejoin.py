@@ -33,7 +33,7 @@ def test_a_node_without_its_data_rejoins(alone, queue, trial):
     after(lost, before[lost], "it rejoins")
     for node in others:
         after(node, before[node], f"node {lost} lost its data directory")
-    after(lost, before[lost], f"node {lost} has all of its")
+    after(lost, before[lost], f"node {lost} has caught up on all of its")
     counts = [len(publisher.confirmed) for publisher in publishers]
     wait_for(
         lambda: all(len(publisher.confirmed) > count + 100 for publisher, count in zip(publishers, counts)),

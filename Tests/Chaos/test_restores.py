@@ -47,9 +47,9 @@ def restore_without_a_witness(elections=0, block_level=False):
 def test_a_restored_copy_does_not_vote_before_its_witness_returns(alone):
     restore_without_a_witness()
     wait_for(lambda: "node 1 must confirm that it is up to date" in readiness(2), what="the reason")
-    after(3, 0, "out of service, as there is no leader")
+    after(3, 0, "unavailable because there is no leader")
     run("Cluster/node", 1, "start", "--no-wait")
-    after(2, 0, "node 2 has all of its")
+    after(2, 0, "node 2 has caught up on all of its")
     # It has restarted itself, and monitors still find it by its name.
     assert pathlib.Path(f"/proc/{int(run('Cluster/node', 2, 'pid').stdout)}/comm").read_text().startswith("warren")
     assert [count(node, "q") for node in NODES] == [20, 20, 20]
@@ -62,8 +62,8 @@ def test_a_witness_sets_its_history_aside_after_a_block_level_restore(alone, ele
     publish(3, "q", 30, size=200)
     offset = len(log_of(1))
     run("Cluster/node", 1, "start", "--no-wait")
-    after(1, offset, "the cluster has gone on without this data directory")
-    after(1, offset, "node 1 has all of its")
+    after(1, offset, "the cluster has continued without this data directory")
+    after(1, offset, "node 1 has caught up on all of its")
     aside = pathlib.Path(directory(1)) / "set-aside-1"
     assert any(b"00000019" + b"." * 92 in segment.read_bytes() for segment in aside.glob("segment-*"))
     assert "messages may exist only there" in " ".join(warren("status", check=False).stdout.split())
@@ -102,7 +102,7 @@ def test_a_witness_sets_its_last_burst_aside(alone):
     publish(3, "q", 3)
     offset = len(log_of(1))
     run("Cluster/node", 1, "start", "--no-wait")
-    after(1, offset, "the cluster has gone on without this data directory")
+    after(1, offset, "the cluster has continued without this data directory")
 
 
 def move(node):

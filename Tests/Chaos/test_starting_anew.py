@@ -68,7 +68,7 @@ def test_a_socket_of_the_last_moment_ends_with_the_program(older, tmp_path):
     """Were it the listener, the new program would find its port taken."""
     with held_at(start_with_gate(PROGRAM, tmp_path)):
         connection = wait_for(answered_connection, what="the management API")
-    after(2, older, "node 2 has all of its", seconds=30)
+    after(2, older, "node 2 has caught up on all of its", seconds=30)
     with connection:
         assert connection.recv(1) == b""
 
@@ -78,7 +78,7 @@ def test_a_signal_that_ends_no_node_ends_none_that_starts_anew(older, tmp_path, 
     """Certificates are renewed at any time, and other threads go on writing to connections that were closed."""
     def is_whole():
         os.kill(process, harmless)
-        return "node 2 has all of its" in log_of(2)[older:]
+        return "node 2 has caught up on all of its" in log_of(2)[older:]
 
     with held_at(start_with_gate(PROGRAM, tmp_path)) as process:
         wait_for(answered_connection, what="the management API").close()

@@ -112,6 +112,7 @@ def test_scripts_follow_the_membership(alone, gone):
     assert run("Cluster/rolling-restart").stdout.splitlines() == [f"Restarted node {node}." for node in rest]
     wait_for(lambda: run("Chaos/kill-leader", "q", check=False).returncode == 0, what="a leader to kill")
     assert run("Chaos/heal").stdout.count("Restarted") == 1
+    assert "no confirmed message was lost" in " ".join(run("Chaos/failover").stdout.split())
     assert "was removed" in run("Chaos/pause-node", gone, "--for", 1, check=False).stderr
     assert "has 4 nodes" in run("Cluster/up", "--nodes", 3, check=False).stderr
     run("Cluster/down")

@@ -28,7 +28,7 @@ def test_a_delayed_message_and_one_behind_it(channel, queue, publish, expected):
     assert bodies(take(channel, name, 2)) == expected
 
 
-@differs("the header says that the delay is over, as with the delayed message exchange", rabbitmq=100, warren=-100)
+@differs("x-delay is negative on delivery", rabbitmq=100, warren=-100)
 def test_the_header_of_a_delayed_message(channel, queue, publish, expected):
     name = queue()
     publish(name, b"x", headers={"x-delay": 100})
@@ -75,7 +75,7 @@ def fail_for_good(channel, name, publish):
     channel.basic_reject(get(channel, name).tag, requeue=True)
 
 
-@differs("what failed too often is kept where no dead letter exchange takes it", rabbitmq="dropped", warren="kept")
+@differs("a message over the delivery limit is parked if there is no dead letter exchange", rabbitmq="dropped", warren="kept")
 def test_a_message_beyond_its_delivery_limit_without_a_dead_letter_exchange(channel, http, queue, publish, expected):
     name = queue(delivery_limit=0)
     fail_for_good(channel, name, publish)
@@ -99,7 +99,7 @@ def test_a_queue_can_ask_that_nack_is_no_failure(channel, queue, publish):
     assert get(channel, name).headers == x(acquired_count=1)
 
 
-@differs("quorum queues have `reject-publish-dlx`", rabbitmq=[b"2"], warren=[b"1"])
+@differs("quorum queues support `reject-publish-dlx`", rabbitmq=[b"2"], warren=[b"1"])
 def test_a_full_quorum_queue_that_dead_letters_what_does_not_fit(channel, queue, publish, expected):
     letters = queue()
     name = queue(max_length=1, overflow="reject-publish-dlx", dead_letter_exchange="", dead_letter_routing_key=letters)

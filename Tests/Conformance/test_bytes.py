@@ -191,7 +191,7 @@ def test_what_the_broker_reads_has_to_be_right(broker, queue, bit):
     assert client.closed()[:2] == ("channel", 406)
 
 
-@differs("a message whose properties are no text can be seen over HTTP", rabbitmq=500, warren=200)
+@differs("messages with non-UTF-8 properties can be fetched over HTTP", rabbitmq=500, warren=200)
 def test_the_management_api_shows_a_message_with_such_bytes(http, client, queue, expected):
     name = queue()
     client.publish("", name, b"x", **properties({LATIN: b"t\1"}, correlation_id=b"a" + LATIN))
@@ -203,7 +203,7 @@ def test_the_management_api_shows_a_message_with_such_bytes(http, client, queue,
         assert shown[0]["properties"] == {"correlation_id": "acaf\ufffd", "headers": {"caf\ufffd": True}}
 
 
-@differs("no frame is larger than its reader agreed to", rabbitmq=[{}, {7: b"2"}], warren=[{7: b"2"}, {7: b"3"}])
+@differs("no frame exceeds the client's frame_max", rabbitmq=[{}, {7: b"2"}], warren=[{7: b"2"}, {7: b"3"}])
 def test_who_takes_small_frames_gets_the_others(client, reader, queue, expected):
     name = queue()
     large = {b"trace": b"S" + long(b"t" * 9_000)}
@@ -222,7 +222,7 @@ def test_who_takes_small_frames_gets_the_others(client, reader, queue, expected)
         assert contents(get(client, name)[1])[1].items() >= large.items()
 
 
-@differs("no frame is larger than its reader agreed to", rabbitmq=False, warren=True)
+@differs("no frame exceeds the client's frame_max", rabbitmq=False, warren=True)
 def test_the_brokers_own_headers_make_room(client, reader, queue, expected):
     letters = queue()
     name = queue(dead_letter_exchange="", dead_letter_routing_key=letters)
@@ -255,20 +255,20 @@ def test_names_have_no_line_ends(broker, channel, client, fresh, ends):
     assert not broker.has(queue)
 
 
-@differs("a name with a line end is understood everywhere", rabbitmq="", warren="\n")
+@differs("line breaks in names are ignored everywhere", rabbitmq="", warren="\n")
 def test_the_answer_has_the_name_that_was_asked_for(client, fresh, expected):
     name = fresh("queue")
     assert declare(client, name + "\n") == name + expected
 
 
-@differs("a name with a line end is understood everywhere", rabbitmq=404, warren="ok")
+@differs("line breaks in names are ignored everywhere", rabbitmq=404, warren="ok")
 def test_who_declares_with_a_line_end_reads_with_it(client, channel, fresh, expected):
     name = fresh("queue")
     declare(client, name + "\n")
     assert outcome(channel.basic_get, name + "\n") == expected
 
 
-@differs("a name with a line end is understood everywhere", rabbitmq=False, warren=True)
+@differs("line breaks in names are ignored everywhere", rabbitmq=False, warren=True)
 def test_who_declares_with_a_line_end_publishes_with_it(broker, client, fresh, expected):
     name = fresh("queue")
     declare(client, name + "\n")

@@ -114,12 +114,12 @@ def test_a_classic_queue_is_no_quorum_queue(channel, classic):
         channel.queue_declare(name, durable=True, arguments=x(queue_type="quorum"))
 
 
-@differs("whoever names no type takes the queue's", rabbitmq=406, warren="ok")
+@differs("redeclaring a queue without x-queue-type accepts its current type", rabbitmq=406, warren="ok")
 def test_a_quorum_queue_is_declared_again_without_a_type(channel, queue, expected):
     assert outcome(channel.queue_declare, queue(), durable=True) == expected
 
 
-@differs("a classic queue takes a quorum queue's arguments", rabbitmq=406, warren="ok")
+@differs("classic queues accept quorum queue arguments", rabbitmq=406, warren="ok")
 @pytest.mark.parametrize("argument, value", [
     ("delivery_limit", 2), ("dead_letter_strategy", "at-least-once"), ("delayed_retry_type", "all")])
 def test_an_argument_of_quorum_queues(channel, name, expected, argument, value):

@@ -263,7 +263,7 @@ def test_the_connection_is_closed_for(opened, case):
     assert opened.is_closed()
 
 
-@differs("an error has a code", rabbitmq="a closed socket", warren="a reply code")
+@differs("every protocol error has a reply code", rabbitmq="a closed socket", warren="a reply code")
 @pytest.mark.parametrize("unknown", [(50, 999), (99, 10)], ids=["method", "class"])
 def test_an_unknown(opened, expected, unknown):
     opened.send(method(1, *unknown))

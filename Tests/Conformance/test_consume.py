@@ -113,7 +113,7 @@ def test_prefetch_of_nought_is_no_bound(channel, queue, publish):
     assert bodies(Consumer(channel, name).wait(50)) == numbers(50)
 
 
-@differs("a new prefetch counts for the consumers there are", rabbitmq=1, warren=3)
+@differs("a new prefetch count applies to existing consumers", rabbitmq=1, warren=3)
 def test_prefetch_raised_beside_a_consumer(channel, queue, publish, expected):
     name = queue()
     publish(name, *numbers(10))
@@ -219,7 +219,7 @@ def test_a_returned_message_is_the_next_one_delivered(channel, queue, publish):
     assert [message.redelivered for message in messages] == [True, False, False]
 
 
-@differs("returned messages keep their place in the queue", rabbitmq=[b"2", b"0", b"1", b"3"], warren=numbers(4))
+@differs("requeued messages keep their position in the queue", rabbitmq=[b"2", b"0", b"1", b"3"], warren=numbers(4))
 def test_returned_messages_come_in_their_order(channel, queue, publish, expected):
     name = queue()
     publish(name, *numbers(4))
@@ -258,7 +258,7 @@ def test_a_first_delivery_has_no_counters(channel, queue, publish):
     assert counters(get(channel, name)) == {}
 
 
-@differs("basic.nack counts as a failure, so that no message loops forever",
+@differs("basic.nack counts as a failure",
          rabbitmq=x(acquired_count=1), warren=x(acquired_count=1, delivery_count=1))
 def test_counters_after_nack(channel, queue, publish, expected):
     name = queue()
@@ -375,14 +375,14 @@ def test_a_single_active_consumer_gives_way_to_one_of_higher_priority(connect, q
     assert bodies(high.wait(1)) == [b"x"] and low.rest() == []
 
 
-@differs("exclusive consumers exist on quorum queues", rabbitmq="ok", warren=403)
+@differs("quorum queues support exclusive consumers", rabbitmq="ok", warren=403)
 def test_a_consumer_beside_an_exclusive_one(channel, queue, connect, expected):
     name = queue()
     Consumer(channel, name, exclusive=True)
     assert outcome(Consumer, connect().channel(), name) == expected
 
 
-@differs("exclusive consumers exist on quorum queues", rabbitmq="ok", warren=403)
+@differs("quorum queues support exclusive consumers", rabbitmq="ok", warren=403)
 def test_an_exclusive_consumer_beside_another(channel, queue, connect, expected):
     name = queue()
     Consumer(channel, name)

@@ -159,7 +159,7 @@ def circle(channel, fresh, **more):
     return work, pause
 
 
-@differs("a message that failed too often goes round in a retry circle, as consumers had it",
+@differs("a message that reaches its delivery limit may return through a retry queue",
          rabbitmq=False, warren=True)
 def test_what_failed_too_often_comes_back_from_a_pause(channel, fresh, publish, expected):
     work, pause = circle(channel, fresh)

@@ -95,7 +95,7 @@ def test_a_queue_expires_after_its_last_consumer(channel, queue, broker):
     wait_for(lambda: not broker.routes(name), seconds=30)
 
 
-@differs("declaring a queue again renews its lease", rabbitmq="expired", warren="renewed")
+@differs("redeclaring a queue resets its expiry", rabbitmq="expired", warren="renewed")
 def test_a_queue_declared_again_and_again(channel, queue, publish, expected):
     name = queue(expires=3_000)
     publish(name, b"x")
@@ -199,14 +199,14 @@ def test_a_message_is_delivered_once_more_than_the_delivery_limit_after(connect,
     assert deliveries(connect(), name, give_back, 10) == 4
 
 
-@differs("basic.nack counts as a failure, so that no message loops forever", rabbitmq=10, warren=4)
+@differs("basic.nack counts as a failure", rabbitmq=10, warren=4)
 def test_deliveries_of_a_message_with_a_limit_and_basic_nack(connect, queue, publish, expected):
     name = queue(delivery_limit=3)
     publish(name, b"x")
     assert deliveries(connect(), name, "basic_nack", 10) == expected
 
 
-@differs("after ten times basic.nack a message waits", rabbitmq=15, warren=11)
+@differs("after ten nacks a message is delayed", rabbitmq=15, warren=11)
 def test_deliveries_at_once_of_a_message_that_is_refused_again_and_again(connect, queue, publish, expected):
     name = queue()
     publish(name, b"x")

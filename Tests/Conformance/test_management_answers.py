@@ -10,7 +10,7 @@ import time
 import pytest
 from api_answers import covers, differences, members, read_list
 from api_scenario import Scenario
-from test_documentation import PAGE
+from test_documentation import is_documented
 
 HERE = pathlib.Path(__file__).parent
 RECORD = HERE / "management-answers-rabbitmq.json"
@@ -63,4 +63,4 @@ def test_answers_differ_only_as_reviewed(broker, http, request):
 
 @pytest.mark.parametrize("heading", sorted({entry[0] for entry in REVIEWED}))
 def test_a_reviewed_difference_is_in_the_manual(heading):
-    assert heading in PAGE.read_text().replace("**", "")
+    assert is_documented(heading)

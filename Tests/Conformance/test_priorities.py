@@ -34,7 +34,7 @@ def test_equal_priorities_keep_their_order(channel, queue, publish):
     assert bodies(take(channel, name, 5)) == [b"9-1", b"9-3", b"1-0", b"1-2", b"1-4"]
 
 
-@differs("priorities count for returned messages too", rabbitmq=[b"1-0", b"9-0"], warren=[b"9-0", b"1-0"])
+@differs("priorities also apply to requeued messages", rabbitmq=[b"1-0", b"9-0"], warren=[b"9-0", b"1-0"])
 def test_a_returned_message_and_one_of_higher_priority(channel, queue, publish, expected):
     name = queue()
     publish_each(publish, name, [1])

@@ -79,7 +79,7 @@ def test_exclusive_queue_refuses(channel, name, argument, value):
         channel.queue_declare(name, exclusive=True, arguments={"x-" + argument: value})
 
 
-@differs("a value that means nothing is refused", rabbitmq="ok", warren=406)
+@differs("meaningless argument values are refused", rabbitmq="ok", warren=406)
 @pytest.mark.parametrize("argument, value", named(NONSENSE))
 def test_quorum_queue_and(channel, name, expected, argument, value):
     arguments = {**x(queue_type="quorum"), "x-" + argument: value}

@@ -109,7 +109,7 @@ def test_a_quorum_queue_is_neither(channel, name, options, what):
         channel.queue_declare(name, arguments=QUORUM, **options)
 
 
-@differs("a quorum queue may be named by the server", rabbitmq=406, warren="ok")
+@differs("a quorum queue can be named by the server", rabbitmq=406, warren="ok")
 def test_a_server_named_quorum_queue(channel, expected):
     assert outcome(channel.queue_declare, "", durable=True, arguments=QUORUM) == expected
     if expected == "ok":
@@ -121,7 +121,7 @@ def test_an_unknown_queue_type_is_406(channel, name):
         channel.queue_declare(name, durable=True, arguments=x(queue_type="no-such-type"))
 
 
-@differs("streams are another product, and refused", rabbitmq="ok", warren=406)
+@differs("streams are refused", rabbitmq="ok", warren=406)
 def test_a_stream(channel, name, expected):
     assert outcome(channel.queue_declare, name, durable=True, arguments=x(queue_type="stream")) == expected
 

@@ -11,7 +11,7 @@ import pytest
 from broker import Management, differs, outcome, path, wait_for, x
 from pika.exceptions import AMQPError
 
-PAGE = pathlib.Path(__file__).parents[2] / "Sources/warren/warren.docc/Rights.md"
+PAGE = pathlib.Path(__file__).parents[2] / "docs/permissions.md"
 RIGHTS = ("configure", "write", "read")
 
 
@@ -113,13 +113,14 @@ def publish(exchange, key="b", **headers):
 LETTERS = declare_queue(dead_letter_exchange="dead letter exchange")
 ALTERNATE = declare_exchange(alternate_exchange="alternate exchange")
 LOOK = {"count": 1, "ackmode": "ack_requeue_true", "encoding": "auto"}
-KEPT = differs("what failed too often is kept where no dead letter exchange takes it", rabbitmq=405, warren=None)
+KEPT = differs(
+    "a message over the delivery limit is parked if there is no dead letter exchange", rabbitmq=405, warren=None)
 
 OPERATIONS = [
     Operation("declare a queue", {"configure": "queue"}, *declare_queue()),
     Operation("declare a queue with a dead letter exchange",
               {"configure": "queue", "write": "dead letter exchange", "read": "queue"}, *LETTERS),
-    Operation("declare such a queue again", {"configure": "queue"}, *LETTERS, LETTERS[0]),
+    Operation("redeclare such a queue", {"configure": "queue"}, *LETTERS, LETTERS[0]),
     Operation("declare a queue passively", dict.fromkeys(RIGHTS, "queue"),
               lambda c, s: c.queue_declare(s.there("queue"), passive=True), any=True),
     Operation("delete a queue", {"configure": "queue"},
@@ -127,7 +128,7 @@ OPERATIONS = [
     Operation("declare an exchange", {"configure": "exchange"}, *declare_exchange()),
     Operation("declare an exchange with an alternate exchange",
               {"configure": "exchange", "write": "alternate exchange", "read": "exchange"}, *ALTERNATE),
-    Operation("declare such an exchange again", {"configure": "exchange"}, *ALTERNATE, ALTERNATE[0]),
+    Operation("redeclare such an exchange", {"configure": "exchange"}, *ALTERNATE, ALTERNATE[0]),
     Operation("declare an exchange passively", dict.fromkeys(RIGHTS, "exchange"),
               lambda c, s: c.exchange_declare(s.there("exchange"), passive=True), any=True),
     Operation("delete an exchange", {"configure": "exchange"},
@@ -158,14 +159,14 @@ OPERATIONS = [
               lambda c, s: c.basic_consume("amq.rabbitmq.reply-to", print, auto_ack=True)),
     Operation("purge a queue", {"read": "queue"}, lambda c, s: c.queue_purge(s.there("queue")),
               lambda s: ("DELETE", s.at("queues", s.there("queue"), "contents"))),
-    Operation("requeue kept dead letters", {"read": "queue"},
+    Operation("requeue parked messages", {"read": "queue"},
               http=lambda s: ("POST", s.at("queues", s.there("queue"), "dead-letters", "requeue"), {}), differs=KEPT),
-    Operation("drop kept dead letters", {"read": "queue"},
+    Operation("drop parked messages", {"read": "queue"},
               http=lambda s: ("DELETE", s.at("queues", s.there("queue"), "dead-letters")), differs=KEPT),
     Operation("move messages to another queue", {"write": "default exchange", "read": "queue"},
               http=lambda s: (
                   "POST", s.at("queues", s.there("queue"), "move"), {"destination": s.there("other queue")}),
-              differs=differs("shovels and federation are not there", rabbitmq=405, warren=None)),
+              differs=differs("there are no shovels and no federation", rabbitmq=405, warren=None)),
 ]
 
 
@@ -276,18 +277,18 @@ class Reach(NamedTuple):
         return f"| {' | '.join([self.name, *self.words.replace('-', '').split(' ')])} |".replace("  ", " ")
 
 
-LOOKING = differs("`monitoring` shows what is in all virtual hosts",
+LOOKING = differs("the `monitoring` tag shows the contents of all virtual hosts",
                   rabbitmq="permissions permissions permissions all", warren=None)
-LIMITING = differs("limits of virtual hosts are an administrator's, also as parameters",
+LIMITING = differs("only administrators can set virtual host limits",
                    rabbitmq="- permissions - all", warren=None)
-NAMING = differs("the cluster's name and traces are an administrator's, also as global parameters",
+NAMING = differs("only administrators can set the cluster name and tracing",
                  rabbitmq="- all - all", warren=None)
 
 REACHES = [
     Reach("see virtual hosts and their limits", "permissions permissions all all", ["vhosts", "vhost-limits"]),
     Reach("see queues, exchanges, bindings, policies", "permissions permissions all all",
           ["queues", "exchanges", "bindings", "policies", "operator-policies"], LOOKING),
-    Reach("see the sums of the overview", "permissions permissions all all", ["overview"]),
+    Reach("see the totals in the overview", "permissions permissions all all", ["overview"]),
     Reach("see connections, channels, consumers", "own own all all", ["connections", "channels", "consumers"]),
     Reach("see nodes", "- - all all", ["nodes", "nodes/{node}", "nodes/{node}/memory", "overview?columns=listeners"]),
     Reach("see parameters", "- permissions - all", ["parameters"]),

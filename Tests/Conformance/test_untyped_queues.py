@@ -41,7 +41,7 @@ def test_get_works_with_a_single_active_consumer(channel, http, declare, publish
     assert get(channel, name).body == b"m"
 
 
-@differs("an exclusive consumer is taken beside x-single-active-consumer", rabbitmq=403, warren="ok")
+@differs("an exclusive consumer is accepted with x-single-active-consumer", rabbitmq=403, warren="ok")
 @pytest.mark.parametrize("auto_delete", [False, True])
 def test_an_exclusive_consumer_with_a_single_active_one(channel, declare, auto_delete, expected):
     name = declare(auto_delete=auto_delete, single_active_consumer=True)
@@ -106,7 +106,7 @@ def test_orderly_ends_do_not_use_up_a_delivery_limit(connect, declare, publish, 
         channel.connection.close()
 
 
-@differs("a classic queue takes a quorum queue's arguments", rabbitmq=0, warren=1)
+@differs("classic queues accept quorum queue arguments", rabbitmq=0, warren=1)
 def test_orderly_ends_count_towards_a_limit_that_was_set(broker, connect, declare, publish, policy, expected):
     name, failed = declare(), declare()
     policy(name, {"delivery-limit": 1, "dead-letter-exchange": "", "dead-letter-routing-key": failed})
@@ -175,7 +175,7 @@ def test_policies_of_others_do_not_keep_an_unused_queue(http, declare, policy):
     wait_for(is_gone, 10)
 
 
-@differs("a policy says which of its keys have no effect", rabbitmq=False, warren=True)
+@differs("a policy reports which of its keys have no effect", rabbitmq=False, warren=True)
 @pytest.mark.parametrize("scope, definition", [
     ("queues", {"queue-mode": "lazy"}), ("queues", {"max-age": "1h"}), ("queues", {"alternate-exchange": "other"}),
     ("exchanges", {"max-length": 1}), ("classic_queues", {"delivery-limit": 1})])

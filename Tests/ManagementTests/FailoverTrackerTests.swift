@@ -6,7 +6,8 @@ import Replication
 import Testing
 
 @Suite struct FailoverTrackerTests {
-    private let (node, group) = (NodeID(1), GroupID(7))
+    private let node = NodeID(1)
+    private let group = GroupID(7)
     private var journal = EventJournal()
     private var tracker = FailoverTracker()
 

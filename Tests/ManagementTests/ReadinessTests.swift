@@ -13,12 +13,12 @@ import Testing
         (.cutOff, "the node cannot reach a majority of the cluster"),
         (
             .refilling(RejoinProgress(queues: 22, whole: 19)),
-            "the node lost its data directory and is rejoining: 19 of 22 queues are whole here again"
+            "the node lost its data directory and is rejoining: 19 of 22 queues have caught up"
         ),
         (
             .refilling(RejoinProgress(queues: 22, whole: 19, orphans: [GroupID(9), GroupID(12)])),
-            "the node lost its data directory and is rejoining: 19 of 22 queues are whole here again; 2 had no "
-                + "other replica: put the old directory back, or delete them"
+            "the node lost its data directory and is rejoining: 19 of 22 queues have caught up; 2 had no "
+                + "other replica: restore the old directory, or delete them"
         ),
     ])
     func saysWhyANodeIsNotReady(obstacle: ServiceObstacle, sentence: String) {
@@ -29,7 +29,7 @@ import Testing
         let cutOff = Unreadiness(.cutOff, unlinked: ["a", "b"], unheard: ["c"])
         #expect(
             "\(cutOff)"
-                == "the node cannot reach a majority of the cluster (not linked with a, b; no heartbeats from c)")
+                == "the node cannot reach a majority of the cluster (not connected to a, b; no heartbeats from c)")
         #expect("\(Unreadiness(.cutOff, unheard: ["c"]))".hasSuffix(" (no heartbeats from c)"))
     }
 

@@ -4,7 +4,7 @@ import Testing
 
 /// The page *Configuration* and the code know the same keys and defaults.
 @Suite struct ConfigurationPageTests {
-    private static let path = "Sources/warren/warren.docc/Configuration.md"
+    private static let path = "docs/configuration.md"
 
     private struct Row {
         var key: String

@@ -35,7 +35,7 @@ package struct MessageAccount: Sendable {
     package init(_ counts: Integrity) {
         add("Messages published", counts.sent, [Line("confirmed", counts.confirmed)], rest: "not confirmed")
         add(
-            "The same messages, by outcome", counts.sent,
+            "Outcomes", counts.sent,
             [
                 Line("delivered at least once", min(counts.sent, counts.firstDeliveries)),
                 Line("lost", counts.lost, isViolation: true),
@@ -83,7 +83,8 @@ package struct MessageAccount: Sendable {
             let parts = lines[(number + 1)...].prefix { $0.role == .part }.filter { $0.count > 0 }
             guard line.role == .total || line.count > 0 else { continue }
             let sum = parts.map { "\($0.count.grouped) \($0.label)" }.joined(separator: " + ")
-            sentences.append("\(line.label): \(line.count.grouped)" + (sum.isEmpty ? "" : " = " + sum))
+            let detail = parts.count > 1 ? " = " + sum : parts.first.map { ", all " + $0.label } ?? ""
+            sentences.append("\(line.label): \(line.count.grouped)" + detail)
         }
         return sentences.map { TerminalText.wrap($0, indent: 2) }.joined(separator: "\n")
     }

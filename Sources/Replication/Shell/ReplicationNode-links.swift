@@ -199,7 +199,7 @@ extension ReplicationNode: PeerLinksDelegate {
         case .outrun(let known): outrun(by: known)
         case .copyVerified: renewStamp()
         case .historyAbandoned:
-            setAside("the cluster has gone on without this data directory, which may hold confirmed messages")
+            setAside("the cluster has continued without this data directory, which may hold confirmed messages")
         default: break
         }
     }

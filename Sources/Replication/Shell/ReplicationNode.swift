@@ -344,9 +344,9 @@ package final class ReplicationNode {
             let queues = isMetadataLost ? count - 1 : count
             let lost = (isMetadataLost ? ["the cluster's metadata"] : []) + (queues > 0 ? ["\(queues) queues"] : [])
             logger.error(
-                "out of service, as there is no leader: \(lost.joined(separator: " and "))",
+                "unavailable because there is no leader: \(lost.joined(separator: " and "))",
                 metadata: ["reached": "\(shard.liveNodes)"])
-        case .regained?: logger.notice("everything has a leader again")
+        case .regained?: logger.notice("all queues and the metadata have a leader again")
         case nil: break
         }
     }

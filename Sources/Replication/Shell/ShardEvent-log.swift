@@ -64,7 +64,7 @@ extension ShardEvent {
                 metadata: ["store": "\(store)"])
         case .rejoined(let queues, let time):
             logger.notice(
-                "node \(shard.node.rawValue) has all of its \(queues) queues again",
+                "node \(shard.node.rawValue) has caught up on all of its \(queues) queues",
                 metadata: ["ms": "\(time.nanoseconds / 1_000_000)"])
         case .featureLevelRaised(let level):
             let names = ClusterFeature.allCases.filter { $0.level == level }.map(\.rawValue).joined(separator: ", ")

@@ -1,0 +1,140 @@
+"""Runs the commands of the clustering guide and of the recovery runbooks, taken from their pages."""
+import json
+import os
+
+import pytest
+from conftest import wait_for
+from manual_site import WORKSTATION, Site, blocks, sections
+
+pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")
+
+RUNBOOKS = {int(title.split(".")[0]): blocks(text, "sh") for title, text in sections("recovery").items()}
+CLUSTERING = {title: blocks(text, "sh") for title, text in sections("clustering").items()}
+FIRST, LATER = [b"first %d" % number for number in range(20)], [b"later %d" % number for number in range(20)]
+SAVE = (
+    "systemctl stop; cp -a /var/lib/warren/. /mnt/new/; systemctl start; until warren check ready; do sleep 0.1; done")
+RESTORE = "systemctl stop; rm -r /var/lib/warren; cp -a /mnt/new /var/lib/warren"
+
+
+@pytest.fixture
+def site(tmp_path):
+    site = Site(tmp_path)
+    try:
+        site.set_up()
+        publish(site, FIRST)
+        yield site
+    finally:
+        site.remove()
+
+
+def publish(site, bodies):
+    with site.connect(1) as connection:
+        channel = connection.channel()
+        channel.queue_declare("orders", durable=True)
+        channel.confirm_delivery()
+        for body in bodies:
+            channel.basic_publish("", "orders", body)
+    # Tests that keep only one disk need all messages to be on it.
+    for node in site.nodes:
+        site.shell(node, "until warren check quorum; do sleep 0.1; done")
+
+
+def members(site):
+    return {name.split("@")[0] for name in json.loads(site.shell(
+        1, "warren queue show orders --vhost shop --format json"))["members"]}
+
+
+def assert_healthy(site, bodies):
+    """The cluster is intact: it has exactly these messages, and can lose its first node."""
+    site.shell(1, "until warren status && warren check quorum; do sleep 0.1; done")
+    site.kill(1)
+    with site.connect(2) as connection:
+        channel = connection.channel()
+        assert list(iter(lambda: channel.basic_get("orders", auto_ack=True)[2], None)) == bodies
+
+
+def test_every_section_has_a_test():
+    assert {int(name.split("_")[2]) for name in globals() if name.startswith("test_runbook_")} == set(RUNBOOKS)
+    assert len(CLUSTERING) == 4
+
+
+def test_nodes_are_restarted_added_and_removed(site):
+    site.run(*CLUSTERING["Restart one node at a time"])
+    site.prepare_fourth_node()
+    site.run(*CLUSTERING["Add a node"])
+    assert "warren-4" in site.shell(1, "warren cluster status")
+    site.run(*CLUSTERING["Remove a node"])
+    assert members(site) == {"warren-1", "warren-2", "warren-3"}
+    assert_healthy(site, FIRST)
+
+
+def test_runbook_1_replaces_a_disk(site):
+    site.kill(3)
+    site.run(*RUNBOOKS[1])
+    assert_healthy(site, FIRST)
+
+
+def test_runbook_2_replaces_a_machine(site):
+    site.kill(3)
+    forget, *rest = RUNBOOKS[2]
+    site.run(forget)
+    site.prepare_fourth_node(without=3)
+    site.run(*rest)
+    assert members(site) == {"warren-1", "warren-2", "warren-4"}
+    assert_healthy(site, FIRST)
+
+
+@pytest.mark.parametrize("is_a_node_down", [False, True])
+def test_runbook_3_moves_a_directory(site, is_a_node_down):
+    copy, start, accept = RUNBOOKS[3]
+    site.run(copy)
+    site.shell(2, "rm -r /var/lib/warren; mv /mnt/new /var/lib/warren")
+    if is_a_node_down:
+        site.kill(3)
+        site.run(accept)
+        site.shell(3, "systemctl start")
+    else:
+        site.run(start)
+    assert_healthy(site, FIRST)
+
+
+def test_runbook_4_refills_a_restored_node(site):
+    site.shell(2, SAVE)
+    publish(site, LATER)
+    site.shell(2, RESTORE)
+    site.run(*RUNBOOKS[4])
+    assert_healthy(site, FIRST + LATER)
+
+
+def test_runbook_5_recovers_from_one_node(site):
+    site.kill(1, 2)
+    site.run(*RUNBOOKS[5])
+    assert_healthy(site, FIRST)
+
+
+def test_runbook_6_continues_from_copies(site):
+    for node in site.nodes:
+        site.shell(node, SAVE)
+    publish(site, LATER)
+    for node in site.nodes:
+        site.shell(node, RESTORE)
+    site.run(*RUNBOOKS[6])
+    assert_healthy(site, FIRST)
+
+
+def test_runbook_7_restores_a_backup(site):
+    # Over the loopback address, a node must not be mistaken for the queue's leader.
+    site.shell(1, "warren queue transfer orders warren-3 --vhost shop")
+    wait_for(lambda: "warren-3" in site.shell(1, "warren queue show orders --vhost shop --field leader"))
+    [backup] = blocks(sections("backup")["Take a backup"], "sh")
+    site.shell(WORKSTATION, backup)
+    site.kill(1, 2, 3)
+    site.run(*RUNBOOKS[7])
+    assert_healthy(site, FIRST)
+
+
+def test_runbook_8_adds_an_administrator(site):
+    site.run(*RUNBOOKS[8])
+    site.shell(1, "systemctl restart; until warren check ready; do sleep 0.1; done")
+    assert "rescue" in site.shell(2, "warren user list --user rescue --password choose-a-password")
+    assert_healthy(site, FIRST)

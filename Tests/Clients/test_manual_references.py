@@ -1,0 +1,111 @@
+"""Compares the manual's examples and reference pages with the product."""
+import fnmatch
+import os
+import re
+import subprocess
+import urllib.error
+import urllib.request
+
+import pytest
+from conftest import http_port
+from manual import DOCS, blocks, page, sections
+from single import BINARY, ROOT
+
+CONFIGURATIONS = {
+    f"{file.stem}-{number}": text
+    for file in sorted(DOCS.glob("*.md")) for number, text in enumerate(blocks(file.read_text(), "ini"), 1)}
+
+
+def sources(folder):
+    return "\n".join(file.read_text() for file in sorted((ROOT / "Sources" / folder).rglob("*.swift")))
+
+
+@pytest.fixture(scope="module")
+def etc(tmp_path_factory):
+    """The files that the examples refer to."""
+    place = tmp_path_factory.mktemp("etc")
+    subprocess.run(
+        "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=node -keyout node.key -out node.pem && cp node.pem ca.pem "
+        "&& openssl rand -hex 32 >secret && echo '{\"queues\": []}' >definitions.json",
+        shell=True, cwd=place, check=True, capture_output=True)
+    return place
+
+
+@pytest.mark.parametrize("example", [*CONFIGURATIONS, "package"])
+def test_an_example_configuration_passes_the_check(etc, example):
+    text = CONFIGURATIONS.get(example) or re.sub(
+        r"(?m)^#(\S+ = )", r"\1", (ROOT / "Cluster/packaging/warren.conf").read_text())
+    text = text.replace("/etc/warren", str(etc))
+    for old, new in [("authority.pem", "ca.pem"), ("certificate.pem", "node.pem"), ("/key.pem", "/node.key")]:
+        text = text.replace(old, new)
+    (etc / "warren.conf").write_text(text)
+    done = subprocess.run(
+        [BINARY, "config", "check", "--config", etc / "warren.conf", "--set", f"data_dir={etc}"],
+        env={"PATH": os.environ["PATH"]}, capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stderr) == (0, "")
+
+
+def test_the_examples_of_the_queue_guide_run():
+    script = "".join(blocks(page("queues"), "sh"))
+    commands = f'set -e; warren() {{ "{BINARY}" "$@" --vhost guide; }}; "{BINARY}" vhost add guide\n'
+    commands += f'trap \'"{BINARY}" vhost delete guide\' EXIT; warren permission set guest ".*" ".*" ".*"\n'
+    done = subprocess.run(["bash", "-c", commands + script], capture_output=True, text=True, check=False)
+    assert "warren policy set" in script and (done.returncode, done.stderr) == (0, "")
+
+
+def test_every_queue_argument_is_listed():
+    rules = (ROOT / "Sources/Gateway/Operations/ArgumentRule.swift").read_text()
+    known = {*re.findall(r'"(x-[a-z-]+)": \.', rules), "x-dead-letter-exchange"}
+    cells = re.findall(r"(?m)^\| (`x-[^|]*)\|", page("queues"))
+    assert set(re.findall(r"x-[a-z-]+", " ".join(cells))) == known
+
+
+def test_every_metric_is_listed():
+    with urllib.request.urlopen(f"http://127.0.0.1:{http_port(1)}/metrics") as answer:
+        served = dict(re.findall(r"(?m)^# TYPE (\S+) (\S+)", answer.read().decode()))
+    own = dict(re.findall(r"(?m)^\| `(warren_\w+)` \| (\w+) ", page("metrics")))
+    assert own == {name: kind for name, kind in served.items() if name.startswith("warren_")}
+    patterns = re.findall(r"`(rabbitmq_[\w*]+)`", page("metrics"))
+    assert [name for name in served.keys() - own if not any(fnmatch.fnmatch(name, one) for one in patterns)] == []
+
+
+def documented_routes():
+    rows = re.findall(r"(?m)^\| ([^|]*) \| ((?:GET|PUT|POST|DELETE)[A-Z, ]*) \|", page("http-api"))
+    return {(method, path) for paths, methods in rows
+            for path in re.findall("`(.*?)`", paths) for method in methods.split(", ")}
+
+
+def test_every_route_is_listed():
+    """The source names a route relative to its group, so the end of a documented path has to match."""
+    declared = re.findall(
+        r'\b(?:group|checks|pair|open|restricted)\.(get|put|post|delete)\(\s*"([^"\\]+)"', sources("Management"))
+    documented = documented_routes()
+    assert len(declared) > 100
+    assert [(method, path) for method, path in declared
+            if not any(method.upper() == one and f"/{known}".endswith(f"/{path}") for one, known in documented)
+            and not path.startswith(("metrics", "console", "/"))] == []
+
+
+def test_every_listed_route_exists():
+    """A method that no route has is answered with the methods that the path does have."""
+    missing = []
+    for method, path in sorted(documented_routes()):
+        request = urllib.request.Request(f"http://127.0.0.1:{http_port(1)}/api/{path.replace(':', '')}", method="PATCH")
+        request.add_header("Authorization", "Basic Z3Vlc3Q6Z3Vlc3Q=")
+        with pytest.raises(urllib.error.HTTPError) as refusal:
+            urllib.request.urlopen(request)
+        if method not in refusal.value.headers.get("Allow", ""):
+            missing.append((method, path))
+    assert missing == []
+
+
+def test_the_log_messages_of_the_troubleshooting_guide_exist():
+    joined = re.sub(r'"\s*\+\s*"|\\\n\s*', "", sources("."))
+    messages = re.findall(r"(?m)^\| `([^`]+ [^`]+)` \|", sections("troubleshooting")["Log messages"])
+    assert len(messages) > 20
+    assert [message for message in messages if not all(part.strip() in joined for part in message.split("…"))] == []
+
+
+def test_the_readme_lists_every_page():
+    readme = (ROOT / "README.md").read_text()
+    assert [file.name for file in DOCS.glob("*.md") if f"(docs/{file.name})" not in readme] == ["README.md"]
