@@ -173,7 +173,7 @@ def test_a_lost_majority_is_told(queue):
         return words in run("Cluster/node", 1, "log").stdout[known:]
 
     wait_for(lambda: ready()[0] == 503, what="the check's failure")
-    assert b"no leader" in ready()[1]
+    assert b"cannot reach a leader" in ready()[1]
     assert ask("overview", 1)["queue_totals"]["messages"] >= 3
     wait_for(lambda: is_logged("unavailable because there is no leader"), what="a line in the log")
     run("Cluster/node", 2, "start")

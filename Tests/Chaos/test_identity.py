@@ -114,7 +114,7 @@ def test_a_disk_that_was_away_is_welcome_while_it_is_needed(alone):
     offset = len(log_of(1))
     run("Cluster/node", 2, "start", "--no-wait")
     run("Cluster/node", 3, "start", "--no-wait")
-    after(1, offset, "node 2 lost its data directory")
+    after(1, offset, "warren-2@127.0.0.2 lost its data directory")
     run("Cluster/node", 1, "kill")
     shutil.rmtree(directory(1))
     run("Cluster/node", 2, "kill")

@@ -30,9 +30,9 @@ def test_a_node_without_its_data_rejoins(alone, queue, trial):
     old = directory(lost) + ".old"
     shutil.move(directory(lost), old)
     run("Cluster/node", lost, "start")
-    after(lost, before[lost], "it rejoins")
+    after(lost, before[lost], "the node rejoins")
     for node in others:
-        after(node, before[node], f"node {lost} lost its data directory")
+        after(node, before[node], f"warren-{lost}@127.0.0.{lost} lost its data directory")
     after(lost, before[lost], f"node {lost} has caught up on all of its")
     counts = [len(publisher.confirmed) for publisher in publishers]
     wait_for(

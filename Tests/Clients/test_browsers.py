@@ -124,7 +124,7 @@ def test_pages_of_other_sites_change_nothing(tmp_path, browser, site, name):
             browser.get(f"{foreign}:{site.port}/")
             browser.execute_script(FORM, address)
             wait(browser, lambda: browser.current_url.startswith(address))
-            assert "a page of another site may not ask for this" in browser.page_source
+            assert "cross-site request refused" in browser.page_source
             browser.get(f"{foreign}:{site.port}/")
             browser.execute_async_script(FETCHES, address)
             assert users(node) == {"guest"}

@@ -60,6 +60,8 @@ class Machine:
         self.write("/usr/bin/systemctl", SYSTEMCTL)
         self.run("mkdir", "-p", "/run/systemd/system")
         self.run("rm", "-f", "/usr/sbin/policy-rc.d")
+        # A server that ran on the real machine may have left these. They are removed only from the overlay.
+        self.run("rm", "-rf", "/etc/warren", "/var/lib/warren", "/var/log/warren")
 
     def command(self, *command):
         return ["nsenter", f"--target={self.holder.pid}", "--mount", "chroot", str(self.root), *command]
@@ -222,7 +224,7 @@ def test_an_upgrade_restarts_a_node_only_where_it_is_alone(packages, machine):
 
     cluster = "".join(f"cluster_formation.classic_config.nodes.{n} = warren-{n}@127.0.0.{n}\n" for n in [1, 2, 3])
     machine.write("/etc/warren/conf.d/cluster.conf", f"{cluster}cluster.secret = {'s' * 32}\n")
-    assert "one node of the cluster after the other" in machine.install(first).replace("\n", " ")
+    assert "nodes of the cluster one at a time" in machine.install(first).replace("\n", " ")
     assert machine.asked() == []
 
     machine.write("/etc/warren/conf.d/wrong.conf", "no.such.key = 1\n")
