@@ -102,6 +102,9 @@ refresh_membership() {
         [ "$(members_according_to "$asked")" != "$(cluster_nodes)" ] || return 0
         # A node that is starting or partitioned may know an old membership.
         warren check ready --request-timeout 3 --node "$(http_address "$asked")" >/dev/null 2>&1 || continue
+        # With another WARREN_PORT_OFFSET, the address can belong to a node of another cluster.
+        warren cluster status --format json --request-timeout 3 --node "$(http_address "$asked")" 2>/dev/null |
+            grep -E "\"os_pid\": ?\"$pid\"" >/dev/null || continue
         members=$(members_according_to "$asked")
         [ -n "$members" ] || continue
         for node in $(configured_nodes); do
