@@ -1,3 +1,5 @@
+import Primitives
+
 extension ComparisonReport {
     private var runs: Int { rows.first?.reports.first?.count ?? 0 }
 
@@ -12,13 +14,13 @@ extension ComparisonReport {
         for row in rows {
             for (broker, reports) in zip(brokers, row.reports) {
                 guard let failed = reports.first(where: { !$0.isClean }) else { continue }
-                return "FAILED: the load '\(row.scenario.name)' on \(broker) ended with \(failed.violations.listed)."
+                return "FAILED: the load '\(row.scenario.name)' on \(broker) ended with \(failed.violations.listed())."
             }
         }
         let rate = ComparisonRow.Figure.confirmed
         let best = rows.filter { $0.median(rate, of: 0) ?? 0 > 0 }
             .max { $0.median(rate, of: 0) ?? 0 < $1.median(rate, of: 0) ?? 0 }
-        guard let best else { return "\(brokers.listed) completed \(rows.count.counted("load")) without an error." }
+        guard let best else { return "\(brokers.listed()) completed \(rows.count.counted("load")) without an error." }
         let rates = brokers.indices.map { (best.median(rate, of: $0) ?? 0).grouped }
         var sentence = "\(brokers[0]) confirmed \(rates[0]) messages per second"
         if rows.count > 1 { sentence += " under its fastest load (\(best.scenario.name))" }
@@ -58,7 +60,7 @@ extension ComparisonReport {
                 TerminalText.wrap("\(row.scenario.name): \(row.scenario.title)") + "\n" + TerminalText.table(table(row))
             )
         }
-        parts.append(TerminalText.wrap("Measured \(servers.listed). \(basis)"))
+        parts.append(TerminalText.wrap("Measured \(servers.listed()). \(basis)"))
         return parts.joined(separator: "\n\n")
     }
 

@@ -18,7 +18,7 @@ extension LoadReport {
 
     /// The result in one sentence.
     package var result: String {
-        guard isClean else { return "FAILED: the run on \(server.name) ended with \(violations.listed)." }
+        guard isClean else { return "FAILED: the run on \(server.name) ended with \(violations.listed())." }
         var sentence = "\(server.name) \(achievement)"
         if confirmLatency.count > 0 { sentence += " with a median confirm latency of \(confirmLatency.p50.phrase)" }
         if options.declaresOnly { return sentence + "." }

@@ -1,4 +1,5 @@
 package import ManagementFormat
+import Primitives
 
 /// Node names for display: without the host part, unless that would make two of them equal.
 package struct NodeNames: Sendable {
@@ -15,8 +16,6 @@ package struct NodeNames: Sendable {
 
     /// An enumeration such as "a, b and c".
     package func list(_ names: [String], _ conjunction: String = "and") -> String {
-        let shown = names.map { self[$0] }
-        guard let last = shown.last, shown.count > 1 else { return shown.joined() }
-        return shown.dropLast().joined(separator: ", ") + " \(conjunction) \(last)"
+        names.map { self[$0] }.listed(conjunction)
     }
 }

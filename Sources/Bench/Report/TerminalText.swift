@@ -74,10 +74,3 @@ extension Interval {
     /// The duration with its unit, for a sentence: `43.1 ms` or `5.21 s`.
     package var phrase: String { inSeconds < 1 ? "\(text) ms" : "\(inSeconds.fixed(2)) s" }
 }
-
-extension [String] {
-    /// The items as an English list: `a, b and c`.
-    package var listed: String {
-        count < 2 ? joined() : dropLast().joined(separator: ", ") + " and " + self[count - 1]
-    }
-}

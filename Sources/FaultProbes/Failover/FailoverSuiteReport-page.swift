@@ -104,7 +104,7 @@ extension FailoverSuiteReport {
         let normal = latency.map { ["Before the fault, the median confirm latency was \($0.median.phrase)."] } ?? []
         page.paragraph((normal + run.remarks).joined(separator: " "))
         page.list(
-            run.trials.filter { !$0.isClean }.map { "Trial \($0.number) ended with \($0.violations.listed)." },
+            run.trials.filter { !$0.isClean }.map { "Trial \($0.number) ended with \($0.violations.listed())." },
             isWarning: true)
         if ranked.count > 1 {
             let kind = ranked.count == 2 ? "faster" : ranked.count % 2 == 0 ? "middle" : "median"

@@ -46,7 +46,7 @@ package struct FailoverSuiteReport: Sendable {
     /// The result in one sentence.
     package var result: String {
         let failures = runs.filter { !$0.isClean }.map {
-            "the \($0.options.fault.rawValue) trials on \(broker($0)) ended with \($0.violations.listed)"
+            "the \($0.options.fault.rawValue) trials on \(broker($0)) ended with \($0.violations.listed())"
         }
         guard failures.isEmpty else { return "FAILED: " + failures.joined(separator: "; ") + "." }
         if let failure { return "INCOMPLETE: the run ended early (\(failure))." }

@@ -132,7 +132,7 @@ package struct FailoverTrialReport: Sendable {
 
     /// The trial's row in a terminal, followed by anything that went wrong.
     package func text(of total: Int) -> String {
-        var notes = isClean ? [] : ["The trial ended with \(violations.listed)."]
+        var notes = isClean ? [] : ["The trial ended with \(violations.listed())."]
         if stages?.isIncomplete == true { notes.append("The nodes' event journals had dropped some events.") }
         if !losses.isEmpty { notes.append("Connections lost: \(losses.joined(separator: "; ")).") }
         let row = TerminalText.row(cells(of: total), widths: Self.widths)

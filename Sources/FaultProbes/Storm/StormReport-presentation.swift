@@ -69,7 +69,7 @@ extension StormReport {
             let reasons = letters.sorted { $0.key < $1.key }.map { "\($0.key) \($0.value)" }.joined(separator: ", ")
             lines.append(
                 """
-                Queue features checked: \(options.features.map(\.rawValue).listed). Dead letters: \
+                Queue features checked: \(options.features.map(\.rawValue).listed()). Dead letters: \
                 \(reasons.isEmpty ? "none" : reasons). Queue lengths were sampled \(measurements.counted("time")).
                 """)
         }

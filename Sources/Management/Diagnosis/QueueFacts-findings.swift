@@ -1,4 +1,5 @@
 import History
+import Primitives
 
 extension QueueFacts {
     /// The most serious first, and ongoing conditions before past ones. Never empty.
@@ -16,7 +17,7 @@ extension QueueFacts {
         let cause: Finding.Cause = lacksQuorum ? .minority : .noLeader
         // A node in a minority cannot tell failed nodes from nodes that serve on the other side of a partition.
         if let node = minorityNode, !down.isEmpty {
-            let view = "\(node) cannot reach \(Words.list(names, "or")); \(down.count == 1 ? "it" : "they")"
+            let view = "\(node) cannot reach \(names.listed("or")); \(down.count == 1 ? "it" : "they")"
             return Finding(
                 cause, "\(view) may still be serving. The queue has been unavailable through \(node)", since: since)
         }
@@ -36,7 +37,7 @@ extension QueueFacts {
             let raised = alarms.filter { $0.resource == resource }
             guard !raised.isEmpty else { return nil }
             return Finding(
-                cause, "A \(resource) alarm on \(Words.list(raised.map(\.node), "and")) has been blocking publishers",
+                cause, "A \(resource) alarm on \(raised.map(\.node).listed()) has been blocking publishers",
                 since: raised.compactMap(\.since).min())
         }
     }

@@ -1,4 +1,4 @@
-/// Formats numbers and lists for sentences.
+/// Formats numbers for sentences.
 enum Words {
     /// `4,500`.
     static func number(_ value: some BinaryInteger) -> String {
@@ -12,12 +12,6 @@ enum Words {
         let tenths = Int(min(max(value, 0), 1e15) * 10 + 0.5)
         let digits = tenths < 100 && tenths % 10 != 0 ? "\(tenths / 10).\(tenths % 10)" : number((tenths + 5) / 10)
         return digits + (digits == "1" ? " message/s" : " messages/s")
-    }
-
-    /// `a`, `a or b`, `a, b or c`.
-    static func list(_ items: [String], _ conjunction: String) -> String {
-        guard let last = items.last, items.count > 1 else { return items.joined() }
-        return "\(items.dropLast().joined(separator: ", ")) \(conjunction) \(last)"
     }
 
     /// `1 consumer holds`, `2 consumers hold`.
