@@ -97,11 +97,14 @@ package struct Storm: Sendable {
         }
         report.seconds = (Instant.now() - start).inSeconds
         report.timeline = try await crew.endTimeline()
+        // Healing would restart a node that crashed after the last round, and hide the crash.
+        report.problems += try await director.lookAfterNodes(except: [])
         report.problems += try await director.heal()
         say("all faults healed", since: start)
         report.problems += try await director.restartAll()
         say("all nodes killed and restarted; draining the queues and checking every message", since: start)
-        _ = note(try await crew.endRound(), 0, in: &report, start)
+        // This restart is part of the final check, so its outage is not reported.
+        _ = try await crew.endRound()
         return report
     }
 
@@ -138,13 +141,12 @@ package struct Storm: Sendable {
     private func settle(_ report: StormReport, _ director: StormDirector, _ crew: StormCrew) async throws -> StormReport
     {
         var report = report
-        let start = Instant.now()
         let missing = try await crew.drain()
         if missing > 0 {
             report.problems.append(
                 "\(missing) confirmed messages were not delivered although their queues had consumers")
         }
-        _ = note(try await crew.endRound(isOver: true), 0, in: &report, start)
+        _ = try await crew.endRound(isOver: true)
         try await crew.sweep()
         report.problems += try await director.lookAfterNodes(except: [])
         return report
