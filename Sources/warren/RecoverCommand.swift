@@ -1,6 +1,7 @@
 import ArgumentParser
 import Foundation
 import LogStore
+import Management
 import Primitives
 import Replication
 import Topology
@@ -28,8 +29,10 @@ struct RecoverCommand: StoreUsing {
     @Argument(help: "The data directory (data_dir) of a surviving node. The node must be stopped.")
     var directory: String
 
-    @Option(help: ArgumentHelp("The number of a permanently lost node. Repeat for each lost node.", valueName: "node"))
-    var lost: [UInt16] = []
+    @Option(
+        help: ArgumentHelp(
+            "The name or number of a permanently lost node. Repeat for each lost node.", valueName: "node"))
+    var lost: [String] = []
 
     @Flag(help: "Accept a restored data directory. Newer messages are lost, even if a stopped node has them.")
     var olderCopy = false
@@ -56,7 +59,7 @@ struct RecoverCommand: StoreUsing {
     func run() throws {
         guard !olderCopy else { return try acceptOlderCopy() }
         guard !moved else { return try acceptMove() }
-        let report = try attempt { () throws(LogStoreFailure) in try look() }
+        let report = try lossReport()
         guard !report.hasDamagedMetadata else {
             report.lines.forEach { print($0) }
             return try refuse(
@@ -68,10 +71,11 @@ struct RecoverCommand: StoreUsing {
                     + "were never members, or include this directory's own node; nothing was written")
         }
         report.lines.forEach { print($0) }
-        guard writes, report.needsRecovery else { return }
+        guard report.needsRecovery else { return }
+        guard writes else { return print("Nothing was written; add --unsafe to apply the recovery") }
         guard isAgreed || isConfirmed() else { return try refuse("nothing was written") }
         defer { giveToOwner() }
-        let count = try attempt { () throws(LogStoreFailure) in try write() }
+        let count = try attempt { () throws(LogStoreFailure) in try write(lostNodes: report.lost) }
         print(
             "\(count) Raft groups will continue without the lost nodes. Run this command on every surviving "
                 + "node, then start them all")
@@ -114,7 +118,15 @@ struct RecoverCommand: StoreUsing {
         throw ExitCode.failure
     }
 
-    private var lostNodes: Set<NodeID> { Set(lost.map { NodeID($0) }) }
+    private func node(named name: String, in topology: Topology) throws -> NodeID {
+        if let number = UInt16(name) { return NodeID(number) }
+        let matches = topology.nodes.filter { $0.name.isNode(name) }
+        guard matches.count == 1 else {
+            let known = topology.nodes.map { "\($0.name) (\($0.id.rawValue))" }.listed()
+            throw ValidationError("'\(name)' does not identify one node; this data directory knows \(known)")
+        }
+        return matches[0].id
+    }
 
     /// What a start would find.
     /// - Throws: `partlyAside`, too, as what is left in the directory would say nothing.
@@ -129,13 +141,15 @@ struct RecoverCommand: StoreUsing {
         return try inspected().contents()
     }
 
-    private func look() throws(LogStoreFailure) -> LossReport {
-        let contents = try self.contents()
+    private func lossReport() throws -> LossReport {
+        let contents = try attempt { () throws(LogStoreFailure) in try self.contents() }
         let groups = contents.groups.map(\.recovered)
+        let metadata = topology(groups.first { $0.group == .topology })
+        let lostNodes = Set(try lost.map { try node(named: $0, in: metadata) })
         return LossReport(
             groups.compactMap { GroupLosses($0, store: contents.storeID, lost: lostNodes) },
             undescribed: groups.filter { $0.created == nil }.map(\.group),
-            topology: topology(groups.first { $0.group == .topology }), lost: lostNodes)
+            topology: metadata, lost: lostNodes)
     }
 
     /// The metadata as this store has them, committed or not: for the queues' names.
@@ -183,7 +197,7 @@ struct RecoverCommand: StoreUsing {
     }
 
     /// - Returns: how many groups go on by it.
-    private func write() throws(LogStoreFailure) -> Int {
+    private func write(lostNodes: Set<NodeID>) throws(LogStoreFailure) -> Int {
         let disk = try opened()
         var randomness = SystemRandomNumberGenerator()
         var count = 0
@@ -201,7 +215,7 @@ struct LossReport {
     private let groups: [GroupLosses]
     private let undescribed: [GroupID]
     private let topology: Topology
-    private let lost: Set<NodeID>
+    let lost: Set<NodeID>
 
     /// - Parameter undescribed: groups whose members this store does not know, as a record of it is damaged.
     init(_ groups: [GroupLosses], undescribed: [GroupID], topology: Topology, lost: Set<NodeID>) {
