@@ -1,5 +1,6 @@
 import Gateway
 import Hummingbird
+import ManagementFormat
 import Primitives
 import Replication
 import Topology
@@ -23,6 +24,10 @@ struct ClusterHealth {
         var unreachable: [String]
         /// Reachable nodes that cannot do their part yet, for example because they are rejoining.
         var not_ready: [String]
+        /// Nodes in maintenance mode, which accept no clients.
+        var drained: [String]
+        /// Pairs of reachable nodes that have no connection to each other.
+        var missing_links: [[String]]
         var alarms: [Alarm]
         /// How many more nodes can fail before the cluster loses its majority.
         var fault_tolerance: Int
@@ -53,31 +58,31 @@ struct ClusterHealth {
         group.get("warren/health") { _, context in try await answer(for: context.visitor) }
     }
 
-    private static func tolerance(ready: Int, of members: Int) -> Int { max(ready - (members / 2 + 1), 0) }
-
     private func answer(for visitor: Visitor) async throws -> Answer {
         let nodes = try await Nodes(view: view).list(within: ClusterHealth.timeout)
         let running = nodes.filter(\.running)
         let unready = running.filter { $0.not_ready != nil || $0.rejoining != nil }
-        let ready = Set(running.compactMap(\.id)).subtracting(unready.compactMap(\.id))
+        let tolerance = FaultTolerance(nodes: try nodes.map { try JSON(of: $0) })
         let queues = try await view.lookAtQueues { queue, broker -> QueueHealth? in
             guard !queue.isTransient, visitor.sees(vhost: queue.vhost, in: broker.topology) else { return nil }
             return QueueHealth(
                 name: Name(name: queue.name, vhost: queue.vhost),
-                hasLeader: broker.leader(of: queue.group).node.map { broker.isUp($0) } ?? false,
-                tolerance: ClusterHealth.tolerance(
-                    ready: queue.members.count { ready.contains($0.rawValue) }, of: queue.members.count))
+                hasLeader: broker.leader(of: queue.group).node.map { broker.isOnline($0, for: queue) } ?? false,
+                tolerance: tolerance.failures(
+                    amongMembers: queue.members.map { Nodes.name(of: $0, in: broker.topology) }))
         }
         let (least, leaderless) = (queues.map(\.tolerance).min(), queues.filter { !$0.hasLeader })
         let alarms = running.flatMap { node in
             [("memory", node.mem_alarm), ("disk", node.disk_free_alarm)].filter { $0.1 == true }
                 .map { Alarm(node: node.name, resource: $0.0) }
         }
+        let (name, isInMajority) = try await view.look { (Nodes.name(of: $0.nodeID, in: $0.topology), $0.isInMajority) }
         return Answer(
-            node: try await view.look { Nodes.name(of: $0.nodeID, in: $0.topology) }, nodes: nodes.count,
-            in_majority: running.count > nodes.count / 2, unreachable: nodes.filter { !$0.running }.map(\.name),
-            not_ready: unready.map(\.name), alarms: alarms,
-            fault_tolerance: ClusterHealth.tolerance(ready: ready.count, of: nodes.count), queue_fault_tolerance: least,
+            node: name, nodes: nodes.count, in_majority: isInMajority,
+            unreachable: nodes.filter { !$0.running }.map(\.name), not_ready: unready.map(\.name),
+            drained: running.filter { $0.being_drained == true }.map(\.name), missing_links: nodes.unlinkedPairs,
+            alarms: alarms, fault_tolerance: tolerance.failures(amongMembers: nodes.map(\.name)),
+            queue_fault_tolerance: least,
             least_tolerant_queues: queues.count { $0.tolerance == least }, leaderless_count: leaderless.count,
             leaderless: leaderless.prefix(ClusterHealth.namedQueues).map(\.name))
     }

@@ -39,12 +39,13 @@ extension [NodeStatus] {
         return apart
     }
 
-    /// The pairs that lack a link, each once, for people.
-    var missingLinks: [String] {
-        flatMap { node in
-            (node.not_linked ?? []).filter { node.name < $0 }.map { "\(node.name) with \($0)" }
-        }
+    /// The names of each pair of running nodes that have no connection to each other.
+    var unlinkedPairs: [[String]] {
+        flatMap { node in (node.not_linked ?? []).filter { node.name < $0 }.map { [node.name, $0] } }
     }
+
+    /// The same pairs as text.
+    var missingLinks: [String] { unlinkedPairs.map { $0.joined(separator: " with ") } }
 
     /// Nodes with copies that lack what others have confirmed.
     var lateNodes: [String] { filter(\.isLate).map(\.name) }

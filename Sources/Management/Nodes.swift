@@ -69,9 +69,7 @@ struct Nodes {
     private static func list(_ broker: NodeBroker) -> [NodeStatus] {
         let leader = broker.replication.shard.topologyLeader
         let topology = broker.topology
-        // Configured members that never reported for duty are listed too: they are missing.
-        let members = broker.replication.shard.status(of: .topology)?.members ?? []
-        return Set(topology.nodes.map(\.id) + members).sorted().map { id in
+        return broker.clusterMembers.map { id in
             let record = topology.node(id)
             var status = NodeStatus(
                 name: name(of: id, in: topology), running: broker.isUp(id), cluster_leader: id == leader,

@@ -126,11 +126,11 @@ struct QueueSummary: Encodable, Sendable {
         operator_policy = topology.policy(.operator, of: record).map { .string($0.name) } ?? .null
         effective_policy_definition = JSON(topology.effectivePolicy(of: record))
         members = record.members.map(name)
-        let up = record.members.filter { broker.isUp($0) }
+        let up = record.members.filter { broker.isOnline($0, for: record) }
         online = up.map(name)
         leader = broker.knownLeader(of: record).map(name)
         node = leader
-        if !record.isTransient && up.count <= record.members.count / 2 {
+        if !record.isTransient && up.count <= topology.voters(among: record.members).count / 2 {
             state = "minority"
         } else {
             state = leader == nil ? "down" : "running"

@@ -62,21 +62,11 @@ struct ClusterView: Sendable {
     }
 
     /// How many more nodes can fail while the metadata and all of `queues` keep a majority; nil if the observer is
-    /// isolated. Replicas that cannot vote, and one end of each missing link, are not counted.
+    /// isolated.
     func faultTolerance(of queues: [JSON]) -> Int? {
         guard !isIsolated, !nodes.isEmpty else { return nil }
-        var reliable: Set<String> = []
-        for node in nodes where node.isRunning && node["voteless_copies"]?.integer ?? 0 == 0 {
-            if case .rejoining = NodeState(node) { continue }
-            if reliable.isDisjoint(with: (node["not_linked"]?.array ?? []).map(\.text)) {
-                reliable.insert(node.nodeName)
-            }
-        }
         let replicas = queues.filter(\.isReplicatedQueue).compactMap { $0["members"]?.array?.map(\.text) }
-        let spare = ([nodes.map(\.nodeName)] + replicas).map { members in
-            members.count { reliable.contains($0) } - (members.count / 2 + 1)
-        }
-        return max(0, spare.min() ?? 0)
+        return ([nodes.map(\.nodeName)] + replicas).map(FaultTolerance(nodes: nodes).failures(amongMembers:)).min()
     }
 }
 

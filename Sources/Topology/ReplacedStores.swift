@@ -44,15 +44,17 @@ extension Topology {
         box.state.replaced.sorted { $0.key < $1.key }.map { (store: $0.key, queues: $0.value) }
     }
 
+    /// Whether a node's replica of a queue is in a data directory that was replaced, and has not been refilled yet.
+    package func isReplicaLost(ofQueue id: UInt64, on node: NodeID) -> Bool {
+        stores(of: node).contains { box.state.replaced[$0.store]?.contains(id) ?? false }
+    }
+
     /// Whether some queue may still count on a data directory in whose place another has come, and will say when it
     /// does not. A queue without a majority elsewhere keeps the directory welcome, and nobody waiting.
     package func isCountedOn(_ store: StoreID) -> Bool {
         box.state.replaced[store]?.contains { id in
             guard let copies = box.state.queue(id: id)?.copies else { return false }
-            let left = copies.count { copy in
-                !stores(of: copy.node).contains { box.state.replaced[$0.store]?.contains(id) ?? false }
-            }
-            return left > copies.count / 2
+            return copies.count { !isReplicaLost(ofQueue: id, on: $0.node) } > copies.count / 2
         } ?? false
     }
 

@@ -99,6 +99,19 @@ def test_the_banner_shows_the_remaining_fault_tolerance_on_every_page(queue, pag
     page.until(lambda: page.text("#health .calm").startswith("All 3 nodes are up."))
 
 
+def test_the_banner_names_drained_nodes(cluster, page):
+    page.log_in(1)
+    try:
+        exchange(3, "maintenance/drain", b"{}")
+        page.until(lambda: page.text("#health .troubled").startswith("warren-3@127.0.0.3 is in maintenance mode."))
+        for node in (1, 2):
+            exchange(node, "maintenance/drain", b"{}")
+        page.until(lambda: "No node accepts clients." in page.text("#health .grave"))
+    finally:
+        for node in (1, 2, 3):
+            exchange(node, "maintenance/revive", b"{}")
+
+
 def test_the_banner_names_a_queue_without_a_leader(make, page):
     arguments = {"x-quorum-initial-group-size": 1, "x-queue-leader-locator": "client-local", "x-queue-type": "quorum"}
     make("queues/%2F/%3Cb%3Esingle", {"durable": True, "arguments": arguments})

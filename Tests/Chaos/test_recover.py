@@ -59,6 +59,8 @@ def test_the_last_node_goes_on(alone):
     assert "the cluster's metadata: surviving nodes 3 of 1, 2, 3" in shown
     assert all(f"queue '{queue}' in virtual host '/'" in shown for queue in QUEUES)
     assert recover("--lost", 1, "--lost", 2).stdout == shown, "a look has changed something"
+    assert recover("--lost", "warren-1", "--lost", "warren-2").stdout == shown and "add --unsafe" in shown
+    assert "does not identify one node" in recover("--lost", "warren-9", code=64).stderr
     assert "nothing was written" in recover("--lost", 1, "--lost", 2, "--unsafe", code=1).stderr
     # An earlier process had taken the copy for outdated.
     order = pathlib.Path(directory(3), "next-start")
@@ -71,6 +73,8 @@ def test_the_last_node_goes_on(alone):
     for queue in QUEUES:
         wait_for(lambda: count(queue) == len(there[queue]), what=f"all messages of {queue}")
     assert count("declared last") == 0
+    wait_for(lambda: {queue["state"] for queue in ask("queues", 3)} == {"running"}, what="running queues")
+    assert ask("warren/health", 3)["in_majority"] and ask(f"queues/%2F/{QUEUES[0]}/why", 3)["cause"] != "minority"
 
     # A disk that was given up and is there nonetheless does not count: its node says so and ends.
     offset = len(log_of(1))

@@ -2,10 +2,11 @@
 
 import json
 import os
+import shutil
 
 import pytest
 
-from conftest import OFFSET, ROOT, ask, run, wait_for
+from conftest import CLUSTER, OFFSET, ROOT, ask, connect, run, wait_for
 from test_faults import needs_root
 
 BINARY = os.environ.get("WARREN_BINARY", str(ROOT / ".build/release/warren"))
@@ -73,6 +74,8 @@ def test_a_node_behind_one_cut_link_is_not_down(healed):
     wait_for(lambda: reached_by(1) == {1, 2})
     expected = "warren-3 is reachable from warren-2 but not from warren-1"
     wait_for(lambda: expected in warren("status", node=1).stdout, what="the cut link in the summary")
+    wait_for(lambda: ask("warren/health", 2)["missing_links"], what="the cut link in the health of the third node")
+    assert ask("warren/health", 2)["fault_tolerance"] == 0
 
 
 def test_status_explains_a_node_that_restarted_without_a_majority(cluster):
@@ -128,3 +131,22 @@ def test_a_removal_is_noticed_after_all_nodes_were_killed(alone):
     for node in (1, 2, 3, 4):
         run("Chaos/kill-node", node, check=False)
     assert started() == [1, 3, 4]
+
+
+def test_too_few_nodes_are_refused_before_any_is_started(cluster):
+    run("Cluster/down")
+    assert "has 3 nodes" in run("Cluster/up", "--nodes", 2, check=False).stderr
+    assert all(run("Cluster/node", node, "pid", check=False).returncode != 0 for node in (1, 2, 3))
+
+
+def test_a_lost_single_replica_is_not_online(alone):
+    with connect(3) as connection:
+        connection.channel().queue_declare("single", durable=True, arguments={"x-quorum-initial-group-size": 1})
+    owner = int(run("Cluster/leader", "single").stdout.split()[0])
+    observer = owner % 3 + 1
+    run("Cluster/node", owner, "kill")
+    shutil.rmtree(CLUSTER / f"node-{owner}/data")
+    run("Cluster/node", owner, "start", "--no-wait")
+    wait_for(lambda: "has lost" in ask("queues/%2F/single/why", observer)["sentence"], what="the diagnosis")
+    assert owner in reached_by(observer) and ask("queues/%2F/single", observer)["online"] == []
+    assert ask("warren/health", observer)["leaderless_count"] == 1

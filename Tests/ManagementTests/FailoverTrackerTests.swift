@@ -48,6 +48,13 @@ import Testing
         #expect(found().map { "\($0.reason) \($0.stages.total)" } == ["link_reset 6000"])
     }
 
+    @Test mutating func aLeaderThatStepsDownBeforeItCommitsIsNoRecovery() {
+        note(.nodeSuspected(node, .linkReset), at: 10_000)
+        elect(at: 10_005, gap: 5)
+        note(.steppedDown(group, Term(3)), at: 10_300)
+        #expect(found().isEmpty)
+    }
+
     @Test mutating func aHandoverCountsOnlyIfItTakesASecond() {
         elect(at: 10_000, gap: 3, isUp: true)
         note(.committed(group, Term(2)), at: 10_001)

@@ -38,13 +38,23 @@ const minority = ({ node, unreachable }) => h("p", null,
   "This page shows only the view of this node, which is in a minority. ", otherNodeLinks())
 
 /** @param {Item} health */
+const hasNodeTrouble = health =>
+  [health.unreachable, health.not_ready, health.drained, health.missing_links].some(list => list.length > 0)
+
+/** @param {Item} health */
+const isFullyDrained = ({ nodes, unreachable, drained }) => drained.length + unreachable.length === nodes
+
+/** @param {Item} health */
 function majority(health) {
-  const { nodes, unreachable, not_ready: unready, leaderless, leaderless_count: count } = health
+  const { nodes, unreachable, not_ready: unready, drained, leaderless, leaderless_count: count } = health
   const allUp = nodes === 1 ? "The node is up. " : `All ${nodes} nodes are up. `
   return [
     h("p", null,
       h("b", null, nodesAre(unreachable, "down or unreachable"), nodesAre(unready, "not ready"),
-        !unreachable.length && !unready.length && allUp),
+        nodesAre(drained, "in maintenance mode"),
+        health.missing_links.map((/** @type {string[]} */ pair) => `The link between ${joined(pair, "and")} is down. `),
+        !hasNodeTrouble(health) && allUp),
+      isFullyDrained(health) && "No node accepts clients. ",
       tolerance(health)),
     count > 0 && h("p", { key: "leaderless" }, h("b", null, counted(count, "queue has", "queues have"), " no leader: "),
       leaderless.map((/** @type {Item} */ queue, /** @type {number} */ index) => [index > 0 && ", ", queueLink(queue)]),
@@ -56,8 +66,8 @@ function majority(health) {
 function banner(health) {
   /** @type {string[]} */
   const alarms = health.alarms.map((/** @type {Item} */ { resource, node }) => `${resource} alarm on ${node}`)
-  const isGrave = !health.in_majority || alarms.length > 0 || health.leaderless_count > 0
-  const isDegraded = health.unreachable.length + health.not_ready.length > 0
+  const isGrave = !health.in_majority || alarms.length > 0 || health.leaderless_count > 0 || isFullyDrained(health)
+  const isDegraded = hasNodeTrouble(health)
     || (health.nodes > 1 && (!health.fault_tolerance || health.queue_fault_tolerance === 0))
   return h("div", { class: isGrave ? "grave" : isDegraded ? "troubled" : "calm" },
     health.in_majority ? majority(health) : minority(health),

@@ -35,6 +35,7 @@ struct QueueDiagnoses {
     private struct Situation: Sendable {
         var topology: Topology
         var node: NodeID
+        var isInMajority: Bool
         /// Seconds since 1970.
         var now: Int
         /// The unreachable nodes, each with the time at which this process lost contact, if its journal has it.
@@ -42,7 +43,7 @@ struct QueueDiagnoses {
         var alarms: [(node: NodeID, resource: String)]
 
         init(_ broker: NodeBroker) {
-            (topology, node) = (broker.topology, broker.nodeID)
+            (topology, node, isInMajority) = (broker.topology, broker.nodeID, broker.isInMajority)
             now = Int(broker.commonMilliseconds(at: .now, WallClock()) / 1_000)
             alarms = (broker.loop?.alarmedNodes ?? []).flatMap { node in
                 (broker.loop?.resources(of: node)?.alarms.resources ?? []).map { (node: node, resource: $0.rawValue) }
@@ -108,12 +109,14 @@ struct QueueDiagnoses {
             return last?.kind == kind ? last?.time : nil
         }
         var facts = QueueFacts(now: situation.now)
-        facts.members = record.members.count
+        let voters = topology.voters(among: record.members)
+        facts.members = voters.count
+        facts.lostReplicas = voters.filter { topology.isReplicaLost(ofQueue: record.id, on: $0) }.map(name)
         // The history learns of a loss seconds later. Until then its last mark may be that of an earlier outage.
-        facts.down = record.members.compactMap { node in
+        facts.down = voters.compactMap { node in
             situation.down[node].map { (name(node), $0 ?? since(.lost, node)) }
         }
-        if situation.down.count * 2 >= topology.nodes.count { facts.minorityNode = name(situation.node) }
+        if !situation.isInMajority { facts.minorityNode = name(situation.node) }
         facts.alarms = situation.alarms.map { (name($0.node), $0.resource, since(.alarmRaised, $0.node, $0.resource)) }
         facts.history = history.times.map { (history[.queue(record.group)].points, $0.upperBound) }
         facts.take(queue)

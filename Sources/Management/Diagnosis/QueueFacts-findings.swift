@@ -11,6 +11,12 @@ extension QueueFacts {
     }
 
     private var outage: Finding? {
+        if members == 1, let node = lostReplicas.first {
+            return Finding(
+                .noLeader,
+                "The queue's only replica was in a data directory that \(node) has lost. Restore that directory, or "
+                    + "delete the queue")
+        }
         let lacksQuorum = members > 1 && members - down.count <= members / 2
         guard lacksQuorum || members == down.count || !hasLeader else { return nil }
         let (names, since) = (down.map(\.node), down.compactMap(\.since).max())

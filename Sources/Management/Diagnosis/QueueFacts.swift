@@ -57,6 +57,8 @@ package struct QueueFacts: Sendable {
     package var down: [(node: String, since: Int?)] = []
     /// The name of the node that makes the diagnosis, if it cannot reach a majority of the cluster.
     package var minorityNode: String?
+    /// The nodes whose replicas were in data directories that have been replaced.
+    package var lostReplicas: [String] = []
     package var hasLeader = true
     /// Of all nodes: `resource` is `disk` or `memory`.
     package var alarms: [(node: String, resource: String, since: Int?)] = []

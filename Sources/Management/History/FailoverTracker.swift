@@ -54,7 +54,9 @@ package struct FailoverTracker: Sendable {
                     suspicions[index].endedAt = suspicions[index].endedAt ?? record.at
                 }
             case .elected(let group, _, let lost): pending[group] = lost.map { Election(at: record.at, lost: $0) }
-            case .committed(let group, _), .steppedDown(let group, _):
+            // A leader that has committed nothing has not ended the outage.
+            case .steppedDown(let group, _): pending[group] = nil
+            case .committed(let group, _):
                 guard let election = pending.removeValue(forKey: group),
                     let (reason, stages) = analyze(election, endedAt: record.at)
                 else { continue }

@@ -1,0 +1,30 @@
+import Gateway
+import Primitives
+import Replication
+import Topology
+
+extension NodeBroker {
+    /// The cluster's nodes, sorted. Configured members that have never registered are included.
+    var clusterMembers: [NodeID] {
+        Set(topology.nodes.map(\.id) + (replication.shard.status(of: .topology)?.members ?? [])).sorted()
+    }
+
+    /// Whether this node reaches a majority of the nodes that vote, counting itself.
+    var isInMajority: Bool {
+        let voters = topology.voters(among: clusterMembers)
+        return voters.count { isUp($0) } > voters.count / 2
+    }
+
+    /// Whether a node is reachable and still has the data directory that holds its replica of the queue.
+    func isOnline(_ node: NodeID, for queue: QueueRecord) -> Bool {
+        isUp(node) && !topology.isReplicaLost(ofQueue: queue.id, on: node)
+    }
+}
+
+extension Topology {
+    /// Leaves out the nodes that `warren recover` removed from the quorum, unless that leaves none.
+    func voters(among members: [NodeID]) -> [NodeID] {
+        let remaining = members.filter { store(of: $0)?.isAwaited != true }
+        return remaining.isEmpty ? members : remaining
+    }
+}

@@ -1,0 +1,21 @@
+/// Computes how many more nodes can fail before a Raft group loses its majority. The console's health banner and
+/// `warren status` both use this rule.
+package struct FaultTolerance: Sendable {
+    /// The names of the nodes that a majority can rely on.
+    private var reliable: Set<String> = []
+
+    /// - Parameter nodes: the elements of `/api/nodes`. Nodes that are down, rejoining or unable to vote are not
+    ///   counted, and neither is one end of each missing link.
+    package init(nodes: [JSON]) {
+        for node in nodes where node["running"]?.bool == true && node["voteless_copies"]?.integer ?? 0 == 0 {
+            let unlinked = (node["not_linked"]?.array ?? []).compactMap(\.string)
+            guard node["rejoining"] ?? .null == .null, reliable.isDisjoint(with: unlinked) else { continue }
+            reliable.insert(node["name"]?.string ?? "")
+        }
+    }
+
+    /// The number of further failures that a group with these members survives.
+    package func failures(amongMembers members: [String]) -> Int {
+        max(0, members.count { reliable.contains($0) } - (members.count / 2 + 1))
+    }
+}
