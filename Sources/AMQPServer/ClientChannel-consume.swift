@@ -7,7 +7,7 @@ import Topology
 extension ClientChannel {
     // MARK: Acknowledging
 
-    func acknowledge(tag: UInt64, multiple: Bool, _ verdict: Verdict, method: MethodID) throws(AMQPError) {
+    func acknowledge(tag: UInt64, multiple: Bool, _ settlement: Settlement, method: MethodID) throws(AMQPError) {
         // Gathered first: `unacked` is being changed meanwhile.
         var runs: [AcknowledgedRun] = []
         swap(&runs, &acknowledged)
@@ -17,11 +17,11 @@ extension ClientChannel {
         guard isKnown else {
             throw AMQPError(.preconditionFailed, "unknown delivery tag \(tag)", method: method)
         }
-        gateway.noteVerdict(tag: tag, multiple: multiple, verdict)
+        gateway.noteSettlement(tag: tag, multiple: multiple, settlement)
         if let transaction {
-            for run in runs { transaction.settlements.append((run, verdict)) }
+            for run in runs { transaction.settlements.append((run, settlement)) }
         } else {
-            for run in runs { settle(run, verdict) }
+            for run in runs { settle(run, settlement) }
         }
         runs.removeAll(keepingCapacity: true)
         swap(&runs, &acknowledged)
@@ -39,14 +39,14 @@ extension ClientChannel {
     }
 
     /// Tells the queue what became of deliveries; nothing for those that were given up.
-    func settle(_ run: AcknowledgedRun, _ verdict: Verdict) {
+    func settle(_ run: AcknowledgedRun, _ settlement: Settlement) {
         guard let source = source(at: run.slot) else { return }
-        switch verdict {
+        switch settlement {
         case .settle:
             source.acknowledgedCount &+= UInt64(run.numbers.count)
             source.settle(run.numbers)
-        case .giveBack(let reason): source.giveBack(run.numbers, reason)
-        case .nack: source.giveBack(run.numbers, source.nackReason)
+        case .requeue(let reason): source.requeue(run.numbers, reason)
+        case .nack: source.requeue(run.numbers, source.nackReason)
         case .discard: source.discard(run.numbers)
         }
         source.released(run.numbers.count)
@@ -57,7 +57,7 @@ extension ClientChannel {
         // No part of a transaction.
         let runs = takeUnacked()
         gateway.noteRecovery()
-        for run in runs { settle(run, .giveBack(.unused)) }
+        for run in runs { settle(run, .requeue(.unused)) }
     }
 
     /// Returns the unacknowledged deliveries of a channel that ends. The client was working on each message that it got
@@ -81,16 +81,16 @@ extension ClientChannel {
         // This includes messages that are still on their way, which the queue would count when the session closes.
         for case let source? in sources where source.state != .getting && isForgiven(source) {
             working.insert(source.slot)
-            source.giveBack(1...CommandLimits.number, .unused)
+            source.requeue(1...CommandLimits.number, .unused)
         }
         for run in takeUnacked() {
             guard let source = source(at: run.slot) else { continue }
             if source.state == .getting {
-                settle(run, .giveBack(isForgiven(source) ? .unused : .failed))
+                settle(run, .requeue(isForgiven(source) ? .unused : .failed))
             } else if working.insert(run.slot).inserted {
                 let oldest = run.numbers.lowerBound
-                source.giveBack(oldest...oldest, .failed)
-                source.giveBack(oldest + 1...CommandLimits.number, .unused)
+                source.requeue(oldest...oldest, .failed)
+                source.requeue(oldest + 1...CommandLimits.number, .unused)
             }
         }
     }

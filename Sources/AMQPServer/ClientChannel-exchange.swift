@@ -5,11 +5,11 @@ import Topology
 
 extension ClientChannel {
     func exchangeDeclare(_ declare: ExchangeDeclare) {
-        let wish = ExchangeWish(
+        let request = ExchangeRequest(
             declare.exchange, type: declare.type, durable: declare.durable, autoDelete: declare.autoDelete,
             isInternal: declare.internal, arguments: declare.arguments)
         ask(ExchangeDeclare.id) {
-            declare.passive ? $0.findExchange(declare.exchange, $1) : $0.declare(wish, $1)
+            declare.passive ? $0.findExchange(declare.exchange, $1) : $0.declare(request, $1)
         } reply: { [self] in
             if !declare.noWait { send(.exchangeDeclareOk(ExchangeDeclareOk())) }
         }

@@ -15,11 +15,11 @@ extension ClientChannel {
     func queueDeclare(_ declare: QueueDeclare) throws(AMQPError) {
         if declare.queue.hasPrefix(ReplyAddress.queue) { return declareReplies(declare) }
         let name = declare.passive ? try expand(declare.queue, method: QueueDeclare.id) : declare.queue
-        let wish = QueueWish(
+        let request = QueueRequest(
             name, durable: declare.durable, exclusive: declare.exclusive, autoDelete: declare.autoDelete,
             arguments: declare.arguments)
         ask(QueueDeclare.id) {
-            declare.passive ? $0.findQueue(name, $1) : $0.declare(wish, $1)
+            declare.passive ? $0.findQueue(name, $1) : $0.declare(request, $1)
         } reply: { [self] queue in
             recentQueue = queue.record.name
             guard !declare.noWait else { return }

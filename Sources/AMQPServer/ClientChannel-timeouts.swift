@@ -37,7 +37,7 @@ extension ClientChannel {
             }
         }
         let late = Set(overdue.map(\.slot)).sorted().compactMap { sources[Int($0)] }
-        for run in overdue { settle(run, .giveBack(.unused)) }
+        for run in overdue { settle(run, .requeue(.unused)) }
         for source in late where !isClosing && !hasEnded { timedOut(source) }
     }
 

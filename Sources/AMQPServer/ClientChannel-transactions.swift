@@ -6,7 +6,7 @@ import Topology
 /// What a channel in transaction mode holds back until its commit, besides its publisher's messages.
 final class Transaction {
     /// Deliveries acknowledged, given back or rejected.
-    var settlements: [(run: AcknowledgedRun, verdict: Verdict)] = []
+    var settlements: [(run: AcknowledgedRun, settlement: Settlement)] = []
     /// The commit that waits for the queues.
     fileprivate var commit: UInt64?
     /// A queue refused a message of that commit.
@@ -57,8 +57,8 @@ extension ClientChannel {
 
     private func settle(_ transaction: Transaction) {
         unacked.dropHeld()
-        gateway.noteVerdicts()
-        for held in transaction.settlements { settle(held.run, held.verdict) }
+        gateway.noteSettlements()
+        for held in transaction.settlements { settle(held.run, held.settlement) }
         transaction.settlements.removeAll()
     }
 

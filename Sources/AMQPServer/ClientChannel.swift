@@ -71,7 +71,7 @@ final class ClientChannel {
     /// after `delete-ok`, because py-amqp fails a call that is answered with `basic.cancel`.
     var deferredCancels: [String]?
 
-    private static let cancelPatience = Interval.seconds(1)
+    private static let cancelTimeout = Interval.seconds(1)
 
     init(_ gateway: GatewayChannel, connection: ClientConnection) {
         number = gateway.number
@@ -79,7 +79,7 @@ final class ClientChannel {
         publisher = gateway.publisher
         self.connection = connection
         broker = connection.broker
-        gateway.door = self
+        gateway.adapter = self
     }
 
     var vhost: String { gateway.access.vhost }
@@ -174,7 +174,7 @@ final class ClientChannel {
         case .basicGet(let get): try basicGet(get)
         case .basicReject(let reject):
             try acknowledge(
-                tag: reject.deliveryTag, multiple: false, reject.requeue ? .giveBack(.failed) : .discard,
+                tag: reject.deliveryTag, multiple: false, reject.requeue ? .requeue(.failed) : .discard,
                 method: BasicReject.id)
         case .basicNack(let nack):
             try acknowledge(
@@ -333,7 +333,7 @@ final class ClientChannel {
             for consumer in consumers.values { consumer.notePace(at: now) }
         }
         // Whoever stops a consumer while its queue has no leader is not to wait for one.
-        if let endCancel, now - operationSince > ClientChannel.cancelPatience { endCancel() }
+        if let endCancel, now - operationSince > ClientChannel.cancelTimeout { endCancel() }
         // Back-pressure on a publish has no time limit. A commit fails when it makes no progress.
         if publisher.isWaiting && transaction == nil { return }
         guard operation != 0, now - max(operationSince, publisher.lastProgress) > broker.configuration.operationTimeout

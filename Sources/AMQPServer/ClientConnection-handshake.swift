@@ -41,7 +41,7 @@ extension ClientConnection {
     /// now.
     func updateSecret() throws(AMQPError) {
         try asking(for: ConnectionUpdateSecret.id) { () throws(Refusal) in try gateway.checkAccess(to: gateway.vhost) }
-        rightsChanged()
+        permissionsChanged()
         send(.connectionUpdateSecretOk(ConnectionUpdateSecretOk()), channel: 0)
     }
 }

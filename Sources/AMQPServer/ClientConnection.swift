@@ -6,7 +6,7 @@ import Topology
 
 /// One client's connection: frames in, frames out, no socket. Its bytes come through `receive` and leave through the
 /// transport when the loop flushes.
-package final class ClientConnection: Door {
+package final class ClientConnection: ProtocolAdapter {
     package enum Stage: Sendable {
         /// Waiting for the protocol header.
         case header
@@ -308,7 +308,7 @@ package final class ClientConnection: Door {
     }
 
     /// A right that was taken away ends what it was needed for.
-    package func rightsChanged() {
+    package func permissionsChanged() {
         for channel in openChannels { channel.cancelForbiddenConsumers() }
     }
 

@@ -61,7 +61,7 @@ extension DeliverySource {
             else { return }
             channel.broker.counts(of: record) { [self] answer in
                 guard isStillPaused(pause) else { return }
-                guard let counts = answer.counts, counts.ready == 0, counts.consumers > 1, mayGiveBack else {
+                guard let counts = answer.counts, counts.ready == 0, counts.consumers > 1, mayRequeue else {
                     return awaitIdleConsumers(during: pause)
                 }
                 session?.returnHeld(consumer)
@@ -76,9 +76,9 @@ extension DeliverySource {
     /// Gives a delivery back if the connection is backed up and the cluster cannot pause deliveries.
     /// - Returns: whether it did.
     func isTooMuch(_ number: UInt64) -> Bool {
-        if flow == .full && session?.canPause == false && outstandingLimit != 1 && mayGiveBack { narrow() }
+        if flow == .full && session?.canPause == false && outstandingLimit != 1 && mayRequeue { narrow() }
         guard flow == .narrowing else { return false }
-        giveBack(number...number, .unused)
+        requeue(number...number, .unused)
         return true
     }
 
@@ -92,7 +92,7 @@ extension DeliverySource {
 
     /// Whether a returned message gets its old place. A queue that is over its length would drop it, and one that
     /// delays returned messages would change their order.
-    private var mayGiveBack: Bool {
+    private var mayRequeue: Bool {
         guard let arguments = queueArguments else { return false }
         let delays = arguments["delayed-retry-type"]
         return !DeliverySource.isLimited(arguments) && delays != .string("all") && delays != .string("returned")

@@ -52,7 +52,7 @@ extension DeliverySource {
         left.numbers = []
         // First, or the client could be sent more than it wants.
         if state == .active { session?.setPrefetch(consumer, window) {} }
-        for number in numbers { giveBack(number...number, .unused) }
+        for number in numbers { requeue(number...number, .unused) }
     }
 }
 

@@ -114,7 +114,7 @@ final class DeliverySource: QueueConsumer {
         switch state {
         case .active: break
         case .attaching: activate()
-        case .cancelled, .getting: return giveBack(number...number, .unused)
+        case .cancelled, .getting: return requeue(number...number, .unused)
         }
         if (channel.connection.isBackedUp || flow != .full) && isTooMuch(number) { return }
         guard let envelope = readable(message, number) else { return }
@@ -195,8 +195,8 @@ final class DeliverySource: QueueConsumer {
 
     func settle(_ numbers: ClosedRange<UInt64>) { session?.settle(consumer, numbers) }
 
-    func giveBack(_ numbers: ClosedRange<UInt64>, _ reason: ReturnReason) {
-        session?.giveBack(consumer, numbers, reason)
+    func requeue(_ numbers: ClosedRange<UInt64>, _ reason: ReturnReason) {
+        session?.requeue(consumer, numbers, reason)
     }
 
     func discard(_ numbers: ClosedRange<UInt64>) { session?.discard(consumer, numbers) }

@@ -137,7 +137,7 @@ extension BrokerLoop {
         for channel in blocked.sorted(by: { (size($0), $0.serial) > (size($1), $1.serial) }) where wanted > 0 {
             wanted -= size(channel)
             channel.connection.log("aborted a transaction to clear the memory alarm", level: .warning)
-            channel.door?.fail(.invalid("the transaction was aborted because the node is low on memory"))
+            channel.adapter?.fail(.invalid("the transaction was aborted because the node is low on memory"))
         }
     }
 

@@ -49,7 +49,7 @@ extension BrokerLoop {
         swap(&connections, &flushing.dirtyConnections)
         for connection in connections {
             connection.isDirty = false
-            connection.door?.flush()
+            connection.adapter?.flush()
         }
         var handles: [QueueHandle] = []
         swap(&handles, &flushing.dirtyQueues)

@@ -6,15 +6,15 @@ package import Topology
 // A queue that somebody deletes may have dead letters on their way: these get out first, if that takes moments only.
 extension BrokerLoop {
     /// How long a deletion waits for dead letters that nobody takes.
-    package static let letterPatience = Interval.seconds(2)
+    package static let deadLetterTimeout = Interval.seconds(2)
     /// The same when a connection has gone: its client may be back already, and declare its exclusive queues again.
-    static let shortLetterPatience = Interval.milliseconds(200)
+    static let shortDeadLetterTimeout = Interval.milliseconds(200)
     private static let letterPause = Interval.milliseconds(50)
     /// How long somebody who deletes an empty queue waits for messages that are with consumers.
-    private static let settlingPatience = Interval.milliseconds(200)
+    private static let settlementTimeout = Interval.milliseconds(200)
 
     private func mayHaveLetters(_ record: QueueRecord) -> Bool {
-        node.topology.isEnabled(.queueRules4)
+        node.topology.isEnabled(.deadLettersBeforeDeletion)
             && node.topology.effectiveArguments(of: record)["dead-letter-exchange"] != nil
     }
 
@@ -25,11 +25,11 @@ extension BrokerLoop {
         _ answer: @escaping (Outcome?) -> Void
     ) {
         // Who asks for an empty queue hears of letters, too. What its consumers have just read may not be settled yet.
-        let patience: Interval =
-            if conditions.contains(.ifEmpty) { BrokerLoop.settlingPatience } else {
-                mayHaveLetters(record) ? BrokerLoop.letterPatience : .zero
+        let timeout: Interval =
+            if conditions.contains(.ifEmpty) { BrokerLoop.settlementTimeout } else {
+                mayHaveLetters(record) ? BrokerLoop.deadLetterTimeout : .zero
             }
-        seal(record, conditions, until: node.instant + patience, while: isAwaited, answer)
+        seal(record, conditions, until: node.instant + timeout, while: isAwaited, answer)
     }
 
     private func seal(
@@ -40,8 +40,8 @@ extension BrokerLoop {
             guard let handle = existing(record.group) else { return answer(nil) }
             let waits = node.instant < end
             let isForLetters = waits && !conditions.contains(.ifEmpty)
-            let all = isForLetters ? conditions.union(.ifBuried) : conditions
-            Errand.run(at: handle, while: isAwaited, { $0.seal($1, all) }) { [self] outcome in
+            let all = isForLetters ? conditions.union(.ifDeadLettersForwarded) : conditions
+            OneShotCommand.run(at: handle, while: isAwaited, { $0.seal($1, all) }) { [self] outcome in
                 switch outcome {
                 case nil where node.topology.queue(group: record.group) != nil:
                     // Only its session is lost: whether the conditions hold is not known.
@@ -57,12 +57,12 @@ extension BrokerLoop {
     }
 
     /// As for one queue, for several: they wait together.
-    func whenBuried(_ records: [QueueRecord], within patience: Interval, _ action: @escaping () -> Void) {
+    func afterDeadLetters(_ records: [QueueRecord], within timeout: Interval, _ action: @escaping () -> Void) {
         let records = records.filter { mayHaveLetters($0) }
         var waiting = records.count
         guard waiting > 0 else { return action() }
         for record in records {
-            whenBuried(record, within: patience) {
+            afterDeadLetters(record, within: timeout) {
                 waiting -= 1
                 if waiting == 0 { action() }
             }
@@ -71,8 +71,8 @@ extension BrokerLoop {
 
     /// Calls `action` when a queue that is to be deleted whatever it has has no letters on their way, or does not get
     /// rid of them.
-    package func whenBuried(
-        _ record: QueueRecord, within patience: Interval = letterPatience, _ action: @escaping () -> Void
+    package func afterDeadLetters(
+        _ record: QueueRecord, within timeout: Interval = deadLetterTimeout, _ action: @escaping () -> Void
     ) {
         guard mayHaveLetters(record) else { return action() }
         var waiting: (() -> Void)? = action
@@ -80,8 +80,8 @@ extension BrokerLoop {
             waiting?()
             waiting = nil
         }
-        node.schedule(after: patience) { end() }
+        node.schedule(after: timeout) { end() }
         // Without letters it takes nothing any more, so that none comes before it is deleted.
-        seal(record, .ifBuried, until: node.instant + patience, while: { waiting != nil }) { _ in end() }
+        seal(record, .ifDeadLettersForwarded, until: node.instant + timeout, while: { waiting != nil }) { _ in end() }
     }
 }

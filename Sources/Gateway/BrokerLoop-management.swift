@@ -30,26 +30,27 @@ extension BrokerLoop {
     /// - Parameter type: what is known of it besides the arguments.
     /// - Throws: for a reserved name, and arguments that no queue can have.
     package func declaration(
-        _ wish: QueueWish, vhost: String, type: QueueType? = nil, user: String
+        _ request: QueueRequest, vhost: String, type: QueueType? = nil, user: String
     ) throws(Refusal) -> QueueDeclaration {
-        try QueueWish.check(name: wish.name, vhost: vhost)
+        try QueueRequest.check(name: request.name, vhost: vhost)
         // Whoever names no type takes the queue's where there is one.
-        let isNew = node.topology.queue(wish.name, vhost: vhost) == nil
+        let isNew = node.topology.queue(request.name, vhost: vhost) == nil
         let arguments = try QueueArguments(
-            wish, vhost: vhost, defaultType: isNew ? type ?? self.type(impliedBy: wish.arguments, in: vhost) : nil)
-        return declaration(wish, arguments, vhost: vhost, user: user, connection: nil)
+            request, vhost: vhost, defaultType: isNew ? type ?? self.type(impliedBy: request.arguments, in: vhost) : nil
+        )
+        return declaration(request, arguments, vhost: vhost, user: user, connection: nil)
     }
 
     /// - Parameter connection: the owner of an exclusive queue.
     func declaration(
-        _ wish: QueueWish, _ arguments: QueueArguments, vhost: String, user: String, connection: UInt64?
+        _ request: QueueRequest, _ arguments: QueueArguments, vhost: String, user: String, connection: UInt64?
     ) -> QueueDeclaration {
         let placement =
             arguments.isTransient
             ? QueuePlacement.transient(owner: node.nodeID, incarnation: node.incarnation, connection: connection)
             : placeQuorumQueue(size: arguments.groupSize ?? configuration.groupSize, isBalanced: arguments.isBalanced)
         return QueueDeclaration(
-            vhost: vhost, name: wish.name, durable: wish.durable, autoDelete: wish.autoDelete,
+            vhost: vhost, name: request.name, durable: request.durable, autoDelete: request.autoDelete,
             arguments: arguments.arguments, placement: placement, user: user)
     }
 

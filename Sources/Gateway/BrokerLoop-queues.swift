@@ -37,7 +37,7 @@ extension BrokerLoop {
     /// A connection with exclusive queues has ended. `completion` runs when they are gone, or will be in a while.
     func connectionGone(_ owner: ConnectionOwner, completion: @escaping () -> Void) {
         let queues = node.topology.exclusiveQueues(of: owner)
-        whenBuried(queues, within: BrokerLoop.shortLetterPatience) { [self] in
+        afterDeadLetters(queues, within: BrokerLoop.shortDeadLetterTimeout) { [self] in
             deleteInBatches(queues[...]) { [self] in cleanUp(.connectionClosed(owner), completion: completion) }
         }
     }

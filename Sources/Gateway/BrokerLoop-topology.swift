@@ -27,7 +27,7 @@ extension BrokerLoop {
 
     /// A right that was taken away ends what it was needed for.
     private func endForbiddenConsumers(where isConcerned: (GatewayConnection) -> Bool) {
-        for connection in sortedConnections(where: isConcerned) { connection.door?.rightsChanged() }
+        for connection in sortedConnections(where: isConcerned) { connection.adapter?.permissionsChanged() }
     }
 
     /// Closes the connections of this name for a reason.
@@ -36,7 +36,7 @@ extension BrokerLoop {
     }
 
     private func close(_ reason: String, where isMeant: (GatewayConnection) -> Bool) {
-        for connection in sortedConnections(where: isMeant) { connection.door?.shutDown(reason) }
+        for connection in sortedConnections(where: isMeant) { connection.adapter?.shutDown(reason) }
     }
 
     private func sortedConnections(where isMeant: (GatewayConnection) -> Bool) -> [GatewayConnection] {

@@ -5,7 +5,7 @@ package import QuorumQueue
 package import Replication
 import Topology
 
-/// One event loop's way to the queues: its clients' connections, of all doors, and the queue clients that serve them.
+/// The gateway of one event loop: its client connections of all protocols, and the queue clients that serve them.
 ///
 /// Everything happens on the event loop. The node pushes what it learns (`take`); the broker
 /// answers through `BrokerNode`. Output is gathered and leaves in `flush`, once per tick of the loop.
@@ -183,7 +183,7 @@ package final class BrokerLoop {
         notices.tick(now: now)
         guard isHalfSecond else { return }
         tracing.follow(node.topology)
-        for connection in connections.values.sorted(by: { $0.id < $1.id }) { connection.door?.tick(now: now) }
+        for connection in connections.values.sorted(by: { $0.id < $1.id }) { connection.adapter?.tick(now: now) }
         relieveMemoryAlarm()
         retryCleanups()
     }
@@ -199,17 +199,17 @@ package final class BrokerLoop {
     /// Whether the node has more connections than it is to serve.
     var isOverConnectionLimit: Bool { connectionCount.isAbove(configuration.connectionLimit) }
 
-    /// Takes a client who speaks a door's protocol; nil when the node takes none.
-    package func accept<Kind: Door>(
+    /// Takes a client who speaks an adapter's protocol; nil when the node takes none.
+    package func accept<Kind: ProtocolAdapter>(
         _ kind: Kind.Type, transport: any ConnectionTransport, endpoints: ConnectionEndpoints
     ) -> Kind? {
         guard let connection = accept(endpoints) else { return nil }
-        let door = Kind(connection, transport: transport)
-        connection.door = door
-        return door
+        let adapter = Kind(connection, transport: transport)
+        connection.adapter = adapter
+        return adapter
     }
 
-    /// Takes a client, whose door the caller sets; nil when the node takes none.
+    /// Takes a client, whose adapter the caller sets; nil when the node takes none.
     package func accept(_ endpoints: ConnectionEndpoints) -> GatewayConnection? {
         if isShuttingDown { return nil }
         // Some more than the limit are let in to be told so.

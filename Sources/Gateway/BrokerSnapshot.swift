@@ -9,7 +9,7 @@ package struct ConnectionSnapshot: Sendable {
     package var id: UInt64
     /// As RabbitMQ names it: `127.0.0.1:40000 -> 127.0.0.1:5672`.
     package var name: String
-    /// What the client speaks, as its door calls it: `AMQP 0-9-1`.
+    /// What the client speaks, as its adapter calls it: `AMQP 0-9-1`.
     package var protocolName = ""
     /// The client's address.
     package var peerHost: String
@@ -218,7 +218,7 @@ extension BrokerLoop {
         totals.connections = connections.count
         totals.channels = channels.count
         for channel in channels.values {
-            totals.consumers += channel.door?.consumerCount ?? 0
+            totals.consumers += channel.adapter?.consumerCount ?? 0
             if channel.publisher.publishedCount > 0 { totals.publishers += 1 }
         }
         return totals
@@ -238,7 +238,7 @@ extension BrokerLoop {
         guard var snapshot = connections.values.first?.snapshot else { return [] }
         return connections.values.map { connection in
             (snapshot.receivedBytes, snapshot.sentBytes) = (0, 0)
-            connection.door?.describe(&snapshot)
+            connection.adapter?.describe(&snapshot)
             return ConnectionBytes(
                 endpoints: connection.endpoints, vhost: connection.vhost, received: snapshot.receivedBytes,
                 sent: snapshot.sentBytes)
@@ -253,7 +253,7 @@ extension BrokerLoop {
     /// All consumers of the connections here.
     package func consumerSnapshots() -> [ConsumerSnapshot] {
         channelsInOrder.flatMap { channel in
-            var consumers = channel.door?.consumerSnapshots ?? []
+            var consumers = channel.adapter?.consumerSnapshots ?? []
             if !consumers.isEmpty, case .string(let title)? = channel.connection.clientProperties["connection_name"] {
                 for place in consumers.indices { consumers[place].connectionTitle = title }
             }
@@ -270,8 +270,8 @@ extension GatewayConnection {
             state: isOpen ? (isAlarmed ? "blocked" : "running") : "starting", channels: isOpen ? 1 : 0, frameMax: 0,
             channelMax: 1, heartbeat: 0, clientProperties: clientProperties, isEncrypted: endpoints.isEncrypted,
             mechanism: mechanism, connectedAt: connectedAt)
-        snapshot.protocolName = door?.protocolName ?? ""
-        door?.describe(&snapshot)
+        snapshot.protocolName = adapter?.protocolName ?? ""
+        adapter?.describe(&snapshot)
         return snapshot
     }
 }
@@ -281,13 +281,13 @@ extension GatewayChannel {
         var snapshot = ChannelSnapshot(
             connection: connection.id, connectionName: connection.endpoints.name, number: number, user: access.user,
             vhost: access.vhost, isConfirming: publisher.mode == .confirming, prefetch: 0,
-            consumers: door?.consumerCount ?? 0, unacknowledged: 0, unconfirmed: publisher.unconfirmed)
+            consumers: adapter?.consumerCount ?? 0, unacknowledged: 0, unconfirmed: publisher.unconfirmed)
         snapshot.traffic = traffic
         if publisher.mode == .transactional { snapshot.uncommitted = (publisher.held.messages.count, 0) }
         if publisher.isWaiting { snapshot.state = "flow" }
         snapshot.peerHost = connection.endpoints.peerHost
         snapshot.peerPort = connection.endpoints.peerPort
-        door?.describe(&snapshot)
+        adapter?.describe(&snapshot)
         return snapshot
     }
 }

@@ -68,14 +68,14 @@ final class DeadLetterOutbox {
 
     private func send(_ item: Item, to target: PublishTarget) {
         guard let letter = item.letter.unsettled, let routed = letter.routed else { return }
-        var wishes = MessageWishes(priority: routed.priority)
-        wishes.isDeadLetter = broker.node.topology.isEnabled(.queueRules5)
+        var options = PublishOptions(priority: routed.priority)
+        options.isDeadLetter = broker.node.topology.isEnabled(.queueBacklogBytes)
         var head = EnvelopeHead()
         head.restore(routed.head, addressEnd: routed.addressEnd)
         let (id, size) = (item.letter, routed.bodyLength)
         let isSent = letter.message.withUnsafeBytes { message in
             let body = UnsafeRawBufferPointer(rebasing: message[(message.count - size)...])
-            return target.publish(head, body, wishes, trace: item.trace) { [self] isStored in
+            return target.publish(head, body, options, trace: item.trace) { [self] isStored in
                 answered(id, size: size, isStored: isStored)
             }
         }

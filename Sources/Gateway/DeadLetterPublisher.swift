@@ -20,7 +20,7 @@ final class DeadLetterPublisher {
     /// Circles, and letters that cannot be read, are told of at most so often.
     private static let circleInterval = Interval.seconds(10)
     /// A queue that calls this long after its last letter has given the consumer up.
-    private static let patience = Interval.milliseconds(500)
+    private static let timeout = Interval.milliseconds(500)
 
     unowned let broker: BrokerLoop
     let targets = PublishTargets()
@@ -43,7 +43,7 @@ final class DeadLetterPublisher {
     func serve(_ group: GroupID) {
         if let known = sources[group] {
             // It calls although it has one of this node: that one is not served any more.
-            guard broker.now - known.lastUse >= DeadLetterPublisher.patience else { return }
+            guard broker.now - known.lastUse >= DeadLetterPublisher.timeout else { return }
             end(known)
         }
         let handle = broker.handle(for: group)
@@ -119,7 +119,7 @@ final class DeadLetterPublisher {
         let override = arguments["dead-letter-routing-key"]?.key
         let time = broker.node.wallTime.milliseconds / 1_000
         let isMarked = broker.node.topology.isEnabled(.returningStores)
-        let hasFurtherKeys = broker.node.topology.isEnabled(.queueRules4)
+        let hasFurtherKeys = broker.node.topology.isEnabled(.deadLettersBeforeDeletion)
         known.message.withUnsafeBytes { buffer in
             guard let envelope = try? Envelope(buffer),
                 let letter = try? DeadLetter(
@@ -272,7 +272,7 @@ final class DeadLetterPublisher {
             return source.keep(letter.number, hasTakers: !known.takers.isEmpty, topology: generation)
         }
         if !known.takers.isEmpty {
-            broker.statistics.endedTraffic.buried += 1
+            broker.statistics.endedTraffic.deadLettered += 1
         } else if !known.hasCircled {
             broker.statistics.endedTraffic.dropped += 1
         }

@@ -160,7 +160,7 @@ extension GatewayChannel {
         guard let replyName else { return }
         message.withUnsafeBytes { buffer in
             guard let reply = try? Envelope(buffer), reply.routingKey.elementsEqual(replyName.utf8) else { return }
-            door?.takeReply(reply)
+            adapter?.takeReply(reply)
         }
     }
 }

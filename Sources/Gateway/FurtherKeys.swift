@@ -1,7 +1,7 @@
 package import Primitives
 
 /// What a message's headers do not say of the keys that its dead letters are routed by. Written since
-/// `ClusterFeature.queueRules4`.
+/// `ClusterFeature.deadLettersBeforeDeletion`.
 ///
 /// Layout: u8 1 when the header `CC` counts no more, varint count, then each key with its length as a varint.
 package struct FurtherKeys: Hashable, Sendable {

@@ -55,7 +55,7 @@ package struct MessageTraffic: Hashable, Sendable {
     /// Dead letters that were not brought back to a queue where they would go round for ever.
     package var circled: UInt64 = 0
     /// Dead letters that all their queues have.
-    package var buried: UInt64 = 0
+    package var deadLettered: UInt64 = 0
     /// From quorum queues.
     package var quorum = DeliveryTraffic()
     /// From transient queues, which clients know as classic ones.
@@ -81,7 +81,7 @@ package struct MessageTraffic: Hashable, Sendable {
         sum.returned += more.returned
         sum.dropped += more.dropped
         sum.circled += more.circled
-        sum.buried += more.buried
+        sum.deadLettered += more.deadLettered
         sum.quorum += more.quorum
         sum.classic += more.classic
     }

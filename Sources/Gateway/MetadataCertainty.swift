@@ -43,7 +43,7 @@ struct MetadataCertainty {
 }
 
 extension BrokerLoop {
-    /// Of a request that comes now; for doors that keep it back a while.
+    /// Of a request that comes now; for adapters that keep it back a while.
     package var metadataAge: MetadataAge { MetadataAge(asked: certainty.asked) }
 
     /// Calls `answer` when the copy of the topology shows all that any node has answered before this call; with false

@@ -1,7 +1,6 @@
 import AMQP
 
-// Messages are stored with the properties of AMQP 0-9-1, whatever door they came by. What their reader cannot read is
-// refused in the words of every door.
+// Messages of every protocol are stored with AMQP 0-9-1 properties. Properties that cannot be parsed are refused.
 extension PropertyScan {
     init(checking raw: UnsafeRawBufferPointer) throws(Refusal) {
         do { try self.init(raw) } catch { throw .malformed(error.text) }

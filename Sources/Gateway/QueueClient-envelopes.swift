@@ -8,12 +8,12 @@ extension QueueClient {
     /// - Returns: the sequence number; 0 when the session is gone.
     @inline(__always)
     mutating func publish(
-        _ session: SessionID, _ wishes: MessageWishes, _ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer
+        _ session: SessionID, _ options: PublishOptions, _ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer
     ) -> UInt64 {
-        var wishes = wishes
-        wishes.headLength = UInt32(clamping: head.count)
+        var options = options
+        options.headLength = UInt32(clamping: head.count)
         return head.withUnsafeBytes { head in
-            publish(session, wishes, length: head.count + body.count) { room in
+            publish(session, options, length: head.count + body.count) { room in
                 room.copyMemory(from: head)
                 guard body.count > 0 else { return }
                 UnsafeMutableRawBufferPointer(rebasing: room[head.count...]).copyMemory(from: body)

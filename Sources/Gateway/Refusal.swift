@@ -1,6 +1,6 @@
 package import Topology
 
-/// Why something that a client asked for is not done. The texts are RabbitMQ's; each door adds its own code.
+/// Why something that a client asked for is not done. The texts are RabbitMQ's; each adapter adds its own code.
 package enum Refusal: Error, Hashable, Sendable {
     /// The user has no right to it.
     case forbidden(String)

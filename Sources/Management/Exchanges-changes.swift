@@ -35,7 +35,7 @@ struct ExchangeChanges {
         guard let arguments = (body["arguments"] ?? .null).fieldTable else {
             throw HTTPError(.badRequest, message: "'arguments' must be an object")
         }
-        let wish = ExchangeWish(
+        let wish = ExchangeRequest(
             name, type: body["type"] == nil ? ExchangeType.direct.rawValue : try body.name(of: "type"),
             durable: try body.flag("durable") ?? true,
             autoDelete: try body.flag("auto_delete") ?? false, isInternal: try body.flag("internal") ?? false,

@@ -37,7 +37,7 @@ struct Formalities {
         group.get("aliveness-test/:vhost") { _, context in
             try await view.withChannel(to: try context.part("vhost"), context) { channel in
                 let queue = "aliveness-test"
-                try await channel.ask { $0.declare(QueueWish(queue, durable: false), $1) }
+                try await channel.ask { $0.declare(QueueRequest(queue, durable: false), $1) }
                 _ = try await channel.publish(
                     Bytes("test_message"), to: "", key: queue, properties: BasicProperties().encoded())
                 guard try await channel.ask({ $0.take(from: queue, $1) }) != nil

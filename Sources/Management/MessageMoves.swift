@@ -52,7 +52,7 @@ struct MessageMoves {
                     try await store(MovedMessage(taken.properties, taken.body, to: destination), in: queue)
                 } catch {
                     // It was not tried to work on the message: that must not count as a failure.
-                    try await channel.settle(.giveBack(.unused))
+                    try await channel.settle(.requeue(.unused))
                     throw error
                 }
                 try await channel.settle(.settle)

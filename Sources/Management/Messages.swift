@@ -21,7 +21,7 @@ struct Messages {
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.post("queues/:vhost/:name/get") { request, context in
-            try await get(try context.name("name"), MessageWish(try await request.json(context)), context)
+            try await get(try context.name("name"), MessageRequest(try await request.json(context)), context)
         }
         group.post("exchanges/:vhost/:name/publish") { request, context in
             let exchange = Exchanges.name(try context.name("name"))
@@ -29,7 +29,9 @@ struct Messages {
         }
     }
 
-    private func get(_ queue: String, _ wish: MessageWish, _ context: ManagementContext) async throws -> [MessageView] {
+    private func get(_ queue: String, _ wish: MessageRequest, _ context: ManagementContext) async throws
+        -> [MessageView]
+    {
         if wish.mode.isLook,
             let shown = try await QueuePeek(view: view).messages(
                 of: queue, wish, limit: Messages.answerLimit, context)
@@ -45,7 +47,7 @@ struct Messages {
                 size += message.payload.utf8.count + taken.properties.count + Messages.messageOverhead
                 messages.append(message)
             }
-            try await channel.settle(wish.mode.verdict)
+            try await channel.settle(wish.mode.settlement)
             return messages
         }
     }
@@ -100,7 +102,7 @@ extension JSON {
 }
 
 /// What somebody wants to see of a queue.
-package struct MessageWish: Hashable, Sendable {
+package struct MessageRequest: Hashable, Sendable {
     /// What becomes of the messages, in RabbitMQ's words.
     package enum Mode: String, CaseIterable, Sendable {
         case ack_requeue_true, ack_requeue_false, reject_requeue_true, reject_requeue_false
@@ -108,10 +110,10 @@ package struct MessageWish: Hashable, Sendable {
         /// The queue keeps the messages.
         var isLook: Bool { self == .ack_requeue_true || self == .reject_requeue_true }
 
-        var verdict: Verdict {
+        var settlement: Settlement {
             switch self {
             // Does not count as a failed delivery, however often somebody looks.
-            case .ack_requeue_true: .giveBack(.unused)
+            case .ack_requeue_true: .requeue(.unused)
             case .ack_requeue_false: .settle
             case .reject_requeue_true: .nack
             case .reject_requeue_false: .discard
@@ -136,11 +138,11 @@ package struct MessageWish: Hashable, Sendable {
             throw HTTPError(.badRequest, message: "'ackmode' must be one of \(words)")
         }
         self.mode = mode
-        guard let count = try MessageWish.number(body, "count") else {
+        guard let count = try MessageRequest.number(body, "count") else {
             throw HTTPError(.badRequest, message: "'count' must be a number")
         }
         self.count = count
-        truncate = try MessageWish.number(body, "truncate")
+        truncate = try MessageRequest.number(body, "truncate")
         switch body["encoding"] {
         case "auto"?: showsText = true
         case "base64"?: showsText = false
@@ -172,7 +174,7 @@ package struct MessageView: ResponseEncodable, Sendable {
     /// `string` or `base64`.
     package var payload_encoding: String
 
-    fileprivate init(_ taken: TakenMessage, _ wish: MessageWish) {
+    fileprivate init(_ taken: TakenMessage, _ wish: MessageRequest) {
         payload_bytes = taken.body.count
         redelivered = taken.redelivered
         exchange = String(decoding: taken.exchange)
@@ -184,7 +186,7 @@ package struct MessageView: ResponseEncodable, Sendable {
     }
 
     /// Nil for a message that cannot be read.
-    init?(_ seen: SeenMessage, _ wish: MessageWish) {
+    init?(_ seen: SeenMessage, _ wish: MessageRequest) {
         let parts = seen.message.withUnsafeBytes { buffer in
             (try? Envelope(buffer)).map { envelope in
                 (
@@ -205,7 +207,7 @@ package struct MessageView: ResponseEncodable, Sendable {
     }
 
     /// A body as it is shown, and how that is written.
-    package static func show(_ body: [UInt8], _ wish: MessageWish) -> (payload: String, encoding: String) {
+    package static func show(_ body: [UInt8], _ wish: MessageRequest) -> (payload: String, encoding: String) {
         let shown = body.prefix(wish.truncate ?? .max)
         if wish.showsText, let text = String(validating: shown, as: UTF8.self) { return (text, "string") }
         return (Data(shown).base64EncodedString(), "base64")

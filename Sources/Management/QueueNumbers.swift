@@ -80,7 +80,7 @@ extension JSON {
     /// failed too often, how many of these are gone for good as nobody takes dead letters, and how many were purged.
     fileprivate init(_ endings: QueueEndings) {
         func count(_ reason: DeathReason) -> JSON {
-            .integer(Int64(clamping: endings.dropped[reason] + endings.buried[reason]))
+            .integer(Int64(clamping: endings.dropped[reason] + endings.deadLettered[reason]))
         }
         let dropped = DeathReason.allCases.reduce(0) { $0 + endings.dropped[$1] }
         self = [

@@ -14,7 +14,7 @@ struct QueuePeek {
     /// - Returns: nil for a queue whose messages can be taken out and put back.
     /// - Throws: 400 for a wish to reject the messages of a queue that is declared as `quorum`.
     func messages(
-        of name: String, _ wish: MessageWish, limit: Int, _ context: ManagementContext
+        of name: String, _ wish: MessageRequest, limit: Int, _ context: ManagementContext
     ) async throws -> [MessageView]? {
         let vhost = try context.part("vhost")
         let visitor = context.visitor

@@ -131,8 +131,8 @@ struct Queues {
         let isNew = try await view.operate(in: place.vhost, for: visitor) { operations, broker, answer in
             let name = operations.access.plain(queue: place.name)
             try operations.access.check(.configure, queue: name)
-            try QueueWish.check(name: name, vhost: place.vhost)
-            operations.declare(QueueWish(name, durable: durable, autoDelete: autoDelete, arguments: arguments)) {
+            try QueueRequest.check(name: name, vhost: place.vhost)
+            operations.declare(QueueRequest(name, durable: durable, autoDelete: autoDelete, arguments: arguments)) {
                 result in
                 guard case .success(let queue) = result, queue.isNew, let loop = broker.loop else {
                     return answer(result.map(\.isNew))

@@ -9,40 +9,40 @@ import Topology
 /// and channel. One call at a time.
 struct UserChannel: Sendable {
     fileprivate let view: NodeView
-    fileprivate let visit: NIOLoopBound<Visit>
+    fileprivate let session: NIOLoopBound<HTTPSession>
 
     /// - Throws: `Refusal`, `NodeView.Timeout`.
     @discardableResult
     func ask<Value: Sendable>(
         _ start: @escaping @Sendable (Operations, @escaping Operations.Answer<Value>) -> Void
     ) async throws -> Value {
-        try await wait { visit, done in start(Operations(on: visit.channel) { visit.isOpen }, done) }
+        try await wait { session, done in start(Operations(on: session.channel) { session.isOpen }, done) }
     }
 
     /// Publishes a message and waits until its queues have answered.
     ///
     /// - Throws: as `ask`.
-    func publish(_ body: Bytes, to exchange: String, key: String, properties: Bytes) async throws -> Visit.Fate {
-        try await wait { visit, done in
-            visit.confirmed = { done(.success($0)) }
-            visit.channel.publisher.publish(body, to: exchange, key: key, properties: properties, mandatory: true) {
+    func publish(_ body: Bytes, to exchange: String, key: String, properties: Bytes) async throws -> HTTPSession.Fate {
+        try await wait { session, done in
+            session.confirmed = { done(.success($0)) }
+            session.channel.publisher.publish(body, to: exchange, key: key, properties: properties, mandatory: true) {
                 if let refusal = $0 { done(.failure(refusal)) }
             }
         }
     }
 
     /// Says what becomes of all messages that were taken.
-    func settle(_ verdict: Verdict) async throws {
-        try await wait { visit, done in done(.success(visit.channel.settleHeld(verdict))) }
+    func settle(_ settlement: Settlement) async throws {
+        try await wait { session, done in done(.success(session.channel.settleHeld(settlement))) }
     }
 
     private func wait<Value: Sendable>(
-        _ start: @escaping @Sendable (Visit, @escaping Operations.Answer<Value>) -> Void
+        _ start: @escaping @Sendable (HTTPSession, @escaping Operations.Answer<Value>) -> Void
     ) async throws -> Value {
-        try await view.ask(within: NodeView.changeLimit) { [visit] _, done in
-            if let failure = visit.value.failure { throw failure }
-            visit.value.failed = { done(.failure($0)) }
-            start(visit.value) { done($0.mapError { $0 }) }
+        try await view.ask(within: NodeView.changeLimit) { [session] _, done in
+            if let failure = session.value.failure { throw failure }
+            session.value.failed = { done(.failure($0)) }
+            start(session.value) { done($0.mapError { $0 }) }
         }
     }
 }
@@ -57,7 +57,7 @@ extension NodeView {
     ) async throws -> Value {
         let visitor = context.visitor
         let endpoints = context.endpoints
-        let visit = try await look { broker in
+        let session = try await look { broker in
             guard broker.topology.virtualHost(vhost) != nil || !visitor.seesEverything else {
                 throw HTTPError(.notFound, message: "vhost '\(vhost)' not found")
             }
@@ -68,22 +68,22 @@ extension NodeView {
                 throw HTTPError(
                     .serviceUnavailable, message: "the node is shutting down or has reached its connection limit")
             }
-            let visit = try Visit(connection, user: visitor.name, vhost: vhost)
-            return NIOLoopBound(visit, eventLoop: broker.replication.eventLoop)
+            let session = try HTTPSession(connection, user: visitor.name, vhost: vhost)
+            return NIOLoopBound(session, eventLoop: broker.replication.eventLoop)
         }
         let result: Result<Value, any Error>
         do {
-            result = .success(try await work(UserChannel(view: self, visit: visit)))
+            result = .success(try await work(UserChannel(view: self, session: session)))
         } catch {
             result = .failure(error)
         }
-        try await look { _ in visit.value.end() }
+        try await look { _ in session.value.end() }
         return try result.get()
     }
 }
 
-/// The door of one request, with one channel. Confined to the broker's event loop.
-final class Visit: DoorConnection, DoorChannel {
+/// The adapter of one request, with one channel. Confined to the broker's event loop.
+final class HTTPSession: AdapterConnection, AdapterChannel {
     /// Of a message that was published.
     enum Fate: Sendable {
         case stored
@@ -109,8 +109,8 @@ final class Visit: DoorConnection, DoorChannel {
             throw error
         }
         channel.publisher.mode = .confirming
-        connection.door = self
-        channel.door = self
+        connection.adapter = self
+        channel.adapter = self
     }
 
     fileprivate var isOpen: Bool { channel.connection.isOpen }

@@ -25,7 +25,7 @@ struct ClientSession: Sendable {
     /// Whether some consumer's detach is not answered.
     var hasDetaching = false
     /// Settled delivery numbers that were not made into commands yet.
-    var settling: [Settlement] = []
+    var settling: [SettlementRange] = []
     /// How many they are.
     var settlingCount: UInt64 = 0
 
@@ -96,19 +96,19 @@ struct ClientConsumer: Sendable {
 }
 
 /// Settled delivery numbers of a consumer, waiting for the end of the tick.
-struct Settlement: Sendable {
+struct SettlementRange: Sendable {
     var consumer: UInt32
     var lower: UInt64
     var upper: UInt64
 }
 
-extension [Settlement] {
+extension [SettlementRange] {
     /// Adds a range, extending the last one where it can.
     mutating func add(_ consumer: UInt32, _ numbers: ClosedRange<UInt64>) {
         if let last, last.consumer == consumer, numbers.lowerBound == last.upper + 1 {
             self[count - 1].upper = numbers.upperBound
         } else {
-            append(Settlement(consumer: consumer, lower: numbers.lowerBound, upper: numbers.upperBound))
+            append(SettlementRange(consumer: consumer, lower: numbers.lowerBound, upper: numbers.upperBound))
         }
     }
 

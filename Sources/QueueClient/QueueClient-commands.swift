@@ -43,7 +43,7 @@ extension QueueClient {
     /// - Returns: the sequence number; 0 when the session is gone.
     @inline(__always)
     public mutating func publish(
-        _ session: SessionID, _ wishes: MessageWishes = MessageWishes(), length: Int,
+        _ session: SessionID, _ options: PublishOptions = PublishOptions(), length: Int,
         fill: (UnsafeMutableRawBufferPointer) -> Void
     ) -> UInt64 {
         guard let place = open(session) else { return 0 }
@@ -51,7 +51,7 @@ extension QueueClient {
         encodedPublishes += 1
         sessions[place].lastPublish = sequence
         sessions[place].reach = max(sessions[place].reach, sessions[place].unanswered)
-        encoder.enqueue(wishes, length: length, fill: fill)
+        encoder.enqueue(options, length: length, fill: fill)
         return sequence
     }
 
@@ -71,7 +71,8 @@ extension QueueClient {
 
     /// Ends a consumer. Deliveries may come until the answer (`applied` at this number), none later; what the consumer
     /// holds can be settled or returned before and after.
-    /// - Parameter isInTurn: it gets what the session has published before. All nodes have to know `queueRules2`.
+    /// - Parameter isInTurn: the consumer still receives what the session published earlier. This requires
+    ///   the feature `orderedQueueCommands`.
     @discardableResult
     public mutating func detach(_ session: SessionID, consumer: UInt32, isInTurn: Bool = false) -> UInt64 {
         guard let place = open(session), let slot = sessions[place].consumer(consumer), consumer != 0,
@@ -240,7 +241,7 @@ extension QueueClient {
     /// Makes a session's settled numbers into commands.
     mutating func settleNow(_ place: Int) {
         guard !sessions[place].settling.isEmpty else { return }
-        var settling: [Settlement] = []
+        var settling: [SettlementRange] = []
         swap(&settling, &sessions[place].settling)
         settling.coalesce()
         for settlement in settling {

@@ -113,7 +113,7 @@ public struct SealConditions: OptionSet, Hashable, Sendable {
     /// It has no consumers.
     public static let ifUnused = SealConditions(rawValue: 2)
     /// Its dead letters are where they belong. All nodes have to know version 4 of the machine.
-    public static let ifBuried = SealConditions(rawValue: 4)
+    public static let ifDeadLettersForwarded = SealConditions(rawValue: 4)
     /// With `ifEmpty`: messages that consumers hold do not count. All nodes have to know version 5 of the machine.
     public static let ignoringHeld = SealConditions(rawValue: 8)
 }
@@ -136,7 +136,7 @@ public enum BulkAction: Sendable {
     }
 }
 
-/// Messages of equal length and with the same wishes that were enqueued in a row; one with a publishing id stands
+/// Messages of equal length and with the same options that were enqueued in a row; one with a publishing id stands
 /// alone.
 public struct EnqueueRun: Hashable, Sendable {
     /// 1 to 4,096.
@@ -144,7 +144,7 @@ public struct EnqueueRun: Hashable, Sendable {
     /// Length of each body in bytes.
     public var length: Int
     /// What the publisher asks for.
-    public var wishes: MessageWishes
+    public var options: PublishOptions
     /// Where in the headers the checksums start: a little-endian u32 (CRC32C) per body.
     public var checksumsOffset: Int
 
@@ -152,10 +152,10 @@ public struct EnqueueRun: Hashable, Sendable {
     @inlinable public var bodiesLength: Int { count * length }
 
     /// A run with all its fields.
-    public init(count: Int, length: Int, wishes: MessageWishes = MessageWishes(), checksumsOffset: Int) {
+    public init(count: Int, length: Int, options: PublishOptions = PublishOptions(), checksumsOffset: Int) {
         self.count = count
         self.length = length
-        self.wishes = wishes
+        self.options = options
         self.checksumsOffset = checksumsOffset
     }
 }

@@ -20,7 +20,7 @@ public struct CommandEncoder: ~Copyable, Sendable {
         var countOffset: Int
         var count: UInt16
         var length: Int
-        var wishes: MessageWishes
+        var options: PublishOptions
     }
 
     /// An empty batch.
@@ -55,7 +55,7 @@ public struct CommandEncoder: ~Copyable, Sendable {
     /// Adds a message of `length` bytes that `fill` writes in place.
     @inline(__always)
     public mutating func enqueue(
-        _ wishes: MessageWishes = MessageWishes(), length: Int, fill: (UnsafeMutableRawBufferPointer) -> Void
+        _ options: PublishOptions = PublishOptions(), length: Int, fill: (UnsafeMutableRawBufferPointer) -> Void
     ) {
         precondition(inSession && length >= 0 && length <= Int(UInt32.max))
         if bodies.isEmpty { bodies.reserve(max(bodiesHint, length)) }
@@ -66,27 +66,27 @@ public struct CommandEncoder: ~Copyable, Sendable {
             checksum = CRC32C.checksum(UnsafeRawBufferPointer(body))
             return length
         }
-        append(checksum: checksum, length: length, wishes)
+        append(checksum: checksum, length: length, options)
     }
 
     @inline(__always)
-    private mutating func append(checksum: UInt32, length: Int, _ wishes: MessageWishes) {
-        if let open = run, open.length == length, open.wishes == wishes, wishes.publishingID == nil,
+    private mutating func append(checksum: UInt32, length: Int, _ options: PublishOptions) {
+        if let open = run, open.length == length, open.options == options, options.publishingID == nil,
             open.count < UInt16(EntryHeader.commandLimit)
         {
             run?.count = open.count + 1
             headers.overwrite(at: open.countOffset, with: open.count + 1)
         } else {
             begin(.enqueue)
-            headers.write(wishes.flags)
-            run = OpenRun(countOffset: headers.count, count: 1, length: length, wishes: wishes)
+            headers.write(options.flags)
+            run = OpenRun(countOffset: headers.count, count: 1, length: length, options: options)
             headers.write(UInt16(1))
             headers.write(UInt32(length))
-            if let priority = wishes.priority { headers.write(priority) }
-            if let expiration = wishes.expiration { headers.writeVarint(expiration) }
-            if let delay = wishes.delay { headers.writeVarint(delay) }
-            if wishes.headLength != 0 { headers.writeVarint(UInt64(wishes.headLength)) }
-            if let id = wishes.publishingID {
+            if let priority = options.priority { headers.write(priority) }
+            if let expiration = options.expiration { headers.writeVarint(expiration) }
+            if let delay = options.delay { headers.writeVarint(delay) }
+            if options.headLength != 0 { headers.writeVarint(UInt64(options.headLength)) }
+            if let id = options.publishingID {
                 headers.write(id.publisher)
                 headers.writeVarint(id.number)
             }

@@ -78,20 +78,20 @@ public struct CommandReader {
         let count = Int(try reader.read(UInt16.self))
         guard (1...EntryHeader.commandLimit).contains(count) else { throw .invalid("enqueue count") }
         let length = Int(try reader.read(UInt32.self))
-        var wishes = MessageWishes()
-        if flags & 1 != 0 { wishes.priority = try reader.read() }
-        if flags & 2 != 0 { wishes.expiration = try reader.readVarint() }
-        if flags & 4 != 0 { wishes.delay = try reader.readVarint() }
-        if flags & 8 != 0 { wishes.headLength = try reader.readVarint32("head's length") }
+        var options = PublishOptions()
+        if flags & 1 != 0 { options.priority = try reader.read() }
+        if flags & 2 != 0 { options.expiration = try reader.readVarint() }
+        if flags & 4 != 0 { options.delay = try reader.readVarint() }
+        if flags & 8 != 0 { options.headLength = try reader.readVarint32("head's length") }
         if flags & 16 != 0 {
             guard count == 1 else { throw .invalid("enqueue count") }
-            wishes.publishingID = PublishingID(publisher: try reader.read(), number: try reader.readVarint())
+            options.publishingID = PublishingID(publisher: try reader.read(), number: try reader.readVarint())
         }
-        if flags & 32 != 0 { wishes.isKept = true }
-        if flags & 64 != 0 { wishes.isDeadLetter = true }
+        if flags & 32 != 0 { options.isKept = true }
+        if flags & 64 != 0 { options.isDeadLetter = true }
         let offset = reader.offset
         try reader.skip(count * 4)
-        return EnqueueRun(count: count, length: length, wishes: wishes, checksumsOffset: offset)
+        return EnqueueRun(count: count, length: length, options: options, checksumsOffset: offset)
     }
 
     private mutating func readConsumer() throws(DecodingFailure) -> UInt32 {

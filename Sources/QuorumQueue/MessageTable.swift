@@ -11,7 +11,7 @@ public struct MessageTable: Sendable {
         /// CRC32C of the body.
         public var checksum: UInt32
         /// What its publisher asked for.
-        public var wishes: MessageWishes
+        public var options: PublishOptions
 
         /// The bytes within the entry's bodies.
         @inlinable public var range: Range<Int> { offset..<offset + length }
@@ -74,6 +74,6 @@ public struct MessageTable: Sendable {
         }
         return Location(
             offset: run.offset + place * run.run.length, length: run.run.length, checksum: checksum,
-            wishes: run.run.wishes)
+            options: run.run.options)
     }
 }

@@ -26,7 +26,7 @@ public enum RejectReason: UInt8, Hashable, Sendable {
     /// The queue is at its length limit.
     case full = 1
     /// The same, and the message became a dead letter of the queue: whoever publishes it again has it twice.
-    case buried = 2
+    case deadLettered = 2
 }
 
 /// Why a consumer was not attached.

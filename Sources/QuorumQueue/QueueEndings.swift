@@ -31,7 +31,7 @@ public struct QueueEndings: Hashable, Sendable {
     /// They are gone, as the queue has no dead letter exchange.
     public var dropped = Deaths()
     /// They became dead letters, or are set aside.
-    public var buried = Deaths()
+    public var deadLettered = Deaths()
     /// Somebody emptied the queue.
     public var purged: UInt64 = 0
     /// They went with their queue.
@@ -46,7 +46,7 @@ public struct QueueEndings: Hashable, Sendable {
         func more(_ later: UInt64, _ earlier: UInt64) -> UInt64 { later - min(later, earlier) }
         for reason in DeathReason.allCases {
             dropped[reason] += more(later.dropped[reason], earlier.dropped[reason])
-            buried[reason] += more(later.buried[reason], earlier.buried[reason])
+            deadLettered[reason] += more(later.deadLettered[reason], earlier.deadLettered[reason])
         }
         purged += more(later.purged, earlier.purged)
         deleted += more(later.deleted, earlier.deleted)

@@ -191,7 +191,7 @@ extension QueueMachine {
             if run.messages.state.death == nil { rejected.append(run.messages) }
         }
         unsettledCount -= before - consumers[slot].unsettled.count
-        for run in rejected { bury(run, .rejected) }
+        for run in rejected { deadLetter(run, .rejected) }
         tidy(slot)
     }
 
@@ -223,7 +223,7 @@ extension QueueMachine {
     }
 
     /// Gives everything a consumer holds back to the queue.
-    mutating func giveBackAll(from slot: Int, _ reason: ReturnReason) {
+    mutating func requeueAll(from slot: Int, _ reason: ReturnReason) {
         takeAll(from: slot, reason)
         putBack(reason)
     }

@@ -4,13 +4,13 @@ import Primitives
 extension QueueMachine {
     /// The queue is done with these messages: they go, or become dead letters. What has failed too often is kept even
     /// where nobody takes dead letters, so that an operator can look at it.
-    mutating func bury(_ run: MessageRun, _ reason: DeathReason) {
+    mutating func deadLetter(_ run: MessageRun, _ reason: DeathReason) {
         traffic.ended += UInt64(run.count)
         guard rules.hasDeadLetterExchange || reason == .deliveryLimit && !rules.dropsFailed else {
             traffic.endings.dropped[reason] += UInt64(run.count)
             return
         }
-        traffic.endings.buried[reason] += UInt64(run.count)
+        traffic.endings.deadLettered[reason] += UInt64(run.count)
         var run = run
         run.state.death = reason
         run.state.expiry = MessageState.never
@@ -21,7 +21,7 @@ extension QueueMachine {
     public var messagesDead: Int { deadLetters.count }
 
     /// Dead letters that are being published elsewhere: part of `messagesUnacknowledged`.
-    public var messagesBeingBuried: Int {
+    public var deadLettersInFlight: Int {
         consumers.reduce(0) { $1.options.takesDeadLetters ? $0 + $1.unsettled.count : $0 }
     }
 
@@ -35,7 +35,7 @@ extension QueueMachine {
     mutating func replaceDeadLetterConsumer() -> Bool {
         guard let slot = deadLetterSlot else { return true }
         guard consumers[slot].isSuspended else { return false }
-        giveBackAll(from: slot, .unused)
+        requeueAll(from: slot, .unused)
         detach(slot)
         return true
     }

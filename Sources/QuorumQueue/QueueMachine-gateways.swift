@@ -91,7 +91,7 @@ extension QueueMachine {
         let place = place(of: id.session)
         guard place < sessions.count && sessions[place].id == id.session else { return }
         guard let slot = sessions[place].slot(of: id.number) else { return }
-        giveBackAll(from: slot, .unused)
+        requeueAll(from: slot, .unused)
         if id.number != 0 { detach(slot) }
     }
 }

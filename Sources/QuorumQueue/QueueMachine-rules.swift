@@ -23,13 +23,14 @@ extension QueueMachine {
         into effects: inout [QueueEffect]
     ) -> Bool {
         traffic.published += UInt64(count)
-        let wishes = run.wishes
+        let options = run.options
         var state = MessageState.plain
         var lifetime = rules.messageTTL
-        if let own = wishes.expiration { lifetime = min(own, lifetime ?? own) }
+        if let own = options.expiration { lifetime = min(own, lifetime ?? own) }
         if let lifetime {
             // It begins when the message can be delivered.
-            state.expiry = after(min(wishes.delay ?? 0, QueueRules.longestTime) + min(lifetime, QueueRules.longestTime))
+            state.expiry = after(
+                min(options.delay ?? 0, QueueRules.longestTime) + min(lifetime, QueueRules.longestTime))
         }
         if rules.maxLengthBytes != nil {
             state.length = UInt32(clamping: run.countedLength)
@@ -38,10 +39,12 @@ extension QueueMachine {
             state.length = turn.meanLength ?? UInt32(clamping: run.countedLength)
         }
         defer {
-            if version >= 5 && rules.maxLengthBytes == nil { ready.averageLengths(of: rules.rank(of: wishes.priority)) }
+            if version >= 5 && rules.maxLengthBytes == nil {
+                ready.averageLengths(of: rules.rank(of: options.priority))
+            }
         }
-        let priority = rules.rank(of: wishes.priority)
-        if let delay = wishes.delay, delay > 0 {
+        let priority = rules.rank(of: options.priority)
+        if let delay = options.delay, delay > 0 {
             state.priority = priority
             delayed.insert(MessageRun(first: first, count: UInt16(count), state: state), due: after(delay))
             return true
@@ -52,14 +55,14 @@ extension QueueMachine {
         }
         var rest = MessageRun(first: first, count: UInt16(count), state: state)
         while rest.count > 0 {
-            var fitting = room(for: state, isDeadLetter: wishes.isDeadLetter)
+            var fitting = room(for: state, isDeadLetter: options.isDeadLetter)
             if fitting == 0 {
                 // A message that a consumer can take at once needs none.
                 serve(into: &effects)
-                fitting = room(for: state, isDeadLetter: wishes.isDeadLetter)
+                fitting = room(for: state, isDeadLetter: options.isDeadLetter)
                 guard fitting > 0 else {
                     rest.state.priority = priority
-                    refuse(rest, wishes, at: place, through: turn.sequence - 1, into: &effects)
+                    refuse(rest, options, at: place, through: turn.sequence - 1, into: &effects)
                     return false
                 }
             }
@@ -91,15 +94,15 @@ extension QueueMachine {
     }
 
     private mutating func refuse(
-        _ run: MessageRun, _ wishes: MessageWishes, at place: Int, through last: UInt64,
+        _ run: MessageRun, _ options: PublishOptions, at place: Int, through last: UInt64,
         into effects: inout [QueueEffect]
     ) {
-        let isBuried = rules.overflow == .rejectPublishDeadLetter && !wishes.isKept
-        let reason: RejectReason = isBuried && rules.hasDeadLetterExchange && version >= 4 ? .buried : .full
+        let isDeadLettered = rules.overflow == .rejectPublishDeadLetter && !options.isKept
+        let reason: RejectReason = isDeadLettered && rules.hasDeadLetterExchange && version >= 4 ? .deadLettered : .full
         for sequence in last - UInt64(run.count) + 1...last {
             record(.rejected(reason), at: place, sequence: sequence, into: &effects)
         }
-        if isBuried { bury(run, .maxlen) }
+        if isDeadLettered { deadLetter(run, .maxlen) }
     }
 
     // MARK: Time
@@ -116,7 +119,7 @@ extension QueueMachine {
     /// - Parameter time: while consumers are served, the present: who lives for no time at all is still given to a
     ///   consumer that waits.
     mutating func expire(before time: UInt64) {
-        while let run = ready.popExpired(before: time) { bury(run, .expired) }
+        while let run = ready.popExpired(before: time) { deadLetter(run, .expired) }
     }
 
     /// When the queue has something to do although nobody says anything; the leader proposes a tick then.
@@ -134,11 +137,11 @@ extension QueueMachine {
             while ready.count > Int(clamping: limit),
                 let run = ready.popFirst(limit: ready.count - Int(clamping: limit))
             {
-                bury(run, .maxlen)
+                deadLetter(run, .maxlen)
             }
         }
         if let limit = rules.maxLengthBytes {
-            while ready.bytes > Int(clamping: limit), let run = ready.popFirst(limit: 1) { bury(run, .maxlen) }
+            while ready.bytes > Int(clamping: limit), let run = ready.popFirst(limit: 1) { deadLetter(run, .maxlen) }
         }
     }
 
@@ -154,7 +157,7 @@ extension QueueMachine {
             if run.state.death != nil {
                 dead.append(run)
             } else if let limit = rules.deliveryLimit, run.state.deliveryCount > limit {
-                bury(run, .deliveryLimit)
+                deadLetter(run, .deliveryLimit)
             } else if let delay = retryDelay(run.state, reason) {
                 delayed.insert(run, due: after(delay))
             } else {
@@ -183,5 +186,5 @@ extension QueueMachine {
 
 extension EnqueueRun {
     /// The bytes of each message that count towards a limit.
-    var countedLength: Int { max(0, length - Int(wishes.headLength)) }
+    var countedLength: Int { max(0, length - Int(options.headLength)) }
 }

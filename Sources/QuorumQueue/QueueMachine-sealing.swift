@@ -5,7 +5,7 @@ extension QueueMachine {
     /// Closes the queue for good if the conditions hold. It takes nothing from then on, and the metadata delete it.
     mutating func seal(_ conditions: SealConditions) -> Outcome {
         let isFull = conditions.contains(.ifEmpty)
-        let letters = conditions.contains(.ifBuried) ? leavingLetters : 0
+        let letters = conditions.contains(.ifDeadLettersForwarded) ? leavingLetters : 0
         let unready = conditions.contains(.ignoringHeld) ? unheldCount : otherCount
         let (waiting, others) = isFull ? (ready.count, unready) : (0, letters)
         let users = conditions.contains(.ifUnused) ? attachedConsumers : 0
@@ -17,10 +17,10 @@ extension QueueMachine {
     }
 
     /// Dead letters that are to be published elsewhere and are not there yet.
-    public var leavingLetters: Int { rules.hasDeadLetterExchange ? deadLetters.count + messagesBeingBuried : 0 }
+    public var leavingLetters: Int { rules.hasDeadLetterExchange ? deadLetters.count + deadLettersInFlight : 0 }
 
     /// Delayed messages and dead letters.
-    private var unheldCount: Int { delayed.count + deadLetters.count + messagesBeingBuried }
+    private var unheldCount: Int { delayed.count + deadLetters.count + deadLettersInFlight }
 
     /// Messages that wait for something else than a consumer, or that one has. What was given away with automatic
     /// acknowledgement is on its way out, and would end with the queue; it does not count before version 4.

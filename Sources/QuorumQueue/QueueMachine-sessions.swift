@@ -30,7 +30,7 @@ extension QueueMachine.Turn {
         switch command {
         case .enqueue(let run):
             let first = Position(index: machine.appliedIndex, ordinal: ordinal + run.count - accepted)
-            guard let id = run.wishes.publishingID else {
+            guard let id = run.options.publishingID else {
                 machine.enqueue(run, first, count: accepted, in: self, at: place, into: &effects)
                 break
             }

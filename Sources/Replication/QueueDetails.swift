@@ -27,7 +27,7 @@ struct QueueHead {
     fileprivate mutating func take(_ id: MessageID, from entry: Entry) {
         message = id
         bytes = MessageTable(entry)[Int(id.ordinal)].map { location in
-            let end = location.offset + min(location.length, Int(location.wishes.headLength))
+            let end = location.offset + min(location.length, Int(location.options.headLength))
             return entry.bodies[location.offset..<end].withUnsafeBytes { Bytes(copying: $0) }
         }
     }

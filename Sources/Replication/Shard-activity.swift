@@ -35,7 +35,7 @@ extension Shard {
             QueueActivity(
                 group: group, role: elected == nil ? .follower : .leader, traffic: machine.traffic,
                 earlierTraffic: earlier, ready: machine.messagesReady,
-                unacknowledged: machine.messagesUnacknowledged - machine.messagesBeingBuried,
+                unacknowledged: machine.messagesUnacknowledged - machine.deadLettersInFlight,
                 consumers: machine.consumerCount)
         }
     }

@@ -58,7 +58,7 @@ struct QueueLease {
 
     /// Whoever declares an auto-delete queue again waits for its end, and takes it for there after two seconds: dead
     /// letters may keep it for less.
-    static let letterPatience = Interval.seconds(1)
+    static let deadLetterTimeout = Interval.seconds(1)
     /// How often a queue is looked at whose dead letters are on their way.
     static let letterPause = Interval.milliseconds(50)
 
@@ -135,7 +135,7 @@ extension Shard {
                 lookAgain(at: replica, at: now + configuration.topologyTimeout)
             }
         }
-        if !machine.isSealed && topology.isEnabled(.queueRules3) && !planted(.endsLeasesUnsealed) {
+        if !machine.isSealed && topology.isEnabled(.sealedAutoDeletion) && !planted(.endsLeasesUnsealed) {
             replica.leadership?.lease?.end = .sealing
             return proposeOwn(replica) { $0.sealUnused() }
         }
@@ -152,7 +152,7 @@ extension Shard {
         guard isLeft(replica) else { return true }
         let since = replica.leadership?.lease?.lettersSince ?? now
         replica.leadership?.lease?.lettersSince = since
-        return now - since < QueueLease.letterPatience
+        return now - since < QueueLease.deadLetterTimeout
     }
 
     /// Asks the followers whether this node leads the queue, unless they have just said so: it may have stood still

@@ -46,15 +46,15 @@ extension Shard {
     /// The state of a group's replica here; nil when there is none.
     package func status(of group: GroupID) -> GroupStatus? {
         guard let replica = replicas[group] else { return nil }
-        let buried = replica.queue?.machine.messagesBeingBuried ?? 0
+        let deadLettered = replica.queue?.machine.deadLettersInFlight ?? 0
         let sample = replica.queue?.sample ?? QueueSample()
         return GroupStatus(
             group: group, leader: replica.knownLeader, members: replica.descriptor.members.map(\.node),
             term: replica.raft.term, lastIndex: replica.raft.lastIndex, commit: replica.raft.commit,
             applied: replica.applied, messagesReady: replica.queue?.machine.messagesReady ?? 0,
-            messagesUnacknowledged: (replica.queue?.machine.messagesUnacknowledged ?? 0) - buried,
+            messagesUnacknowledged: (replica.queue?.machine.messagesUnacknowledged ?? 0) - deadLettered,
             messagesDelayed: replica.queue?.machine.messagesDelayed ?? 0,
-            messagesDead: (replica.queue?.machine.messagesDead ?? 0) + buried,
+            messagesDead: (replica.queue?.machine.messagesDead ?? 0) + deadLettered,
             consumers: replica.queue?.machine.consumerCount ?? 0,
             deliveryLimit: replica.queue?.machine.rules.deliveryLimit.map { Int($0) },
             traffic: sample.traffic, rates: replica.queue?.samples.rates(at: now, sample) ?? QueueRates(),

@@ -12,9 +12,10 @@ extension Shard {
 
     /// Has the machine behave as the newest version that all nodes know.
     func upgrade(_ replica: Replica) {
-        guard topology.isEnabled(.queueRules2), let machine = replica.queue?.machine else { return }
-        var newest: UInt32 = topology.isEnabled(.queueRules4) ? 4 : topology.isEnabled(.queueRules3) ? 3 : 2
-        if topology.isEnabled(.queueRules5) { newest = 5 }
+        guard topology.isEnabled(.orderedQueueCommands), let machine = replica.queue?.machine else { return }
+        var newest: UInt32 =
+            topology.isEnabled(.deadLettersBeforeDeletion) ? 4 : topology.isEnabled(.sealedAutoDeletion) ? 3 : 2
+        if topology.isEnabled(.queueBacklogBytes) { newest = 5 }
         guard max(machine.version, replica.leadership?.proposedVersion ?? 0) < newest else { return }
         replica.leadership?.proposedVersion = newest
         proposeOwn(replica) { $0.upgrade(to: newest) }

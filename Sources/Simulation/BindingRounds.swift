@@ -87,7 +87,7 @@ final class BindingRounds {
             let second = checker.topology.queue(BindingRounds.second, vhost: "/")?.group,
             let channel = process.clients.openChannel()
         else { return next() }
-        let stamp = checker.newMessage(checker.newPublisher(of: first), MessageWishes(), andTo: [second])
+        let stamp = checker.newMessage(checker.newPublisher(of: first), PublishOptions(), andTo: [second])
         var window = PublishWindow()
         window.add(stamp.message)
         channel.onNews = { [self, unowned channel] heard in

@@ -11,13 +11,13 @@ extension Checker {
     }
 
     /// A message to one queue or several, which have it under consecutive numbers: the first is that of the stamp.
-    func newMessage(_ publisher: UInt64, _ wishes: MessageWishes, andTo others: [GroupID] = []) -> MessageStamp {
+    func newMessage(_ publisher: UInt64, _ options: PublishOptions, andTo others: [GroupID] = []) -> MessageStamp {
         publishers[Int(publisher) - 1].count += 1
         let (home, count) = publishers[Int(publisher) - 1]
         let stamp = MessageStamp(message: UInt64(published.count) + 1, publisher: publisher, number: count)
         for group in [home] + others {
             var message = Published(group: group, stamp: stamp)
-            if wishes.delay == nil { message.line = PublisherLine(publisher: publisher, priority: wishes.priority) }
+            if options.delay == nil { message.line = PublisherLine(publisher: publisher, priority: options.priority) }
             published.append(message)
         }
         return stamp
@@ -177,7 +177,7 @@ extension Checker {
             switch fate {
             case .purged, .dropped: break
             case .refused: fail("no loss", "message \(number) was both refused and confirmed")
-            case .buried:
+            case .deadLettered:
                 if !hasLetter(message.stamp) {
                     fail("no loss", "confirmed message \(number) was dead-lettered, but is in no queue")
                 }

@@ -92,7 +92,7 @@ final class FreshQueues {
         channel.isAwaitingConfirms = true
         let publisher = checker.newPublisher(of: group)
         for _ in 0..<1 + simulation.random.next(below: 4) {
-            let stamp = checker.newMessage(publisher, MessageWishes())
+            let stamp = checker.newMessage(publisher, PublishOptions())
             window.add(stamp.message)
             let publish = BasicPublish(
                 exchange: simulation.random.oneIn(2) ? "amq.direct" : "", routingKey: name,
@@ -105,7 +105,7 @@ final class FreshQueues {
         let checker = simulation.checker!
         guard let group = checker.topology.queue(name, vhost: "/")?.group else { return channel.close {} }
         // Before all nodes know how to seal a queue, a condition is judged by the counts of a moment ago.
-        let knowSeals = simulation.processes.allSatisfy { $0.shard.topology.isEnabled(.queueRules2) }
+        let knowSeals = simulation.processes.allSatisfy { $0.shard.topology.isEnabled(.orderedQueueCommands) }
         let isConditional = !simulation.random.oneIn(3) && knowSeals
         simulation.trace.tell("\(name), \(group), is to be deleted" + (isConditional ? " if it is empty" : ""))
         if isConditional {

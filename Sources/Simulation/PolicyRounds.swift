@@ -66,7 +66,7 @@ final class PolicyRounds {
     private func reject(_ queue: QueueRecord, _ process: SimulatedProcess) {
         let checker = simulation.checker!
         guard let channel = process.clients.openChannel() else { return }
-        let stamp = checker.newMessage(checker.newPublisher(of: queue.group), MessageWishes())
+        let stamp = checker.newMessage(checker.newPublisher(of: queue.group), PublishOptions())
         stamp.body(count: MessageStamp.size).withUnsafeBytes {
             channel.publish(BasicPublish(routingKey: queue.name), BasicProperties(), $0)
         }

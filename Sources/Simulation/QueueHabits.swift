@@ -78,11 +78,11 @@ struct PublisherHabits {
     }
 
     /// What is asked for a message.
-    func wishes(_ random: inout SeededRandom) -> MessageWishes {
-        var wishes = MessageWishes()
-        if hasPriorities && !random.oneIn(3) { wishes.priority = UInt8(random.next(below: 40)) }
-        if hasExpirations && random.oneIn(2) { wishes.expiration = random.next(below: 2 << random.next(below: 12)) }
-        if hasDelays && random.oneIn(4) { wishes.delay = 1 + random.next(below: 2 << random.next(below: 10)) }
-        return wishes
+    func options(_ random: inout SeededRandom) -> PublishOptions {
+        var options = PublishOptions()
+        if hasPriorities && !random.oneIn(3) { options.priority = UInt8(random.next(below: 40)) }
+        if hasExpirations && random.oneIn(2) { options.expiration = random.next(below: 2 << random.next(below: 12)) }
+        if hasDelays && random.oneIn(4) { options.delay = 1 + random.next(below: 2 << random.next(below: 10)) }
+        return options
     }
 }

@@ -11,7 +11,7 @@ extension QueueModel {
 
     // MARK: What consumers say
 
-    mutating func giveBack(_ position: UInt64, _ reason: ReturnReason) {
+    mutating func requeue(_ position: UInt64, _ reason: ReturnReason) {
         guard var message = live[position] else { return }
         message.place = .waiting
         message.isReturned = true

@@ -79,7 +79,7 @@ extension QueueModel {
     private mutating func close(_ session: SessionID) {
         for number in consumersOf[session] ?? [] {
             let consumer = ConsumerID(session: session, number: number)
-            giveBackLeft(by: consumer)
+            requeueRemaining(by: consumer)
             detach(consumer)
         }
         sessions[session] = nil
@@ -103,13 +103,13 @@ extension QueueModel {
             consumers[ConsumerID(session: session, number: number)]?.prefetch = prefetch == 0 ? 2_000 : prefetch
         case .settle(let number, let numbers):
             for position in take(numbers, from: ConsumerID(session: session, number: number)) {
-                end(position, as: live[position]?.death == nil ? .settled : .buried)
+                end(position, as: live[position]?.death == nil ? .settled : .deadLettered)
             }
         case .discard(let number, let numbers):
             for position in take(numbers, from: ConsumerID(session: session, number: number)) { discard(position) }
         case .return(let number, let numbers, let reason):
             for position in take(numbers, from: ConsumerID(session: session, number: number)) {
-                giveBack(position, reason)
+                requeue(position, reason)
             }
         case .get:
             let consumer = ConsumerID(session: session, number: 0)
@@ -132,7 +132,7 @@ extension QueueModel {
         guard options.takesDeadLetters else { return }
         if let old = deadLetterConsumer {
             if !suspended.contains(old.session) { fail("dead letters", "\(id) took the place of \(old)") }
-            giveBackAll(of: old, .unused)
+            requeueAll(of: old, .unused)
             detach(old)
         }
         deadLetterConsumer = id
@@ -148,7 +148,7 @@ extension QueueModel {
             if !suspended.contains(other.session) {
                 fail("exclusive consumers", "\(id) was attached in addition to \(other)")
             }
-            giveBackLeft(by: other)
+            requeueRemaining(by: other)
             detach(other)
         }
     }
@@ -168,7 +168,7 @@ extension QueueModel {
         guard rules.singleActiveConsumer, let id = active.id, suspended.contains(id.session),
             consumers[id]?.isAttached ?? false, consumers.contains(where: { canTakeOver($0, $1) })
         else { return }
-        giveBackLeft(by: id)
+        requeueRemaining(by: id)
         active = ActiveConsumer()
     }
 
@@ -185,18 +185,18 @@ extension QueueModel {
     }
 
     /// A consumer that ended has failed at the oldest of its messages; each `basic.get` was a try.
-    private mutating func giveBackLeft(by consumer: ConsumerID) {
-        if version >= 2, consumers[consumer]?.takesDeadLetters ?? false { return giveBackAll(of: consumer, .unused) }
+    private mutating func requeueRemaining(by consumer: ConsumerID) {
+        if version >= 2, consumers[consumer]?.takesDeadLetters ?? false { return requeueAll(of: consumer, .unused) }
         guard version >= 2, consumer.number != 0, let held = consumers[consumer]?.held, let oldest = held.keys.min()
-        else { return giveBackAll(of: consumer, .failed) }
+        else { return requeueAll(of: consumer, .failed) }
         for (number, position) in held.sorted(by: { $0.value < $1.value }) {
-            giveBack(position, number == oldest ? .failed : .unused)
+            requeue(position, number == oldest ? .failed : .unused)
         }
         consumers[consumer]?.held = [:]
     }
 
-    private mutating func giveBackAll(of consumer: ConsumerID, _ reason: ReturnReason) {
-        for position in consumers[consumer]?.held.values.sorted() ?? [] { giveBack(position, reason) }
+    private mutating func requeueAll(of consumer: ConsumerID, _ reason: ReturnReason) {
+        for position in consumers[consumer]?.held.values.sorted() ?? [] { requeue(position, reason) }
         consumers[consumer]?.held = [:]
     }
 }

@@ -58,7 +58,7 @@ struct QueueModel {
         /// A rule of the queue ended it, and there was no dead letter exchange.
         case dropped
         /// Taken and settled as a dead letter.
-        case buried
+        case deadLettered
     }
 
     let group: GroupID
@@ -88,7 +88,7 @@ struct QueueModel {
     var rules = QueueRules()
     var rulesIndex = LogIndex.zero
     /// Publishers have asked for something.
-    private var hasWishes = false
+    private var hasOptions = false
     var order = ReadyOrder()
     var active = ActiveConsumer()
     /// The queue is being deleted, and takes nothing any more.
@@ -172,13 +172,13 @@ struct QueueModel {
                         guard let location = table[ordinal + place], let session = turn.session else { continue }
                         let sequence = turn.sequence - UInt64(run.count - place)
                         enqueue(
-                            QueueModel.position(entry.index, ordinal + place), bodies[location.range], run.wishes,
+                            QueueModel.position(entry.index, ordinal + place), bodies[location.range], run.options,
                             isRefused: news.refused.contains(CommandName(session: session, sequence: sequence)),
                             identify: identify)
                     }
                     ordinal += run.count
                     // A message that waits for its time needs no room.
-                    if run.wishes.delay ?? 0 == 0 { deliverEarly(&news) }
+                    if run.options.delay ?? 0 == 0 { deliverEarly(&news) }
                 default:
                     // A command finds delivered what came before it.
                     if version >= 2, command.isOrdered {
@@ -214,9 +214,9 @@ struct QueueModel {
         var plain = QueueRules()
         plain.deliveryLimit = nil
         plain.delayedRetry = .disabled
-        // Without wishes messages are all alike.
+        // Without options, messages are all alike.
         (plain.isClassic, plain.maxPriority) = (rules.isClassic, rules.maxPriority)
-        return hasWishes || rules != plain
+        return hasOptions || rules != plain
     }
 
     /// A queue that refuses messages when it is full first gives away what it can. The log does not say when, but what
@@ -266,18 +266,18 @@ struct QueueModel {
     // MARK: Messages
 
     private mutating func enqueue(
-        _ position: UInt64, _ body: Bytes, _ wishes: MessageWishes, isRefused: Bool,
+        _ position: UInt64, _ body: Bytes, _ options: PublishOptions, isRefused: Bool,
         identify: (MessageStamp) -> UInt64?
     ) {
-        if wishes.priority != nil || wishes.expiration != nil || wishes.delay != nil || wishes.publishingID != nil {
-            hasWishes = true
+        if options.priority != nil || options.expiration != nil || options.delay != nil || options.publishingID != nil {
+            hasOptions = true
         }
         let found = body.withUnsafeBytes { (try? Envelope($0)).flatMap { MessageStamp($0.body) } }
         guard var stamp = found, let number = identify(stamp) else {
             return fail("no invention", "an entry holds a message that was never published, or was altered")
         }
         stamp.message = number
-        if let id = wishes.publishingID {
+        if let id = options.publishingID {
             // Sent again: it is dropped, and confirmed.
             if numbered.knows(id) { return }
             if !isRefused { numbered.take(id) }
@@ -293,19 +293,19 @@ struct QueueModel {
         }
         newestOfPublisher[stamp.publisher] = max(stamp.number, newestOfPublisher[stamp.publisher] ?? 0)
         var message = Message(stamp: stamp)
-        message.priority = rank(of: wishes.priority)
-        if let delay = wishes.delay, delay > 0 {
+        message.priority = rank(of: options.priority)
+        if let delay = options.delay, delay > 0 {
             message.due = time + delay
             message.isReturned = true
         }
-        if let lifetime = [rules.messageTTL, wishes.expiration].compactMap(\.self).min() {
-            message.expiry = time + (wishes.delay ?? 0) + lifetime
+        if let lifetime = [rules.messageTTL, options.expiration].compactMap(\.self).min() {
+            message.expiry = time + (options.delay ?? 0) + lifetime
         }
         if isRefused {
             if rules.overflow == .dropHead || rules.maxLength == nil && rules.maxLengthBytes == nil {
                 fail("length limits", "message \(stamp.message) was refused by a queue that should accept it")
             }
-            if wishes.isDeadLetter { checkRefusal(ofLetter: stamp) }
+            if options.isDeadLetter { checkRefusal(ofLetter: stamp) }
             guard rules.overflow == .rejectPublishDeadLetter && rules.hasDeadLetterExchange else {
                 fates[stamp.message] = .some(.refused)
                 return

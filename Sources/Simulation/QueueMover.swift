@@ -63,7 +63,7 @@ final class QueueMover {
         let isTakenBack = !simulation.isDraining && clientele.random.oneIn(8)
         var copies: [UInt64] = []
         for (tag, message) in waiting.prefix(count) {
-            let stamp = checker.newMessage(publisher, MessageWishes())
+            let stamp = checker.newMessage(publisher, PublishOptions())
             copies.append(stamp.message)
             if isTakenBack { checker.withdrawn(stamp.message) } else { checker.copied(message, as: stamp.message) }
             stamp.body(count: MessageStamp.size).withUnsafeBytes {

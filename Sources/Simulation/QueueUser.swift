@@ -65,11 +65,11 @@ final class QueueUser: CustomStringConvertible {
         guard outstanding.count < QueueUser.window else { return }
         for place in 0..<1 + clientele.random.next(below: 3) {
             if place > 0 { simulation.countOperation() }
-            let wishes = habits.publishers.wishes(&clientele.random)
+            let options = habits.publishers.options(&clientele.random)
             let second = queue.name == "q1" && clientele.isPairBound && clientele.random.oneIn(4)
             let others = second ? [simulation.checker.topology.queue("q2", vhost: "/")?.group].compactMap(\.self) : []
-            let stamp = simulation.checker.newMessage(publisher, wishes, andTo: others)
-            var properties = BasicProperties(wishes)
+            let stamp = simulation.checker.newMessage(publisher, options, andTo: others)
+            var properties = BasicProperties(options)
             if habits.publishers.hasNumbers {
                 properties.headers = properties.headers ?? [:]
                 properties.headers?["x-publisher-name"] = .string("p\(stamp.publisher)")
@@ -226,10 +226,10 @@ struct PublisherLine: Hashable {
 
 extension BasicProperties {
     /// How a client asks for it.
-    fileprivate init(_ wishes: MessageWishes) {
+    fileprivate init(_ options: PublishOptions) {
         self.init()
-        priority = wishes.priority
-        expiration = wishes.expiration.map { "\($0)" }
-        if let delay = wishes.delay { headers = ["x-delay": .int64(Int64(delay))] }
+        priority = options.priority
+        expiration = options.expiration.map { "\($0)" }
+        if let delay = options.delay { headers = ["x-delay": .int64(Int64(delay))] }
     }
 }

@@ -50,7 +50,7 @@ enum RetryCycle {
     private static func fail(at queue: QueueRecord, _ channel: SimulatedChannel, _ checker: Checker) {
         let publisher = checker.newPublisher(of: queue.group)
         for _ in 0..<burst {
-            checker.newMessage(publisher, MessageWishes()).body(count: MessageStamp.size).withUnsafeBytes {
+            checker.newMessage(publisher, PublishOptions()).body(count: MessageStamp.size).withUnsafeBytes {
                 channel.publish(BasicPublish(routingKey: work), BasicProperties(), $0)
             }
             channel.ask(.basicGet(BasicGet(queue: work))) { _ in }

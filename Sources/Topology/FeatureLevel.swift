@@ -49,9 +49,9 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
     /// A data directory that was away comes back while queues count on it; one that was put back is noticed.
     case returningStores = "returning_data_directories"
     /// Queues follow the second version of their rules.
-    case queueRules2 = "queue_rules_2"
+    case orderedQueueCommands = "queue_rules_2"
     /// Queues follow the third version of their rules.
-    case queueRules3 = "queue_rules_3"
+    case sealedAutoDeletion = "queue_rules_3"
     /// Exchanges of the type `x-local-random`.
     case localRandomExchanges = "local_random_exchanges"
     /// Exchanges of the type `x-recent-history`.
@@ -61,13 +61,13 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
     /// Changes that are built on what is there see what was changed through other nodes.
     case conditionalChanges = "conditional_metadata_changes"
     /// Queues follow the fourth version of their rules.
-    case queueRules4 = "queue_rules_4"
+    case deadLettersBeforeDeletion = "queue_rules_4"
     /// Nodes report which peers they reach, and leaders move to nodes that reach more.
     case partialPartitions = "partial_partition_handling"
     /// Nodes record and compare the starts of all data directories, so that two histories are never merged.
     case storeHistories = "data_directory_histories"
     /// Queues follow the fifth version of their rules.
-    case queueRules5 = "queue_rules_5"
+    case queueBacklogBytes = "queue_rules_5"
     /// A gateway can ask a queue's leader to pause the deliveries to a consumer.
     case pausedDeliveries = "paused_deliveries"
     /// Policies for classic queues apply to queues that were declared without a type.
@@ -82,12 +82,12 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
         case .nodeQuestions: FeatureLevel(known: 3)
         case .messageTracing: FeatureLevel(known: 4)
         case .singleRequests, .returningStores: FeatureLevel(known: 5)
-        case .queueRules2: FeatureLevel(known: 6)
-        case .queueRules3: FeatureLevel(known: 7)
+        case .orderedQueueCommands: FeatureLevel(known: 6)
+        case .sealedAutoDeletion: FeatureLevel(known: 7)
         case .localRandomExchanges, .recentHistoryExchanges: FeatureLevel(known: 8)
         case .queueTypes: FeatureLevel(known: 9)
-        case .conditionalChanges, .queueRules4: FeatureLevel(known: 10)
-        case .partialPartitions, .storeHistories, .queueRules5, .pausedDeliveries, .untypedQueuePolicies,
+        case .conditionalChanges, .deadLettersBeforeDeletion: FeatureLevel(known: 10)
+        case .partialPartitions, .storeHistories, .queueBacklogBytes, .pausedDeliveries, .untypedQueuePolicies,
             .virtualHostHistory:
             FeatureLevel(known: 11)
         }
@@ -102,17 +102,18 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
         case .messageTracing: "Message traces include the disk writes of each replica"
         case .singleRequests: "A metadata change takes effect once, even if it is retried"
         case .returningStores: "A data directory can rejoin after an absence, and rolled-back ones are detected"
-        case .queueRules2:
+        case .orderedQueueCommands:
             "Queue commands apply in order, 'if-empty' deletes are atomic, and lost consumers are replaced"
-        case .queueRules3:
+        case .sealedAutoDeletion:
             "Queues are deleted automatically only without consumers, and numbered messages may arrive out of order"
         case .localRandomExchanges: "The exchange type x-local-random is available"
         case .recentHistoryExchanges: "The exchange type x-recent-history is available"
         case .partialPartitions: "Leaders move to nodes that all other nodes can reach"
         case .storeHistories: "Nodes that continued from a restored data directory never merge with their former peers"
         case .queueTypes: "New queues follow the rules of their type, classic or quorum"
-        case .queueRules4: "A queue forwards its dead letters before it is deleted, and dead-letters overflow only once"
-        case .queueRules5: "Queues count their backlog in bytes, and full queues can dead-letter to each other"
+        case .deadLettersBeforeDeletion:
+            "A queue forwards its dead letters before it is deleted, and dead-letters overflow only once"
+        case .queueBacklogBytes: "Queues count their backlog in bytes, and full queues can dead-letter to each other"
         case .untypedQueuePolicies: "Policies for classic queues apply to queues that were declared without a type"
         case .virtualHostHistory: "The history records the traffic of each virtual host"
         case .pausedDeliveries: "Messages for a client that is not reading stay on their queue's leader"

@@ -202,7 +202,7 @@ private struct Story {
         for number in 0..<3 as Range<UInt64> { #expect(subscription.deliver(send(number)) == nil) }
         #expect(subscription.acknowledge(1) == send(0))
         #expect(subscription.acknowledge(1) == nil)
-        subscription.giveBack(2)
+        subscription.requeue(2)
         #expect(subscription.acknowledge(3) == send(2))
         #expect(subscription.deliver(send(3)) == send(0))
         #expect(subscription.deliver(send(4)) == nil)

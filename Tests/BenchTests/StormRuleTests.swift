@@ -10,7 +10,7 @@ private func send(_ sequence: UInt64, of connection: UInt32 = 0) -> StormLedger.
 @Suite struct StormRuleTests {
     @Test func nothingDiesInAPlainQueue() {
         var rule = PlainRule()
-        #expect(rule.bury(StormLetter(send(0), reason: "rejected")) != nil)
+        #expect(rule.noteDeadLetter(StormLetter(send(0), reason: "rejected")) != nil)
         #expect(rule.deliver(StormDelivery(send(0), consumer: 0)) == nil)
     }
 
@@ -34,23 +34,25 @@ private func send(_ sequence: UInt64, of connection: UInt32 = 0) -> StormLedger.
 
     @Test func messagesExpireInTime() {
         var rule = TimeToLiveRule(milliseconds: 400)
-        #expect(rule.bury(StormLetter(send(0), reason: "expired", age: .milliseconds(400))) == nil)
-        #expect(rule.bury(StormLetter(send(1), reason: "expired", age: .seconds(20))) == nil)
-        #expect(rule.bury(StormLetter(send(2), reason: "expired", age: .milliseconds(390)))?.contains("0.390") == true)
-        #expect(rule.bury(StormLetter(send(3), reason: "maxlen", age: .seconds(20))) != nil)
+        #expect(rule.noteDeadLetter(StormLetter(send(0), reason: "expired", age: .milliseconds(400))) == nil)
+        #expect(rule.noteDeadLetter(StormLetter(send(1), reason: "expired", age: .seconds(20))) == nil)
+        #expect(
+            rule.noteDeadLetter(StormLetter(send(2), reason: "expired", age: .milliseconds(390)))?.contains("0.390")
+                == true)
+        #expect(rule.noteDeadLetter(StormLetter(send(3), reason: "maxlen", age: .seconds(20))) != nil)
     }
 
     @Test func aQueueThatDropsHoldsItsLimit() {
         var rule = LengthRule(limit: 60)
         #expect(rule.measure(60) == nil && rule.measure(61) != nil)
-        #expect(rule.bury(StormLetter(send(0), reason: "maxlen")) == nil)
-        #expect(rule.bury(StormLetter(send(0), reason: "expired")) != nil)
+        #expect(rule.noteDeadLetter(StormLetter(send(0), reason: "maxlen")) == nil)
+        #expect(rule.noteDeadLetter(StormLetter(send(0), reason: "expired")) != nil)
     }
 
     @Test func aQueueThatRefusesHoldsWhatCameBackBesides() {
         var rule = LengthRule(limit: 60, returnable: 40)
         #expect(rule.measure(100) == nil && rule.measure(101) != nil)
-        #expect(rule.bury(StormLetter(send(0), reason: "maxlen")) != nil)
+        #expect(rule.noteDeadLetter(StormLetter(send(0), reason: "maxlen")) != nil)
     }
 
     @Test func poisonIsDeliveredOnceMoreThanTheLimitSays() {
@@ -58,9 +60,9 @@ private func send(_ sequence: UInt64, of connection: UInt32 = 0) -> StormLedger.
         let poison = (0..<100).map { send($0) }.filter(DeliveryLimitRule.isPoison)
         #expect(poison.count == 2)
         for _ in 0..<4 { #expect(rule.deliver(StormDelivery(poison[0], consumer: 0)) == nil) }
-        #expect(rule.bury(StormLetter(poison[0], reason: "delivery_limit")) == nil)
+        #expect(rule.noteDeadLetter(StormLetter(poison[0], reason: "delivery_limit")) == nil)
         #expect(rule.deliver(StormDelivery(poison[0], consumer: 0)) != nil)
-        #expect(rule.bury(StormLetter(poison[0], reason: "expired")) != nil)
+        #expect(rule.noteDeadLetter(StormLetter(poison[0], reason: "expired")) != nil)
         // A rejection was lost with its connection.
         rule.lost(consumer: 0)
         #expect(rule.deliver(StormDelivery(poison[0], consumer: 0)) != nil)
@@ -73,12 +75,12 @@ private func send(_ sequence: UInt64, of connection: UInt32 = 0) -> StormLedger.
     @Test func nothingDiesOfTheLimitThatDidNotFailSoOften() {
         var rule = DeliveryLimitRule(limit: 3)
         for _ in 0..<3 { _ = rule.deliver(StormDelivery(send(7), consumer: 0)) }
-        #expect(rule.bury(StormLetter(send(7), reason: "delivery_limit")) != nil)
-        #expect(rule.bury(StormLetter(send(8), reason: "delivery_limit")) != nil)
+        #expect(rule.noteDeadLetter(StormLetter(send(7), reason: "delivery_limit")) != nil)
+        #expect(rule.noteDeadLetter(StormLetter(send(8), reason: "delivery_limit")) != nil)
         // A lost connection fails what was on its way, too.
         rule.lost(consumer: 0)
-        #expect(rule.bury(StormLetter(send(7), reason: "delivery_limit")) == nil)
-        #expect(rule.bury(StormLetter(send(8), reason: "delivery_limit")) != nil)
+        #expect(rule.noteDeadLetter(StormLetter(send(7), reason: "delivery_limit")) == nil)
+        #expect(rule.noteDeadLetter(StormLetter(send(8), reason: "delivery_limit")) != nil)
     }
 
     @Test func higherPrioritiesGoFirstInTheEnd() {
@@ -122,16 +124,16 @@ private func send(_ sequence: UInt64, of connection: UInt32 = 0) -> StormLedger.
     @Test func aDeadLetterEndsADebt() {
         var (ledger, stamps) = ledger(TimeToLiveRule(milliseconds: 1))
         #expect(ledger.owed == 3)
-        for stamp in stamps { ledger.bury(stamp, queue: 1, reason: "expired", at: .zero + .seconds(1)) }
+        for stamp in stamps { ledger.noteDeadLetter(stamp, queue: 1, reason: "expired", at: .zero + .seconds(1)) }
         // After a failover one may come again.
-        ledger.bury(stamps[0], queue: 1, reason: "expired", at: .zero + .seconds(1))
+        ledger.noteDeadLetter(stamps[0], queue: 1, reason: "expired", at: .zero + .seconds(1))
         #expect(ledger.owed == 0 && ledger.integrity.isClean && ledger.breaches == 0 && ledger.notes.isEmpty)
         #expect(ledger.letters == ["expired": 4])
     }
 
     @Test func aBrokenRuleIsNoted() {
         var (ledger, stamps) = ledger(LengthRule(limit: 1))
-        ledger.bury(stamps[0], queue: 1, reason: "expired", at: .zero)
+        ledger.noteDeadLetter(stamps[0], queue: 1, reason: "expired", at: .zero)
         ledger.measure(2, queue: 1, at: .zero)
         #expect(ledger.breaches == 2 && ledger.notes.count == 2)
     }
@@ -151,16 +153,16 @@ private func send(_ sequence: UInt64, of connection: UInt32 = 0) -> StormLedger.
     @Test func nothingDiesAfterItsAck() {
         var (ledger, stamps) = ledger(LengthRule(limit: 1))
         ledger.settle(send(stamps[0].sequence))
-        ledger.bury(stamps[0], queue: 1, reason: "maxlen", at: .zero)
+        ledger.noteDeadLetter(stamps[0], queue: 1, reason: "maxlen", at: .zero)
         #expect(ledger.undone == 1)
     }
 
     @Test func strangeLettersAreCounted() {
         var (ledger, stamps) = ledger(LengthRule(limit: 1))
-        ledger.bury(stamps[0], queue: nil, reason: "maxlen", at: .zero)
-        ledger.bury(stamps[0], queue: 0, reason: "maxlen", at: .zero)
+        ledger.noteDeadLetter(stamps[0], queue: nil, reason: "maxlen", at: .zero)
+        ledger.noteDeadLetter(stamps[0], queue: 0, reason: "maxlen", at: .zero)
         #expect(ledger.foreign == 2)
-        ledger.bury(nil, queue: 1, reason: "maxlen", at: .zero)
+        ledger.noteDeadLetter(nil, queue: 1, reason: "maxlen", at: .zero)
         #expect(ledger.corrupt == 1 && ledger.owed == 3)
     }
 

@@ -110,7 +110,7 @@ import Topology
         #expect(cluster.queue("q")?.machine.leavingLetters == 1)
         var answers = 0
         operations(cluster[2], within: .seconds(1)).deleteQueue(queue.name, .ifUnused) { _ in answers += 1 }
-        cluster[3].broker.whenBuried(queue) { answers += 10 }
+        cluster[3].broker.afterDeadLetters(queue) { answers += 10 }
         cluster.tick(200)
         cluster.depose(queue.group)
         cluster.tick(12_000)
@@ -124,7 +124,7 @@ import Topology
     /// A client on a channel would wait: it counts on the lease being renewed.
     @Test func findsASilentQueueWithALease() throws {
         let cluster = FakeCluster(nodes: 3)
-        let wish = QueueWish("q", durable: true, arguments: ["x-expires": 60_000])
+        let wish = QueueRequest("q", durable: true, arguments: ["x-expires": 60_000])
         var answers: [Bool?] = []
         operations(cluster[2]).declare(wish) { answers.append(try? $0.get().isNew) }
         cluster.run()
@@ -166,7 +166,7 @@ import Topology
             _ name: String, durable: Bool = true, autoDelete: Bool = false, _ arguments: FieldTable = [:]
         ) throws(Refusal) -> QueueDeclaration {
             try broker.declaration(
-                QueueWish(name, durable: durable, autoDelete: autoDelete, arguments: arguments), vhost: "/",
+                QueueRequest(name, durable: durable, autoDelete: autoDelete, arguments: arguments), vhost: "/",
                 user: "guest")
         }
         #expect(

@@ -8,14 +8,14 @@ import Testing
 @Suite struct MessageTests {
     private let wish: JSON = ["ackmode": "ack_requeue_true", "count": .integer(3), "encoding": "auto"]
 
-    private func changed(_ name: String, _ value: JSON?) throws -> MessageWish {
+    private func changed(_ name: String, _ value: JSON?) throws -> MessageRequest {
         guard case .object(var members) = wish else { throw CancellationError() }
         members[name] = value
-        return try MessageWish(.object(members))
+        return try MessageRequest(.object(members))
     }
 
     @Test func readsWhatToolsSend() throws {
-        let plain = try MessageWish(wish)
+        let plain = try MessageRequest(wish)
         #expect(plain.mode == .ack_requeue_true && plain.count == 3 && plain.showsText && plain.truncate == nil)
         #expect(try changed("count", "5").count == 5)
         #expect(try changed("truncate", .integer(50_000)).truncate == 50_000)
@@ -27,12 +27,12 @@ import Testing
             ("ackmode", nil), ("ackmode", "keep"), ("count", nil), ("count", .integer(-1)), ("count", "many"),
             ("encoding", nil), ("encoding", "text"), ("truncate", "a"),
         ] as [(String, JSON?)])
-    func refusesOtherWishes(name: String, value: JSON?) {
+    func refusesOtherRequests(name: String, value: JSON?) {
         #expect(throws: (any Error).self) { try changed(name, value) }
     }
 
     @Test func showsBodies() throws {
-        let plain = try MessageWish(wish)
+        let plain = try MessageRequest(wish)
         #expect(MessageView.show(Array("né".utf8), plain) == ("né", "string"))
         #expect(MessageView.show([0xff, 0], plain) == ("/wA=", "base64"))
         #expect(MessageView.show(Array("abc".utf8), try changed("truncate", .integer(2))) == ("ab", "string"))

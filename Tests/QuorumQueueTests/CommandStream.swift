@@ -93,9 +93,9 @@ struct CommandStream {
         let consumer = UInt32(1 + random.next(below: UInt64(consumers[id, default: 0] + 1)))
         switch random.next(below: 30) {
         case 0..<9:
-            let wishes = wishes()
-            let count = random.oneIn(3) && wishes.publishingID == nil ? 1 + random.next(below: 40) : 1
-            return .enqueue(Int(count), length: Int(random.next(below: 2)), wishes)
+            let options = options()
+            let count = random.oneIn(3) && options.publishingID == nil ? 1 + random.next(below: 40) : 1
+            return .enqueue(Int(count), length: Int(random.next(below: 2)), options)
         case 9..<12:
             consumers[id, default: 0] += random.oneIn(6) ? 0 : 1
             let options = ConsumerOptions(
@@ -126,17 +126,17 @@ struct CommandStream {
         }
     }
 
-    private mutating func wishes() -> MessageWishes {
-        guard hasRules else { return MessageWishes() }
-        var wishes = MessageWishes(
+    private mutating func options() -> PublishOptions {
+        guard hasRules else { return PublishOptions() }
+        var options = PublishOptions(
             priority: random.oneIn(2) ? UInt8(random.next(below: 40)) : nil,
             expiration: random.oneIn(4) ? random.next(below: 30) : nil,
             delay: random.oneIn(8) ? random.next(below: 20) : nil, headLength: UInt32(random.next(below: 2)),
             publishingID: random.oneIn(6)
                 ? PublishingID(publisher: random.next(below: 3), number: random.next(below: 200)) : nil,
             isKept: version >= 4 && random.oneIn(3))
-        wishes.isDeadLetter = version >= 5 && random.oneIn(3)
-        return wishes
+        options.isDeadLetter = version >= 5 && random.oneIn(3)
+        return options
     }
 
     private mutating func rules() -> QueueRules {

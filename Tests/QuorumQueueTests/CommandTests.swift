@@ -24,11 +24,11 @@ struct CommandTests {
         .enqueue(
             EnqueueRun(
                 count: 2, length: 5,
-                wishes: MessageWishes(priority: 9, expiration: 300, delay: 70, headLength: 2), checksumsOffset: 0)),
+                options: PublishOptions(priority: 9, expiration: 300, delay: 70, headLength: 2), checksumsOffset: 0)),
         .enqueue(EnqueueRun(count: 1, length: 5, checksumsOffset: 0)),
         .enqueue(
             EnqueueRun(
-                count: 1, length: 5, wishes: MessageWishes(publishingID: PublishingID(publisher: .max, number: 300)),
+                count: 1, length: 5, options: PublishOptions(publishingID: PublishingID(publisher: .max, number: 300)),
                 checksumsOffset: 0)),
         .enqueue(EnqueueRun(count: 1, length: 0, checksumsOffset: 0)),
         .attach(

@@ -9,7 +9,7 @@ import Testing
 
     @Test func whatExpiredBehindALivingMessageIsNotDelivered() {
         var queue = Dialogue()
-        _ = queue.say(.session(a, 1), .open, .enqueue(1), .enqueue(1, MessageWishes(expiration: 2)), .enqueue(1))
+        _ = queue.say(.session(a, 1), .open, .enqueue(1), .enqueue(1, PublishOptions(expiration: 2)), .enqueue(1))
         for _ in 0..<4 { _ = queue.say(.tick) }
         // Nobody looks behind the first.
         #expect(queue.machine.messagesReady == 3)
@@ -23,7 +23,7 @@ import Testing
 
     @Test func whatLivesForNoTimeGoesToWhoWaits() {
         var queue = Dialogue()
-        let message = Command.enqueue(1, MessageWishes(expiration: 0))
+        let message = Command.enqueue(1, PublishOptions(expiration: 0))
         _ = queue.say(.session(a, 1), .open, .attach(consumer: 1, ConsumerOptions(prefetch: 1)))
         #expect(
             queue.say(.session(a, 3), message, message)
@@ -34,7 +34,7 @@ import Testing
     /// A delayed message is delivered in the order in which all were published.
     @Test func whatWasDelayedWaitsItsTurn() {
         var queue = Dialogue(settings: QueueSettings(version: 3))
-        let late = Command.enqueue(1, MessageWishes(delay: 3))
+        let late = Command.enqueue(1, PublishOptions(delay: 3))
         _ = queue.say(.session(a, 1), .open, .enqueue(2), late)
         for _ in 0..<4 { _ = queue.say(.tick) }
         _ = queue.say(.session(a, 5), .enqueue(1))

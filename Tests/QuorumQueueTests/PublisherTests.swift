@@ -7,7 +7,7 @@ import Testing
     private let a = session(1)
 
     private func message(_ number: UInt64, of publisher: UInt64 = 7) -> Command {
-        .enqueue(1, MessageWishes(publishingID: PublishingID(publisher: publisher, number: number)))
+        .enqueue(1, PublishOptions(publishingID: PublishingID(publisher: publisher, number: number)))
     }
 
     /// A queue that refuses what it has no room for.

@@ -193,7 +193,7 @@ extension ReferenceModel {
         let letters = rules.hasDeadLetterExchange ? messages.count { $0.history.death != nil } : 0
         let (ready, others) =
             conditions.contains(.ifEmpty)
-            ? (readyCount, needed - readyCount) : (0, conditions.contains(.ifBuried) ? letters : 0)
+            ? (readyCount, needed - readyCount) : (0, conditions.contains(.ifDeadLettersForwarded) ? letters : 0)
         let consumers = conditions.contains(.ifUnused) ? attached.count : 0
         guard ready + others + consumers == 0 else {
             return .inUse(ready: UInt64(ready), others: UInt64(others), consumers: UInt64(consumers))

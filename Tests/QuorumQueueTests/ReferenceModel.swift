@@ -66,7 +66,7 @@ struct ReferenceModel {
         now = index.rawValue
         let lengths = commands.flatMap { command -> [Int] in
             guard case .enqueue(let run) = command else { return [] }
-            return Array(repeating: max(0, run.length - Int(run.wishes.headLength)), count: run.count)
+            return Array(repeating: max(0, run.length - Int(run.options.headLength)), count: run.count)
         }
         let areSimilar = lengths.max() ?? 0 <= 2 * (lengths.min() ?? 0)
         meanLength = areSimilar ? lengths.reduce(lengths.count / 2, +) / max(1, lengths.count) : nil
@@ -215,7 +215,7 @@ struct ReferenceModel {
             }
             let failures = messages[at].history.deliveryCount
             if let limit = rules.deliveryLimit, failures > limit {
-                bury(at, .deliveryLimit)
+                deadLetter(at, .deliveryLimit)
             } else if rules.delayedRetry == .all || rules.delayedRetry == (reason.isFailure ? .failed : .returned) {
                 let delay = min(
                     rules.delayedRetryMin * UInt64(max(1, failures)), rules.delayedRetryMax ?? rules.delayedRetryMin)
@@ -224,7 +224,7 @@ struct ReferenceModel {
         }
     }
 
-    mutating func bury(_ at: Int, _ reason: DeathReason) {
+    mutating func deadLetter(_ at: Int, _ reason: DeathReason) {
         guard rules.hasDeadLetterExchange || reason == .deliveryLimit && !rules.dropsFailed else {
             messages.remove(at: at)
             return
@@ -260,7 +260,7 @@ struct ReferenceModel {
                 fronts.append(front { !$0.isReturned && $0.priority == priority })
             }
             guard let at = fronts.compactMap({ $0 }).first(where: isExpired) else { return }
-            bury(at, .expired)
+            deadLetter(at, .expired)
         }
     }
 
@@ -269,12 +269,12 @@ struct ReferenceModel {
 
     mutating func trim() {
         guard rules.overflow == .dropHead else { return }
-        while let limit = rules.maxLength, readyCount > limit, let at = front() { bury(at, .maxlen) }
-        while let limit = rules.maxLengthBytes, readyBytes > limit, let at = front() { bury(at, .maxlen) }
+        while let limit = rules.maxLength, readyCount > limit, let at = front() { deadLetter(at, .maxlen) }
+        while let limit = rules.maxLengthBytes, readyBytes > limit, let at = front() { deadLetter(at, .maxlen) }
     }
 
-    func hasRoom(for length: Int, _ wishes: MessageWishes) -> Bool {
-        let countsLetters = version < 3 || rules.hasDeadLetterExchange && !(version >= 5 && wishes.isDeadLetter)
+    func hasRoom(for length: Int, _ options: PublishOptions) -> Bool {
+        let countsLetters = version < 3 || rules.hasDeadLetterExchange && !(version >= 5 && options.isDeadLetter)
         let leaving = countsLetters ? dead : []
         if let limit = rules.maxLength, readyCount + leaving.count + 1 > limit { return false }
         let deadBytes = messages.reduce(0) { leaving.contains($1.id) ? $0 + $1.length : $0 }
@@ -292,23 +292,23 @@ struct ReferenceModel {
         _ run: EnqueueRun, _ id: MessageID, _ session: SessionID, _ sequence: UInt64
     ) -> Bool {
         var message = Message(id: id)
-        message.priority = rank(of: run.wishes.priority)
-        if let lifetime = [rules.messageTTL, run.wishes.expiration].compactMap({ $0 }).min() {
-            message.expiry = now + (run.wishes.delay ?? 0) + lifetime
+        message.priority = rank(of: run.options.priority)
+        if let lifetime = [rules.messageTTL, run.options.expiration].compactMap({ $0 }).min() {
+            message.expiry = now + (run.options.delay ?? 0) + lifetime
         }
-        if version >= 5 { message.length = meanLength ?? max(0, run.length - Int(run.wishes.headLength)) }
-        if rules.maxLengthBytes != nil { message.length = max(0, run.length - Int(run.wishes.headLength)) }
-        if let delay = run.wishes.delay, delay > 0 {
+        if version >= 5 { message.length = meanLength ?? max(0, run.length - Int(run.options.headLength)) }
+        if rules.maxLengthBytes != nil { message.length = max(0, run.length - Int(run.options.headLength)) }
+        if let delay = run.options.delay, delay > 0 {
             message.due = now + delay
-        } else if rules.overflow != .dropHead && !hasRoom(for: message.length, run.wishes) {
+        } else if rules.overflow != .dropHead && !hasRoom(for: message.length, run.options) {
             serve()
-            if !hasRoom(for: message.length, run.wishes) {
-                let isBuried = rules.overflow == .rejectPublishDeadLetter && !run.wishes.isKept
-                let isThere = version >= 4 && isBuried && rules.hasDeadLetterExchange
-                record(.rejected(isThere ? .buried : .full), session, sequence)
-                if isBuried {
+            if !hasRoom(for: message.length, run.options) {
+                let isDeadLettered = rules.overflow == .rejectPublishDeadLetter && !run.options.isKept
+                let isThere = version >= 4 && isDeadLettered && rules.hasDeadLetterExchange
+                record(.rejected(isThere ? .deadLettered : .full), session, sequence)
+                if isDeadLettered {
                     messages.append(message)
-                    bury(messages.count - 1, .maxlen)
+                    deadLetter(messages.count - 1, .maxlen)
                 }
                 return false
             }
@@ -363,7 +363,7 @@ struct ReferenceModel {
         if version >= 2 { prepare(for: command) }
         switch command {
         case .enqueue(let run):
-            let numbered = run.wishes.publishingID
+            let numbered = run.options.publishingID
             if let numbered, let known = published[numbered.publisher], known.contains(numbered.number),
                 !refused.contains(numbered)
             {
@@ -404,7 +404,7 @@ struct ReferenceModel {
                 guard let at = messages.firstIndex(where: { $0.id == id }) else { continue }
                 holds[consumer, default: 0] -= 1
                 messages[at].holder = nil
-                if messages[at].history.death == nil { bury(at, .rejected) } else { messages.remove(at: at) }
+                if messages[at].history.death == nil { deadLetter(at, .rejected) } else { messages.remove(at: at) }
             }
             released(consumer)
         case .settle(let number, let numbers):

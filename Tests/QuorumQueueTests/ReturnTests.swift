@@ -13,7 +13,7 @@ struct ReturnTests {
         _ = queue.say(.session(id, 1), .open, .attach(consumer: 1, ConsumerOptions(prefetch: UInt32(count))))
         for first in stride(from: 0, to: count, by: 1_000) {
             let enqueues = (0..<1_000).map {
-                Command.enqueue(1, MessageWishes(expiration: areAlike ? nil : UInt64(1_000_000 + $0)))
+                Command.enqueue(1, PublishOptions(expiration: areAlike ? nil : UInt64(1_000_000 + $0)))
             }
             _ = queue.say([.session(id, UInt64(3 + first))] + enqueues)
         }

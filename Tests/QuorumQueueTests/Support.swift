@@ -28,7 +28,7 @@ extension CommandEncoder {
         case .enqueue(let run):
             for _ in 0..<run.count {
                 let ordinal = UInt8(truncatingIfNeeded: commandCount)
-                enqueue(run.wishes, length: run.length) { body in
+                enqueue(run.options, length: run.length) { body in
                     for at in body.indices { body[at] = ordinal }
                 }
             }
@@ -58,8 +58,8 @@ extension CommandEncoder {
 }
 
 extension Command {
-    static func enqueue(_ count: Int, length: Int = 3, _ wishes: MessageWishes = MessageWishes()) -> Command {
-        .enqueue(EnqueueRun(count: count, length: length, wishes: wishes, checksumsOffset: 0))
+    static func enqueue(_ count: Int, length: Int = 3, _ options: PublishOptions = PublishOptions()) -> Command {
+        .enqueue(EnqueueRun(count: count, length: length, options: options, checksumsOffset: 0))
     }
     static func session(_ id: SessionID, _ first: UInt64) -> Command { .session(id, firstSequence: first, lowWater: 0) }
 }

@@ -225,7 +225,7 @@ final class ToyNodes {
         var level = levels[peer] ?? .first
         // Histories are exchanged only if both releases know them.
         if levels[shard.node] ?? .first < ClusterFeature.storeHistories.level {
-            level = min(level, ClusterFeature.queueRules4.level)
+            level = min(level, ClusterFeature.deadLettersBeforeDeletion.level)
         }
         shard.linkUp(identity, knowing: level, now: now)
         shard.nodeUp(peer, identity.incarnation, now: now)

@@ -49,7 +49,7 @@ enum Rules {
         return verbs.split(separator: " ").contains(verb)
     }
 
-    /// What is true of every door speaks none's protocol.
+    /// What is true of every adapter speaks none's protocol.
     static func neutrality(_ file: SourceFile) -> [Finding] {
         guard ["Gateway", "Management"].contains(file.module) else { return [] }
         return findings(file) { code in

@@ -51,7 +51,7 @@ import Topology
         #expect(version() == 4)
         harness.apply(.raiseFeatureLevel(FeatureLevel(bits: 0b111)))
         #expect(version() == 6)
-        harness.apply(.raiseFeatureLevel(ClusterFeature.queueRules3.level))
+        harness.apply(.raiseFeatureLevel(ClusterFeature.sealedAutoDeletion.level))
         #expect(version() == 7)
         harness.apply(.raiseFeatureLevel(.newest))
         #expect(version() == 8)

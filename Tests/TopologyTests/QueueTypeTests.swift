@@ -20,7 +20,7 @@ import Topology
     }
 
     @Test func whatAnOlderReleaseDeclaredKeepsItsRules() throws {
-        var harness = harness(at: .queueRules3)
+        var harness = harness(at: .sealedAutoDeletion)
         for type in ["classic", "quorum"] { declare("old-\(type)", type, in: &harness) }
         declare("old", nil, in: &harness)
         harness.apply(.raiseFeatureLevel(ClusterFeature.queueTypes.level))

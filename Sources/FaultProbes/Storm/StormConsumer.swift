@@ -76,13 +76,13 @@ final class StormConsumer: @unchecked Sendable {
         if feature == .deliveryLimit, let send, DeliveryLimitRule.isPoison(send) {
             acknowledge()
             channel.reject(delivery.deliveryTag, requeue: true)
-            subscription.giveBack(delivery.deliveryTag)
+            subscription.requeue(delivery.deliveryTag)
             return
         }
         guard delivery.redelivered || !(feature?.hasReturns ?? true) || !random.oneIn(Self.returnOneIn) else {
             acknowledge()
             channel.nack(delivery.deliveryTag)
-            subscription.giveBack(delivery.deliveryTag)
+            subscription.requeue(delivery.deliveryTag)
             returned += 1
             return
         }

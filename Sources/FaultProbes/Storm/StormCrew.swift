@@ -56,7 +56,7 @@ final class StormCrew: @unchecked Sendable {
     private let consumers: [StormConsumer]
     /// Of those whose number of messages has a limit.
     private let gauge: StormGauge?
-    private let undertaker: StormUndertaker?
+    private let deadLetterConsumer: DeadLetterConsumer?
     private let carriers: [StormCarrier]
 
     init(options: StormOptions, board: StormBoard, eventLoop: any EventLoop) throws(ClientError) {
@@ -81,7 +81,7 @@ final class StormCrew: @unchecked Sendable {
         gauge =
             options.features.contains(where: \.hasLimit)
             ? StormGauge(board: board, options: options, eventLoop: eventLoop) : nil
-        undertaker = isSpecial ? StormUndertaker(board: board, options: options, eventLoop: eventLoop) : nil
+        deadLetterConsumer = isSpecial ? DeadLetterConsumer(board: board, options: options, eventLoop: eventLoop) : nil
         var carriers: [StormCarrier] = []
         for queue in board.queues where queue.end != queue.name {
             carriers.append(
@@ -92,7 +92,7 @@ final class StormCrew: @unchecked Sendable {
 
     private var links: [ClientLink] {
         publishers.map(\.link) + consumers.map(\.link) + carriers.map(\.link)
-            + [gauge?.link, undertaker?.link].compactMap(\.self)
+            + [gauge?.link, deadLetterConsumer?.link].compactMap(\.self)
     }
 
     /// Connects all, consumers first, and returns once messages pass.
@@ -102,7 +102,7 @@ final class StormCrew: @unchecked Sendable {
         try await eventLoop.submit {
             for consumer in self.consumers { consumer.link.start() }
             self.gauge?.link.start()
-            self.undertaker?.link.start()
+            self.deadLetterConsumer?.link.start()
             for carrier in self.carriers { carrier.link.start() }
         }.get()
         let consume = try await wait(on: eventLoop, seconds: 30) { self.consumers.allSatisfy(\.isReady) }
@@ -185,9 +185,9 @@ final class StormCrew: @unchecked Sendable {
         _ = try await wait(on: eventLoop, seconds: 30) { sweepers.allSatisfy(\.isReady) }
         try await waitForSilence(seconds: 1)
         try await close(sweepers)
-        if let undertaker {
+        if let deadLetterConsumer {
             await withCheckedContinuation { continuation in
-                eventLoop.execute { undertaker.link.close { _ in continuation.resume() } }
+                eventLoop.execute { deadLetterConsumer.link.close { _ in continuation.resume() } }
             }
         }
         try await eventLoop.submit { self.board.ledger.judgeRules(at: .now()) }.get()

@@ -183,7 +183,7 @@ package struct StormLedger: Sendable {
     /// - Parameters:
     ///   - queue: the place of the queue that was done with it; nil for none of the storm.
     ///   - reason: why, as `x-death` has it.
-    package mutating func bury(_ stamp: MessageStamp?, queue: Int?, reason: String, at now: Instant) {
+    package mutating func noteDeadLetter(_ stamp: MessageStamp?, queue: Int?, reason: String, at now: Instant) {
         letters[reason, default: 0] += 1
         guard let queue else {
             foreign += 1
@@ -194,7 +194,7 @@ package struct StormLedger: Sendable {
             undone += 1
             note("dead-lettered (\(reason)) after its ack: \(name(send))", at: now)
         }
-        breach(rules[queue].bury(StormLetter(send, reason: reason, age: now - stamp.time)), by: send, at: now)
+        breach(rules[queue].noteDeadLetter(StormLetter(send, reason: reason, age: now - stamp.time)), by: send, at: now)
         acknowledge(send)
     }
 

@@ -36,7 +36,7 @@ package struct StormSubscription: Sendable {
     package mutating func acknowledge(_ tag: UInt64) -> StormLedger.Send? { answer(tag, .acknowledged) }
 
     /// The message with this tag was given back.
-    package mutating func giveBack(_ tag: UInt64) { _ = answer(tag, .returned) }
+    package mutating func requeue(_ tag: UInt64) { _ = answer(tag, .returned) }
 
     private mutating func answer(_ tag: UInt64, _ answer: Answer) -> StormLedger.Send? {
         guard tag >= firstTag && tag - firstTag < UInt64(given.count) else { return nil }

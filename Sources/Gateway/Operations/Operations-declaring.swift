@@ -3,7 +3,7 @@ import Primitives
 package import Topology
 
 /// A queue as a client wants it.
-package struct QueueWish: Sendable {
+package struct QueueRequest: Sendable {
     /// Empty for one that the broker makes up.
     var name: String
     var durable: Bool
@@ -22,7 +22,7 @@ package struct QueueWish: Sendable {
         self.arguments = arguments
     }
 
-    /// For doors whose names may be of any length, and that make none up.
+    /// For adapters whose names may be of any length, and that make none up.
     package static func check(name: String, vhost: String) throws(Refusal) {
         guard (1...255).contains(name.utf8.count) else { throw .invalid("a queue name must be 1 to 255 bytes long") }
         guard ExchangeRecord.isReserved(name) else { return }
@@ -44,52 +44,52 @@ extension Operations {
         withQueue(name, nil, answer) { record, ifGone in describe(record, answer, ifGone: ifGone) }
     }
 
-    package func declare(_ asked: QueueWish, _ answer: @escaping Answer<DeclaredQueue>) {
+    package func declare(_ asked: QueueRequest, _ answer: @escaping Answer<DeclaredQueue>) {
         attempt(answer) { () throws(Refusal) in
-            var wish = asked
-            wish.name = access.plain(queue: asked.name)
-            try Operations.checkNotReserved("queue", wish.name)
-            if wish.name.isEmpty { wish.name = broker.uniqueName("amq.gen-") }
-            try access.check(.configure, queue: wish.name)
-            try broker.checkText(wish.arguments)
+            var request = asked
+            request.name = access.plain(queue: asked.name)
+            try Operations.checkNotReserved("queue", request.name)
+            if request.name.isEmpty { request.name = broker.uniqueName("amq.gen-") }
+            try access.check(.configure, queue: request.name)
+            try broker.checkText(request.arguments)
             let arguments = try QueueArguments(
-                wish, vhost: vhost, defaultType: broker.type(impliedBy: wish.arguments, in: vhost))
+                request, vhost: vhost, defaultType: broker.type(impliedBy: request.arguments, in: vhost))
             if let exchange = arguments.deadLetterExchange {
                 do throws(Refusal) {
-                    try access.check(.read, queue: wish.name)
+                    try access.check(.read, queue: request.name)
                     try access.check(.write, exchange: exchange)
                 } catch {
-                    return try declareAgain(wish, error, answer)
+                    return try declareAgain(request, error, answer)
                 }
             }
             // Another connection's queue may be gone already, unknown to this node: the cluster decides.
-            guard let existing = topology.queue(wish.name, vhost: vhost), access.isOpen(existing),
-                existing.isExclusive == wish.exclusive, existing.isTransient == arguments.isTransient,
-                difference(of: existing, from: wish) == nil
-            else { return make(wish, arguments, answer) }
-            describe(existing, answer) { make(wish, arguments, answer) }
+            guard let existing = topology.queue(request.name, vhost: vhost), access.isOpen(existing),
+                existing.isExclusive == request.exclusive, existing.isTransient == arguments.isTransient,
+                difference(of: existing, from: request) == nil
+            else { return make(request, arguments, answer) }
+            describe(existing, answer) { make(request, arguments, answer) }
         }
     }
 
-    private func make(_ wish: QueueWish, _ arguments: QueueArguments, _ answer: @escaping Answer<DeclaredQueue>) {
-        let owner = wish.exclusive ? access.connection : nil
+    private func make(_ request: QueueRequest, _ arguments: QueueArguments, _ answer: @escaping Answer<DeclaredQueue>) {
+        let owner = request.exclusive ? access.connection : nil
         owner?.ownsExclusiveQueues = true
-        let declaration = broker.declaration(wish, arguments, vhost: vhost, user: access.user, connection: owner?.id)
+        let declaration = broker.declaration(request, arguments, vhost: vhost, user: access.user, connection: owner?.id)
         let command = TopologyCommand.declareQueue(declaration)
         if let problem = command.problem { return answer(.failure(.conflict(problem))) }
         broker.node.propose(command) { result in
             guard isAwaited() else { return }
             switch result {
             case .success(.inequivalent(let difference))
-            where difference.argument == "x-queue-type" && wish.arguments["x-queue-type"] == nil:
+            where difference.argument == "x-queue-type" && request.arguments["x-queue-type"] == nil:
                 // The queue came meanwhile, and whoever names no type takes its.
                 var arguments = arguments
-                arguments.arguments = TopologyArguments(wish.arguments)
-                make(wish, arguments, answer)
+                arguments.arguments = TopologyArguments(request.arguments)
+                make(request, arguments, answer)
             // A new queue is empty, and whoever uses it waits for its first leader: its declarer need not.
             case .success(.queue(let record, created: true)): tell(record, .empty, isNew: true, answer)
             case .success(.queue(let record, created: false)):
-                describe(record, answer) { make(wish, arguments, answer) }
+                describe(record, answer) { make(request, arguments, answer) }
             case .success(let outcome): answer(.failure(Refusal(outcome) ?? .unavailable("unexpected outcome")))
             case .failure: answer(.failure(.noMetadata))
             }
@@ -99,23 +99,23 @@ extension Operations {
     /// A declaration by somebody who could not make the queue. Where it is there already nothing has to be made, so
     /// that applications with few rights may declare what others have made for them, as in RabbitMQ (`rabbit_channel`).
     private func declareAgain(
-        _ wish: QueueWish, _ refusal: Refusal, _ answer: @escaping Answer<DeclaredQueue>
+        _ request: QueueRequest, _ refusal: Refusal, _ answer: @escaping Answer<DeclaredQueue>
     ) throws(Refusal) {
         try checkCurrent()
-        guard let existing = topology.queue(wish.name, vhost: vhost) else { throw refusal }
-        guard existing.isExclusive == wish.exclusive, access.isOpen(existing) else {
-            throw .exclusive(.queue(wish.name, vhost: vhost))
+        guard let existing = topology.queue(request.name, vhost: vhost) else { throw refusal }
+        guard existing.isExclusive == request.exclusive, access.isOpen(existing) else {
+            throw .exclusive(.queue(request.name, vhost: vhost))
         }
-        if let difference = difference(of: existing, from: wish) { throw .conflict(difference.description) }
+        if let difference = difference(of: existing, from: request) { throw .conflict(difference.description) }
         describe(existing, answer) { answer(.failure(refusal)) }
     }
 
     /// In what a queue is not as the client asks. Whoever names no type takes the queue's.
-    private func difference(of record: QueueRecord, from wish: QueueWish) -> Inequivalence? {
+    private func difference(of record: QueueRecord, from request: QueueRequest) -> Inequivalence? {
         record.difference(
             from: QueueDeclaration(
-                vhost: vhost, name: record.name, durable: wish.durable, autoDelete: wish.autoDelete,
-                arguments: TopologyArguments(wish.arguments), placement: record.placement, user: access.user))
+                vhost: vhost, name: record.name, durable: request.durable, autoDelete: request.autoDelete,
+                arguments: TopologyArguments(request.arguments), placement: record.placement, user: access.user))
     }
 
     /// - Parameter ifGone: called when the queue is deleted meanwhile, as an auto-delete one is whose last consumer has

@@ -3,7 +3,7 @@ import Primitives
 package import Topology
 
 /// An exchange as a client wants it.
-package struct ExchangeWish: Sendable {
+package struct ExchangeRequest: Sendable {
     var name: String
     var type: String
     var durable: Bool
@@ -36,21 +36,21 @@ extension Operations {
         }
     }
 
-    package func declare(_ wish: ExchangeWish, _ answer: @escaping Answer<Void>) {
+    package func declare(_ request: ExchangeRequest, _ answer: @escaping Answer<Void>) {
         attempt(answer) { () throws(Refusal) in
-            guard let type = ExchangeType(rawValue: wish.type) else {
-                throw .invalid("unknown exchange type '\(wish.type)'")
+            guard let type = ExchangeType(rawValue: request.type) else {
+                throw .invalid("unknown exchange type '\(request.type)'")
             }
-            let name = try ownName(exchange: wish.name)
+            let name = try ownName(exchange: request.name)
             try access.check(.configure, exchange: name)
             let existing = topology.exchange(name, vhost: vhost)
             if existing == nil { try Operations.checkNotReserved("exchange", name) }
             let record = ExchangeRecord(
-                vhost: vhost, name: name, type: type, durable: wish.durable, autoDelete: wish.autoDelete,
-                isInternal: wish.isInternal, arguments: TopologyArguments(wish.arguments), user: access.user)
+                vhost: vhost, name: name, type: type, durable: request.durable, autoDelete: request.autoDelete,
+                isInternal: request.isInternal, arguments: TopologyArguments(request.arguments), user: access.user)
             if let problem = record.problem { throw .invalid(problem) }
             do throws(Refusal) {
-                try checkAlternate(of: name, wish.arguments)
+                try checkAlternate(of: name, request.arguments)
             } catch {
                 // Where it is there already nothing has to be made: its maker had the right.
                 guard case .forbidden = error, let existing else { throw error }

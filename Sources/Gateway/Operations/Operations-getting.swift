@@ -37,7 +37,7 @@ extension Operations {
     /// Messages that the client cannot read and that a get passes over.
     private static let passLimit = 100
 
-    /// Takes the next message of a queue; nil when there is none. The door keeps track of it and settles it at its
+    /// Takes the next message of a queue; nil when there is none. The adapter keeps track of it and settles it at its
     /// session, also with `autoAck`.
     package func get(from name: String, autoAck: Bool, _ answer: @escaping Answer<GotMessage?>) {
         guard !access.plain(queue: name).hasPrefix(ReplyAddress.queue) else {
@@ -75,7 +75,7 @@ extension Operations {
         _ answer: @escaping Answer<GotMessage?>, ifGone: @escaping () -> Void
     ) {
         func end(_ got: GotMessage?, passed: [UInt64]) {
-            for number in passed { session.giveBack(0, number...number, .unused) }
+            for number in passed { session.requeue(0, number...number, .unused) }
             answer(.success(got))
         }
         session.get(autoAck: autoAck) { result in
@@ -85,7 +85,7 @@ extension Operations {
                 session.channel.earlierTraffic[record].emptyGets += 1
                 end(nil, passed: passed)
             case .message(let number, let history, let message, let remaining):
-                guard isAwaited() else { return (passed + [number]).forEach { session.giveBack(0, $0...$0, .unused) } }
+                guard isAwaited() else { return (passed + [number]).forEach { session.requeue(0, $0...$0, .unused) } }
                 guard let properties = readable(message, history, from: record, session) else {
                     let passed = passed + [number]
                     guard passed.count < Operations.passLimit else { return end(nil, passed: passed) }

@@ -15,7 +15,7 @@ extension Operations {
             broker.whenAnswered(by: record, while: isAwaited) {
                 if let channel { return channel.session(for: record.group).perform(action, while: isAwaited, done) }
                 guard let handle = broker.existing(record.group) else { return ifGone() }
-                Errand.run(at: handle, while: isAwaited, { $0.perform($1, action) }, done)
+                OneShotCommand.run(at: handle, while: isAwaited, { $0.perform($1, action) }, done)
             }
         }
     }
@@ -33,12 +33,12 @@ extension Operations {
             try checkCurrent()
             guard let record = topology.queue(name, vhost: vhost) else { return answer(.success(nil)) }
             try access.checkExclusive(record)
-            if !conditions.isEmpty, topology.isEnabled(.queueRules2), !broker.planted(.deletesUnsealed) {
+            if !conditions.isEmpty, topology.isEnabled(.orderedQueueCommands), !broker.planted(.deletesUnsealed) {
                 deleteSealed(record, conditions, answer)
             } else if isCounted || !conditions.isEmpty {
                 deleteCounted(record, conditions, answer)
             } else {
-                broker.whenBuried(record) { delete(record, ready: 0, answer) }
+                broker.afterDeadLetters(record) { delete(record, ready: 0, answer) }
             }
         }
     }
@@ -47,7 +47,7 @@ extension Operations {
     {
         var conditions = conditions
         // In RabbitMQ only ready messages keep a classic queue, and clients delete queues that they have not drained.
-        if conditions.contains(.ifEmpty), record.declaredType != .quorum, topology.isEnabled(.queueRules5) {
+        if conditions.contains(.ifEmpty), record.declaredType != .quorum, topology.isEnabled(.queueBacklogBytes) {
             conditions.insert(.ignoringHeld)
         }
         broker.seal(record, conditions, while: isAwaited) { outcome in
@@ -76,7 +76,7 @@ extension Operations {
             guard consumers + ready == 0 else {
                 return answer(.failure(needed(record, ready: ready, consumers: consumers)))
             }
-            broker.whenBuried(record) { delete(record, ready: counts.ready, answer) }
+            broker.afterDeadLetters(record) { delete(record, ready: counts.ready, answer) }
         }
     }
 

@@ -2,7 +2,7 @@ package import Primitives
 package import Topology
 
 /// One request of a client about queues, exchanges and bindings, with every check of rights and limits: the same
-/// whichever door it came by.
+/// whichever adapter it came by.
 ///
 /// The answer comes once, at once or later, on the broker's event loop. This node's copy of the metadata may be behind:
 /// nobody hears that something is not there, or is another's, before the copy is known to be as new as his request.
@@ -25,11 +25,11 @@ package struct Operations {
     }
 
     /// For somebody without a connection, who waits so long.
-    package init(_ access: Access, within patience: Interval) {
+    package init(_ access: Access, within timeout: Interval) {
         self.access = access
         channel = nil
         age = access.broker.metadataAge
-        let deadline = access.broker.node.instant + patience
+        let deadline = access.broker.node.instant + timeout
         isAwaited = { access.broker.node.instant < deadline }
     }
 

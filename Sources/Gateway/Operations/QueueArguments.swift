@@ -18,12 +18,12 @@ struct QueueArguments {
     ///
     /// - Parameter defaultType: the type of a durable queue that is declared without one, if it needs one.
     /// - Throws: for arguments of a wrong type or value, or properties that the asked-for type cannot have.
-    init(_ wish: QueueWish, vhost: String, defaultType: QueueType?) throws(Refusal) {
-        let resource = TopologyResource.queue(wish.name, vhost: vhost)
+    init(_ request: QueueRequest, vhost: String, defaultType: QueueType?) throws(Refusal) {
+        let resource = TopologyResource.queue(request.name, vhost: vhost)
         func invalid(_ argument: String, _ reason: String) -> Refusal {
             .invalid("invalid arg '\(argument)' for \(resource): \(reason)")
         }
-        let table = wish.arguments
+        let table = request.arguments
         for field in table.fields {
             guard let problem = ArgumentRule.all[field.name]?.problem(field.value) else { continue }
             throw invalid(field.name, problem)
@@ -34,9 +34,9 @@ struct QueueArguments {
         } else if table["x-dead-letter-routing-key"] != nil {
             throw invalid("x-dead-letter-routing-key", "routing key but no dead letter exchange")
         }
-        isTransient = wish.exclusive || wish.autoDelete
+        isTransient = request.exclusive || request.autoDelete
         if table["x-queue-type"]?.text == "quorum" {
-            if let property = QueueArguments.refusedProperty(wish) {
+            if let property = QueueArguments.refusedProperty(request) {
                 throw .invalid("invalid property '\(property)' for \(resource)")
             }
             for field in table.fields where ArgumentRule.foreignToQuorumQueues.contains(field.name) {
@@ -57,10 +57,10 @@ struct QueueArguments {
         if let locator = table["x-queue-leader-locator"]?.text { isBalanced = locator != "client-local" }
     }
 
-    private static func refusedProperty(_ wish: QueueWish) -> String? {
-        if !wish.durable { return "non-durable" }
-        if wish.exclusive { return "exclusive-owner" }
-        if wish.autoDelete { return "auto-delete" }
+    private static func refusedProperty(_ request: QueueRequest) -> String? {
+        if !request.durable { return "non-durable" }
+        if request.exclusive { return "exclusive-owner" }
+        if request.autoDelete { return "auto-delete" }
         return nil
     }
 }

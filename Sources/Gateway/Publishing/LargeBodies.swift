@@ -10,7 +10,7 @@ struct LargeBodies {
     /// Bodies of this size and more wait for room; smaller ones are bounded by what their connections are read for.
     static let least = 256 << 10
     /// How long a body waits for room at most.
-    static let patience = Interval.seconds(30)
+    static let timeout = Interval.seconds(30)
     /// The share of the memory limit, and its bounds.
     private static let share: UInt64 = 8
     private static let bounds: ClosedRange<UInt64> = (16 << 20)...(256 << 20)
@@ -70,7 +70,7 @@ struct LargeBodies {
                 waiters.popFirst()
                 continue
             }
-            guard hasRoom(for: size) || now - first.since > LargeBodies.patience else { return nil }
+            guard hasRoom(for: size) || now - first.since > LargeBodies.timeout else { return nil }
             waiters.popFirst()
             receiving += size
             return first.publisher

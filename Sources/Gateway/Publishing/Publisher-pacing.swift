@@ -19,7 +19,7 @@ struct PublisherPace {
 // unanswered bytes. In the second case it also continues once its own messages are answered, so queues that do not
 // answer slow down the publishers of other queues but never stop them.
 extension Publisher {
-    /// Whether the door has to call `whenReady` before the channel's next frame.
+    /// Whether the adapter has to call `whenReady` before the channel's next frame.
     @inline(__always)
     package var mustWait: Bool {
         pace.distribution != nil || pace.overdraft >= LargeBodies.least || broker.flushing.turn.isSpent

@@ -47,7 +47,7 @@ extension Publisher {
             for key in keys { try access.check(.write, key: String(decoding: key), of: record) }
         }
         var buffer = broker.borrowRouteBuffer()
-        defer { broker.giveBack(buffer) }
+        defer { broker.returnRouteBuffer(buffer) }
         buffer.otherKeys = extraKeys
         let groups = head.withParts { _, key, _ in
             _ = topology.route(
@@ -61,7 +61,7 @@ extension Publisher {
         // What is to be routed again keeps its keys.
         let isRouted = !groups.isEmpty || isLast
         if isRouted, let copies = headers?["BCC"] {
-            let hidden = topology.isEnabled(.queueRules4) ? copies.keys : []
+            let hidden = topology.isEnabled(.deadLettersBeforeDeletion) ? copies.keys : []
             try head.removeHeader("BCC", keeping: hidden.isEmpty ? nil : FurtherKeys(hidden: hidden))
         }
         if isRouted { for group in buffer.histories { broker.notices.store(head, body, in: group) } }
@@ -122,7 +122,7 @@ extension BrokerLoop {
         return buffer
     }
 
-    func giveBack(_ buffer: RouteBuffer) { flushing.spareRouteBuffer = buffer }
+    func returnRouteBuffer(_ buffer: RouteBuffer) { flushing.spareRouteBuffer = buffer }
 }
 
 extension BasicProperties {

@@ -38,7 +38,7 @@ extension Publisher {
     package func rollBack() {
         precondition(pace.distribution == nil, "nothing is rolled back during a commit")
         releaseHeld()
-        channel.traced.forgetVerdicts()
+        channel.traced.forgetSettlements()
     }
 
     /// Sends what is held back on its way; the answers come as confirms.

@@ -8,7 +8,7 @@ import Topology
 struct PublishState {
     var mandatory = false
     var bodySize = 0
-    var wishes = MessageWishes()
+    var options = PublishOptions()
     /// The message has a header table.
     var hasHeaders = false
     /// The name of its trace; nil for nearly all.
@@ -21,9 +21,9 @@ struct PublishState {
 
 /// A channel's way for messages into queues: checks, marks, routes, confirms and back-pressure.
 ///
-/// A door that reads a message in parts calls `begin`, `checkSize`, `describe` and `finish`, and then `whenReady` if
-/// `mustWait` says so. Other doors call `publish`. A message for one queue allocates nothing, and its head and body are
-/// copied once, into the batch for the queue's leader.
+/// An adapter that reads a message in parts calls `begin`, `checkSize`, `describe` and `finish`, and then `whenReady`
+/// if `mustWait` is true. Other adapters call `publish`. A message for one queue allocates nothing, and its head and
+/// body are copied once, into the batch for the queue's leader.
 package final class Publisher {
     /// What the client hears of its messages.
     package enum Mode: Sendable {
@@ -49,8 +49,8 @@ package final class Publisher {
     var publishedCount: UInt64 = 0
     /// The publish whose way to its confirm is timed, and when it came; 0 for none.
     private var timed = (tag: UInt64(0), since: Instant.zero)
-    /// The door knows that there are confirms to take.
-    private var isDoorTold = false
+    /// The adapter knows that there are confirms to take.
+    private var isAdapterNotified = false
     /// Queues that are too far behind for more publishes of this connection.
     private var blockedOn: [ObjectIdentifier: QueueHandle] = [:]
 
@@ -83,7 +83,7 @@ package final class Publisher {
         _ body: Bytes, to exchange: String, key: String, properties: Bytes, mandatory: Bool = false,
         _ done: @escaping (Refusal?) -> Void
     ) {
-        // Such a door has one message under way at a time, which bounds its memory.
+        // Such an adapter has one message under way at a time, which bounds its memory.
         pace.forgetOverdraft()
         do throws(Refusal) {
             guard exchange.utf8.count <= 255, key.utf8.count <= 255 else {
@@ -136,16 +136,16 @@ package final class Publisher {
         if !broker.takesAnyBytes { try broker.checkText(properties: properties) }
         publish.bodySize = bodySize
         broker.statistics.messageSizes.note(UInt64(bodySize))
-        publish.wishes = MessageWishes()
+        publish.options = PublishOptions()
         publish.hasHeaders = scan.flags.contains(.headers)
         publish.trace = nil
         if publish.hasHeaders {
-            publish.wishes = try MessageWishes(headers: scan, in: properties, trace: &publish.trace)
+            publish.options = try PublishOptions(headers: scan, in: properties, trace: &publish.trace)
         }
-        if scan.flags.contains(.priority) { publish.wishes.priority = scan.priority }
-        if scan.flags.contains(.expiration) { publish.wishes.expiration = try scan.checkedExpiration(in: properties) }
+        if scan.flags.contains(.priority) { publish.options.priority = scan.priority }
+        if scan.flags.contains(.expiration) { publish.options.expiration = try scan.checkedExpiration(in: properties) }
         if scan.flags.contains(.userID) { try checkUserID(UnsafeRawBufferPointer(rebasing: properties[scan.userID])) }
-        if publish.wishes.delay == nil && publish.wishes.publishingID == nil && broker.tracing.interval == 0 {
+        if publish.options.delay == nil && publish.options.publishingID == nil && broker.tracing.interval == 0 {
             try finishHead(scan, properties)
         } else {
             try finishMarkedHead(scan, properties)
@@ -158,9 +158,9 @@ package final class Publisher {
         var marks: [(name: StaticString, value: Int64)] = []
         // As RabbitMQ's plugin does it: who publishes the message again, with the headers that it came with, does not
         // mean to delay it again.
-        if let delay = publish.wishes.delay { marks.append(("x-delay", -Int64(clamping: delay))) }
+        if let delay = publish.options.delay { marks.append(("x-delay", -Int64(clamping: delay))) }
         // Nor that it is the same message.
-        if let id = publish.wishes.publishingID {
+        if let id = publish.options.publishingID {
             marks.append(("x-publishing-id", id.number == 0 ? .min : -Int64(clamping: id.number)))
         }
         if broker.tracing.interval > 0, publish.trace == nil, broker.tracing.isDue() {
@@ -197,7 +197,7 @@ package final class Publisher {
     /// Takes the body, and sends the message on its way.
     ///
     /// - Parameter age: when the message came; nil for now.
-    /// - Returns: false when this node knows no way, and there may be one: the door calls `finishWhenSure`.
+    /// - Returns: false when this node knows no way, and there may be one: the adapter calls `finishWhenSure`.
     package func finish(_ body: UnsafeRawBufferPointer, age: MetadataAge?) throws(Refusal) -> Bool {
         publishedCount &+= 1
         if let alarm = broker.alarms.reason { connection.blockForAlarm(alarm) }
@@ -265,11 +265,11 @@ package final class Publisher {
     func giveUp(_ body: UnsafeRawBufferPointer) {
         if publish.mandatory {
             channel.earlierTraffic.returned &+= 1
-            channel.door?.returned(head, body)
+            channel.adapter?.returned(head, body)
         } else {
             channel.earlierTraffic.dropped &+= 1
         }
-        if mode == .confirming { tellDoor() }
+        if mode == .confirming { notifyAdapter() }
     }
 
     func reply(_ body: UnsafeRawBufferPointer, to address: ReplyAddress, tag: UInt64) {
@@ -284,13 +284,13 @@ package final class Publisher {
     /// One queue has answered the publishes of these numbers.
     func confirm(_ tags: ClosedRange<UInt64>) {
         ledger.applied(tags)
-        if !isDoorTold { tellDoor() }
+        if !isAdapterNotified { notifyAdapter() }
     }
 
-    private func tellDoor() {
-        guard !isDoorTold else { return }
-        isDoorTold = mode == .confirming
-        channel.door?.confirmsAreDue()
+    private func notifyAdapter() {
+        guard !isAdapterNotified else { return }
+        isAdapterNotified = mode == .confirming
+        channel.adapter?.confirmsAreDue()
     }
 
     /// Publishes without an answer.
@@ -298,7 +298,7 @@ package final class Publisher {
 
     /// Gives the answers that are due, as few as will do.
     package func takeConfirms(_ emit: (ConfirmAnswer) -> Void) {
-        isDoorTold = false
+        isAdapterNotified = false
         guard ledger.hasAnswers else { return }
         let channel = channel
         ledger.drain { answer in

@@ -58,11 +58,11 @@ final class PublishTarget: QueueUser {
     /// - Returns: false when the queue or the session is gone: there is no answer, and the next message begins anew.
     @discardableResult
     func publish(
-        _ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer, _ wishes: MessageWishes = MessageWishes(),
+        _ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer, _ options: PublishOptions = PublishOptions(),
         trace: String? = nil, _ answer: ((_ isStored: Bool) -> Void)? = nil
     ) -> Bool {
         lastUse = handle.broker.now
-        let sequence = handle.client.publish(session, wishes, head, body)
+        let sequence = handle.client.publish(session, options, head, body)
         handle.markDirty()
         guard sequence != 0 else {
             forget()

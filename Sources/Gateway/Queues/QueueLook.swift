@@ -89,7 +89,7 @@ extension BrokerLoop {
 
     /// Whether one consumer at a time gets a queue's messages, so that nobody else is to take any.
     package func isOrdered(_ record: QueueRecord) -> Bool {
-        !record.isTransient && node.topology.isEnabled(.queueRules2)
+        !record.isTransient && node.topology.isEnabled(.orderedQueueCommands)
             && node.topology.effectiveArguments(of: record)["single-active-consumer"] == .bool(true)
     }
 }

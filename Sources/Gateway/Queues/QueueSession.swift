@@ -4,7 +4,7 @@ package import QueueClient
 package import QuorumQueue
 import Topology
 
-/// A door's consumer, as its queue's session knows it.
+/// An adapter's consumer, as its queue's session knows it.
 package protocol QueueConsumer: AnyObject {
     /// Envelopes, numbered from `firstNumber` on.
     func deliver(firstNumber: UInt64, _ history: MessageHistory, _ bodies: MessageBodies)
@@ -75,7 +75,7 @@ package final class QueueSession: QueueUser {
     /// Stores the publisher's message, head and body. `tag` is its publish number, 0 where nobody waits for it.
     @inline(__always)
     func publish(_ publisher: Publisher, _ body: UnsafeRawBufferPointer, tag: UInt64) {
-        let sequence = handle.client.publish(id, publisher.publish.wishes, publisher.head, body)
+        let sequence = handle.client.publish(id, publisher.publish.options, publisher.head, body)
         handle.markDirty()
         if tag != 0 {
             let mark = RoutingMark(ways: publisher.publish.ways, isMandatory: publisher.publish.mandatory)
@@ -107,7 +107,7 @@ package final class QueueSession: QueueUser {
 
     /// Deliveries may come until the queue has heard of it. A second call does nothing.
     package func detach(_ consumer: UInt32, _ done: @escaping () -> Void) {
-        let isInTurn = channel.access.topology.isEnabled(.queueRules2)
+        let isInTurn = channel.access.topology.isEnabled(.orderedQueueCommands)
         let sequence = handle.client.detach(id, consumer: consumer, isInTurn: isInTurn)
         guard sequence != 0 else { return }
         wait(for: sequence) { [self] _ in
@@ -170,7 +170,7 @@ package final class QueueSession: QueueUser {
         handle.markDirty()
     }
 
-    package func giveBack(_ consumer: UInt32, _ numbers: ClosedRange<UInt64>, _ reason: ReturnReason) {
+    package func requeue(_ consumer: UInt32, _ numbers: ClosedRange<UInt64>, _ reason: ReturnReason) {
         handle.client.return(id, consumer: consumer, numbers, reason)
         handle.markDirty()
     }
@@ -243,7 +243,7 @@ package final class QueueSession: QueueUser {
             pendingGet = nil
             get.answer(.message(number: unused.removeFirst(), history, body, remaining: get.remaining))
         }
-        if !unused.isEmpty { giveBack(consumer, ClosedRange(unused), .unused) }
+        if !unused.isEmpty { requeue(consumer, ClosedRange(unused), .unused) }
     }
 
     func consumerGone(_ consumer: UInt32) { consumers.removeValue(forKey: consumer)?.endedByQueue() }
@@ -270,7 +270,7 @@ package final class QueueSession: QueueUser {
             loss == .refused(.limit)
             ? "a queue that this channel uses has reached its maximum number of channels"
             : "a queue lost contact with this node for too long, and requeued this channel's unacknowledged messages"
-        channel.door?.fail(.unavailable(reason))
+        channel.adapter?.fail(.unavailable(reason))
     }
 
     /// The queue was deleted. What was not confirmed counts as unrouted, if it is; unless the queue may have ended with

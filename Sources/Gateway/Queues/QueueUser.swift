@@ -29,7 +29,7 @@ enum SessionEnd {
 }
 
 /// One command for somebody who has no channel, in a session of its own.
-final class Errand: QueueUser {
+final class OneShotCommand: QueueUser {
     private let handle: QueueHandle
     private let session: SessionID
     private let answer: (Outcome?) -> Void
@@ -47,10 +47,10 @@ final class Errand: QueueUser {
         at handle: QueueHandle, while isAwaited: @escaping () -> Bool,
         _ command: (inout QueueClient, SessionID) -> UInt64, _ answer: @escaping (Outcome?) -> Void
     ) {
-        let errand = handle.open { Errand(handle, $0, answer) }
-        let sequence = command(&handle.client, errand.session)
-        guard sequence != 0 else { return errand.finish(nil) }
-        handle.limit(sequence, of: errand.session, while: isAwaited) { handle.close(errand.session) }
+        let oneShot = handle.open { OneShotCommand(handle, $0, answer) }
+        let sequence = command(&handle.client, oneShot.session)
+        guard sequence != 0 else { return oneShot.finish(nil) }
+        handle.limit(sequence, of: oneShot.session, while: isAwaited) { handle.close(oneShot.session) }
     }
 
     private func finish(_ outcome: Outcome?) {

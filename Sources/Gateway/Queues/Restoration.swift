@@ -8,15 +8,15 @@ import Topology
 /// published with.
 package struct RestoredMessage: Sendable {
     let message: Bytes
-    let wishes: MessageWishes
+    let options: PublishOptions
 
-    fileprivate init(message: Bytes, wishes: MessageWishes) {
+    fileprivate init(message: Bytes, options: PublishOptions) {
         self.message = message
-        self.wishes = wishes
+        self.options = options
     }
 
     /// In bytes.
-    fileprivate var bodyLength: Int { message.count - Int(wishes.headLength) }
+    fileprivate var bodyLength: Int { message.count - Int(options.headLength) }
 
     /// Its life begins anew. That it was delivered before is forgotten, and so is its publisher's number.
     ///
@@ -27,10 +27,10 @@ package struct RestoredMessage: Sendable {
     /// - Throws: for what no queue stored.
     package init(_ message: Bytes, due: WallTime, now: WallTime, id: PublishingID?) throws {
         self.message = message
-        wishes = try message.withUnsafeBytes { buffer in
+        options = try message.withUnsafeBytes { buffer in
             let envelope = try Envelope(buffer)
             let scan = try PropertyScan(envelope.properties)
-            return MessageWishes(
+            return PublishOptions(
                 priority: scan.flags.contains(.priority) ? scan.priority : nil,
                 expiration: try scan.expirationMilliseconds(in: envelope.properties),
                 delay: due > now ? due.milliseconds - now.milliseconds : nil,
@@ -55,18 +55,18 @@ extension RestoredMessage {
             }
             writer.write(UInt32(envelope.properties.count))
             writer.write(envelope.properties)
-            var wishes = wishes
-            wishes.headLength = UInt32(clamping: writer.count)
+            var options = options
+            options.headLength = UInt32(clamping: writer.count)
             writer.write(envelope.body)
-            return RestoredMessage(message: writer.take(), wishes: wishes)
+            return RestoredMessage(message: writer.take(), options: options)
         }
     }
 
     /// As it goes to queues that can leave a message that they have no room for to its sender.
     fileprivate var asKept: RestoredMessage {
-        var wishes = wishes
-        wishes.isKept = true
-        return RestoredMessage(message: message, wishes: wishes)
+        var options = options
+        options.isKept = true
+        return RestoredMessage(message: message, options: options)
     }
 }
 
@@ -116,7 +116,7 @@ private final class Restoration: QueueUser {
     func publish(_ messages: [RestoredMessage]) {
         for message in messages {
             last = message.message.withUnsafeBytes { bytes in
-                handle.client.publish(session, message.wishes, length: bytes.count) { $0.copyMemory(from: bytes) }
+                handle.client.publish(session, message.options, length: bytes.count) { $0.copyMemory(from: bytes) }
             }
         }
         if last == 0 { finish(.unknown) }
@@ -140,7 +140,7 @@ extension BrokerLoop {
         if let alarm = alarms.reason { return answer(.alarm(alarm)) }
         let knowsDeaths = node.topology.isEnabled(.returningStores)
         let messages = messages.map {
-            node.topology.isEnabled(.queueRules4) ? $0.asKept : $0.older(knowsDeaths: knowsDeaths)
+            node.topology.isEnabled(.deadLettersBeforeDeletion) ? $0.asKept : $0.older(knowsDeaths: knowsDeaths)
         }
         let limit = configuration.maxMessageSize
         guard messages.allSatisfy({ $0.bodyLength <= limit }) else { return answer(.tooLarge(limit: limit)) }

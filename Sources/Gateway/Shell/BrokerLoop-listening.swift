@@ -67,7 +67,7 @@ extension BrokerLoop {
         isShuttingDown = true
         stopListening()
         for connection in connections.values.sorted(by: { $0.id < $1.id }) {
-            connection.door?.shutDown(reason)
+            connection.adapter?.shutDown(reason)
         }
     }
 }

@@ -4,7 +4,7 @@ import NIOSSL
 import Primitives
 
 /// The socket of one client's connection: parses in place, keeps the beginning of an unfinished frame, holds reading.
-package final class ClientHandler<Kind: Door>: ChannelDuplexHandler, ConnectionTransport {
+package final class ClientHandler<Kind: ProtocolAdapter>: ChannelDuplexHandler, ConnectionTransport {
     package typealias InboundIn = ByteBuffer
     package typealias OutboundIn = ByteBuffer
     package typealias OutboundOut = ByteBuffer
@@ -19,7 +19,7 @@ package final class ClientHandler<Kind: Door>: ChannelDuplexHandler, ConnectionT
     /// For the log.
     private var name = ""
     private var context: ChannelHandlerContext?
-    /// What `Door.receive` left over: less than one frame.
+    /// What `ProtocolAdapter.receive` left over: less than one frame.
     private var rest: ByteBuffer?
     private var isReading = true
     /// NIO asked to read while reading was held.
@@ -151,8 +151,8 @@ package final class ClientHandler<Kind: Door>: ChannelDuplexHandler, ConnectionT
         context.writeAndFlush(wrapOutboundOut(context.channel.allocator.buffer(capacity: 0)), promise: promise)
         let bound = NIOLoopBound(context, eventLoop: context.eventLoop)
         // A client that does not read would never let go of what is written to it.
-        let patience = TimeAmount.nanoseconds(Int64(clamping: broker.configuration.closeTimeout.nanoseconds))
-        let limit = context.eventLoop.scheduleTask(in: patience) { bound.value.close(promise: nil) }
+        let timeout = TimeAmount.nanoseconds(Int64(clamping: broker.configuration.closeTimeout.nanoseconds))
+        let limit = context.eventLoop.scheduleTask(in: timeout) { bound.value.close(promise: nil) }
         promise.futureResult.whenComplete { _ in
             limit.cancel()
             bound.value.close(promise: nil)

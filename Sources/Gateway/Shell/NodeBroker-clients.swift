@@ -8,12 +8,14 @@ extension NodeBroker {
     /// A listener that cannot be opened again is tried once more after this.
     private static let listeningRetry = TimeAmount.milliseconds(100)
 
-    /// Listens for the clients of a door on `address`, unless the node is out of service or does so already.
+    /// Listens for the clients of an adapter on `address`, unless the node is out of service or does so already.
     ///
     /// - Parameter certificates: for TLS; nil for plain text.
     /// - Returns: done when the address is bound, failed when it cannot be. Of a node that comes back from `drain` it
     ///   was the own address a moment ago: there it is tried until it can be bound, and that is not waited for.
-    package func listen(for door: (some Door).Type, on address: ListenAddress, certificates: TLSCertificates? = nil)
+    package func listen(
+        for adapter: (some ProtocolAdapter).Type, on address: ListenAddress, certificates: TLSCertificates? = nil
+    )
         -> EventLoopFuture<Void>
     {
         let done = replication.eventLoop.makeSucceededVoidFuture()
@@ -23,25 +25,27 @@ extension NodeBroker {
             main.isShuttingDown = true
             return done
         }
-        let opened = open(door, address, certificates)
+        let opened = open(adapter, address, certificates)
         guard main.isShuttingDown else { return opened }
         let bound = NIOLoopBound(self, eventLoop: replication.eventLoop)
         opened.whenFailure { [logger = main.logger] error in
             logger.error("cannot resume listening for clients yet: \(error)", metadata: ["address": "\(address)"])
-            bound.value.listenAgain(door, address, certificates)
+            bound.value.listenAgain(adapter, address, certificates)
         }
         return done
     }
 
-    private func listenAgain(_ door: (some Door).Type, _ address: ListenAddress, _ certificates: TLSCertificates?) {
+    private func listenAgain(
+        _ adapter: (some ProtocolAdapter).Type, _ address: ListenAddress, _ certificates: TLSCertificates?
+    ) {
         let bound = NIOLoopBound(self, eventLoop: replication.eventLoop)
         replication.eventLoop.scheduleTask(in: NodeBroker.listeningRetry) {
             let node = bound.value
             guard let main = node.brokers?.main, !node.isDrained, !main.isShuttingDown,
                 !node.isListening(address, encrypted: certificates != nil)
             else { return }
-            node.open(door, address, certificates).whenFailure { _ in
-                bound.value.listenAgain(door, address, certificates)
+            node.open(adapter, address, certificates).whenFailure { _ in
+                bound.value.listenAgain(adapter, address, certificates)
             }
         }
     }
@@ -51,25 +55,27 @@ extension NodeBroker {
     }
 
     /// Binds an address. What stands for all of them is bound for IPv4, and where there is IPv6, for that as well.
-    private func open(_ door: (some Door).Type, _ address: ListenAddress, _ certificates: TLSCertificates?)
+    private func open(
+        _ adapter: (some ProtocolAdapter).Type, _ address: ListenAddress, _ certificates: TLSCertificates?
+    )
         -> EventLoopFuture<Void>
     {
-        guard address.host == ListenAddress.everywhere else { return open(door, address, of: address, certificates) }
+        guard address.host == ListenAddress.everywhere else { return open(adapter, address, of: address, certificates) }
         let bound = NIOLoopBound(self, eventLoop: replication.eventLoop)
         let old = ListenAddress(host: "0.0.0.0", port: address.port)
-        return open(door, old, of: address, certificates).flatMap {
+        return open(adapter, old, of: address, certificates).flatMap {
             // Any free port is the same one for both.
             let port = bound.value.brokers?.main.listeners.last { $0.asked == address }?.address.port
             let new = ListenAddress(host: address.host, port: port ?? address.port)
-            return bound.value.open(door, new, of: address, certificates).flatMapErrorThrowing { error in
+            return bound.value.open(adapter, new, of: address, certificates).flatMapErrorThrowing { error in
                 bound.value.brokers?.main.logger.notice(
                     "clients are served over IPv4 only: \(error)", metadata: ["address": "\(new)"])
             }
         }
     }
 
-    private func open<Kind: Door>(
-        _ door: Kind.Type, _ address: ListenAddress, of asked: ListenAddress, _ certificates: TLSCertificates?
+    private func open<Kind: ProtocolAdapter>(
+        _ adapter: Kind.Type, _ address: ListenAddress, of asked: ListenAddress, _ certificates: TLSCertificates?
     ) -> EventLoopFuture<Void> {
         guard let brokers else { return replication.eventLoop.makeSucceededVoidFuture() }
         let places = self.places.map { place in

@@ -15,7 +15,7 @@ package import Topology
 package final class NodeBroker {
     /// The replication underneath.
     package let replication: ReplicationNode
-    /// The front door on the main event loop; nil only while it is being put together.
+    /// The front adapter on the main event loop; nil only while it is being put together.
     package var loop: BrokerLoop? { brokers?.main }
     private(set) var brokers: BrokerLoops?
     let loops: any EventLoopGroup

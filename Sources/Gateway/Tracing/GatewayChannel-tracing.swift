@@ -11,7 +11,7 @@ struct TracedMessages {
         var trace: String
         var queue: String
         /// What the client has made of it, until its transaction ends.
-        var verdict: TraceStep?
+        var settlement: TraceStep?
     }
 
     /// Publishes without a confirm, in order.
@@ -35,8 +35,8 @@ struct TracedMessages {
     }
 
     /// The transaction is rolled back.
-    mutating func forgetVerdicts() {
-        for place in deliveries.indices { deliveries[place].verdict = nil }
+    mutating func forgetSettlements() {
+        for place in deliveries.indices { deliveries[place].settlement = nil }
     }
 }
 
@@ -89,35 +89,35 @@ extension GatewayChannel {
     }
 
     /// The client has said what is to become of deliveries, with the end of its transaction if there is one.
-    package func noteVerdict(tag: UInt64, multiple: Bool, _ verdict: Verdict) {
+    package func noteSettlement(tag: UInt64, multiple: Bool, _ settlement: Settlement) {
         guard !traced.deliveries.isEmpty else { return }
         let step: TraceStep =
-            switch verdict {
+            switch settlement {
             case .settle: .acknowledged
-            case .giveBack, .nack: .returned
+            case .requeue, .nack: .returned
             case .discard: .rejected
             }
         for (place, delivery) in traced.deliveries.enumerated()
         where delivery.tag == tag || (multiple && (tag == 0 || delivery.tag < tag)) {
-            traced.deliveries[place].verdict = delivery.verdict ?? step
+            traced.deliveries[place].settlement = delivery.settlement ?? step
         }
-        if publisher.mode != .transactional { noteVerdicts() }
+        if publisher.mode != .transactional { noteSettlements() }
     }
 
     /// The client gives back what it has said nothing of, whatever becomes of its transaction.
     package func noteRecovery() {
         traced.deliveries.removeAll { delivery in
-            guard delivery.verdict == nil else { return false }
+            guard delivery.settlement == nil else { return false }
             note(delivery.trace, .returned, at: delivery.queue)
             return true
         }
     }
 
     /// What the client has said of deliveries takes effect.
-    package func noteVerdicts() {
+    package func noteSettlements() {
         traced.deliveries.removeAll { delivery in
-            guard let verdict = delivery.verdict else { return false }
-            note(delivery.trace, verdict, at: delivery.queue)
+            guard let settlement = delivery.settlement else { return false }
+            note(delivery.trace, settlement, at: delivery.queue)
             return true
         }
     }

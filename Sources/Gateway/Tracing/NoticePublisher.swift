@@ -48,7 +48,7 @@ final class NoticePublisher {
             return new
         }
         var buffer = broker.borrowRouteBuffer()
-        defer { broker.giveBack(buffer) }
+        defer { broker.returnRouteBuffer(buffer) }
         key.withUnsafeBytes { key in
             _ = topology.route(
                 source, in: host, key: key, into: &buffer,

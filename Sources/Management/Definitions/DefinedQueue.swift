@@ -23,7 +23,7 @@ extension DefinedQueue {
     func declaration(_ loop: BrokerLoop) throws(Refusal) -> (QueueDeclaration, [Refusal]) {
         func declare(_ arguments: FieldTable) throws(Refusal) -> QueueDeclaration {
             try loop.declaration(
-                QueueWish(name, durable: durable, autoDelete: autoDelete, arguments: arguments), vhost: vhost,
+                QueueRequest(name, durable: durable, autoDelete: autoDelete, arguments: arguments), vhost: vhost,
                 type: durable && !autoDelete ? type : nil, user: user)
         }
         let whole: Refusal

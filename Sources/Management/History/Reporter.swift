@@ -105,7 +105,9 @@ struct Reporter: Sendable {
         if queue.earlierTraffic != nil { queues[queue.group] = queue.traffic }
         guard queue.role != .follower else { return nil }
         func more(_ count: (QueueTraffic) -> UInt64) -> UInt64 { count(queue.traffic).beyond(count(before)) }
-        func ended(_ reason: DeathReason) -> UInt64 { more { $0.endings.dropped[reason] + $0.endings.buried[reason] } }
+        func ended(_ reason: DeathReason) -> UInt64 {
+            more { $0.endings.dropped[reason] + $0.endings.deadLettered[reason] }
+        }
         var readings = Readings([
             .ready: UInt64(clamping: queue.ready), .unacknowledged: UInt64(clamping: queue.unacknowledged),
             .consumers: UInt64(clamping: queue.consumers), .acknowledged: more(\.acknowledged),

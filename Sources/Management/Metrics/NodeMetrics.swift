@@ -151,7 +151,7 @@ extension Exposition {
                 node.endings.flatMap { kind, counts in
                     // None goes by the other strategy, which tools ask for as well.
                     [
-                        ("disabled", counts.dropped[reason]), ("at_least_once", counts.buried[reason]),
+                        ("disabled", counts.dropped[reason]), ("at_least_once", counts.deadLettered[reason]),
                         ("at_most_once", 0),
                     ].map { strategy, deaths in
                         ([("queue_type", kind), ("dead_letter_strategy", strategy)], Double(deaths))
@@ -164,7 +164,7 @@ extension Exposition {
             [
                 (
                     [("queue_type", "rabbit_quorum_queue"), ("dead_letter_strategy", "at_least_once")],
-                    Double(node.traffic.buried)
+                    Double(node.traffic.deadLettered)
                 )
             ])
         let others: [(String, UInt64)] = [

@@ -4,7 +4,7 @@ import Primitives
 
 /// All who change metadata while a storm rages.
 struct StormOffice: Sendable {
-    private let clerks: [StormClerk]
+    private let workers: [MetadataWorker]
 
     /// - Parameter run: a number of this run.
     init(options: StormOptions, run: UInt32, eventLoop: any EventLoop) {
@@ -16,8 +16,8 @@ struct StormOffice: Sendable {
         kinds.append { StormBinding(queue: $0) }
         let nodes = StormNodes(addresses: options.addresses, eventLoop: eventLoop)
         let start = Instant.now()
-        clerks = (0..<options.metadata).map { number in
-            StormClerk(
+        workers = (0..<options.metadata).map { number in
+            MetadataWorker(
                 nodes: nodes, subjects: kinds[number % kinds.count],
                 id: "storm-\(String(run, radix: 16))-metadata-\(number)", node: number % options.addresses.count + 1,
                 seed: options.seed &+ UInt64(number), start: start)
@@ -29,7 +29,7 @@ struct StormOffice: Sendable {
     /// - Throws: `setupFailed`, `CancellationError`.
     func open() async throws {
         try await withThrowingTaskGroup(of: Void.self) { group in
-            for clerk in clerks { group.addTask { try await clerk.start() } }
+            for worker in workers { group.addTask { try await worker.start() } }
             try await group.waitForAll()
         }
     }
@@ -39,7 +39,7 @@ struct StormOffice: Sendable {
     /// - Parameter seconds: how long nodes are asked that do not answer.
     func close(within seconds: Double) async -> [StormRegister] {
         await withTaskGroup(of: StormRegister.self) { group in
-            for clerk in clerks { group.addTask { await clerk.finish(within: seconds) } }
+            for worker in workers { group.addTask { await worker.finish(within: seconds) } }
             return await group.reduce(into: []) { $0.append($1) }
         }
     }

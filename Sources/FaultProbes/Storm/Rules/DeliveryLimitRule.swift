@@ -20,7 +20,7 @@ package struct DeliveryLimitRule: StormRule {
         return count > most ? "delivered \(count) times, but at most \(most) are allowed" : nil
     }
 
-    package mutating func bury(_ letter: StormLetter) -> String? {
+    package mutating func noteDeadLetter(_ letter: StormLetter) -> String? {
         guard letter.reason == "delivery_limit" else {
             return "dead-lettered as \(letter.reason) instead of delivery_limit"
         }

@@ -10,7 +10,7 @@ package struct LengthRule: StormRule {
         self.returnable = returnable
     }
 
-    package mutating func bury(_ letter: StormLetter) -> String? {
+    package mutating func noteDeadLetter(_ letter: StormLetter) -> String? {
         if returnable != nil { return "dead-lettered as \(letter.reason) by a reject-publish queue" }
         return letter.reason == "maxlen" ? nil : "dead-lettered as \(letter.reason) instead of maxlen"
     }

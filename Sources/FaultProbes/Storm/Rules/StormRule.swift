@@ -36,7 +36,7 @@ package protocol StormRule: Sendable {
     /// A consumer was given a message.
     mutating func deliver(_ delivery: StormDelivery) -> String?
     /// A message came as a dead letter.
-    mutating func bury(_ letter: StormLetter) -> String?
+    mutating func noteDeadLetter(_ letter: StormLetter) -> String?
     /// The queue was said to have so many messages that wait.
     mutating func measure(_ length: UInt64) -> String?
     /// A consumer has lost its connection.
@@ -52,7 +52,7 @@ package protocol StormRule: Sendable {
 extension StormRule {
     package func repeatsAfterAck(redelivered: Bool) -> Bool { false }
     package mutating func deliver(_ delivery: StormDelivery) -> String? { nil }
-    package mutating func bury(_ letter: StormLetter) -> String? {
+    package mutating func noteDeadLetter(_ letter: StormLetter) -> String? {
         "dead-lettered as \(letter.reason) by a queue that should not dead-letter"
     }
     package mutating func measure(_ length: UInt64) -> String? { nil }

@@ -10,7 +10,7 @@ package struct TimeToLiveRule: StormRule {
 
     package init(milliseconds: UInt64) { life = .milliseconds(milliseconds) }
 
-    package mutating func bury(_ letter: StormLetter) -> String? {
+    package mutating func noteDeadLetter(_ letter: StormLetter) -> String? {
         guard letter.reason == "expired" else { return "dead-lettered as \(letter.reason) instead of expired" }
         return letter.age + TimeToLiveRule.tolerance < life
             ? "expired after \(letter.age.inSeconds.fixed(3)) s, but the TTL is \(life.inSeconds.fixed(3)) s" : nil

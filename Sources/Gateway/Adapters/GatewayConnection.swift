@@ -5,14 +5,14 @@ import Topology
 
 /// One client's connection, whatever it speaks: who it is, its place within the limits, and when it is read.
 ///
-/// It and its door hold each other until `disconnected`.
+/// It and its adapter hold each other until `disconnected`.
 package final class GatewayConnection {
     /// Unique on this node in this incarnation.
     package let id: UInt64
     package let broker: BrokerLoop
     package let endpoints: ConnectionEndpoints
     package let connectedAt: Instant
-    package var door: (any DoorConnection)?
+    package var adapter: (any AdapterConnection)?
 
     package internal(set) var user = ""
     package internal(set) var vhost = ""
@@ -31,7 +31,7 @@ package final class GatewayConnection {
     /// The metadata must hear of the end.
     package internal(set) var ownsExclusiveQueues = false
 
-    /// The next flush calls the door.
+    /// The next flush calls the adapter.
     package internal(set) var isDirty = false
     /// Reasons not to read.
     package private(set) var readingHolds = 0
@@ -66,7 +66,7 @@ package final class GatewayConnection {
             metadata: ["connection": "\(endpoints.name)", "user": "\(user)", "vhost": "\(vhost)"])
     }
 
-    /// Has the next flush call the door.
+    /// Has the next flush call the adapter.
     package func markDirty() {
         if !isDirty { broker.enlist(self) }
     }
@@ -76,13 +76,13 @@ package final class GatewayConnection {
     /// Stops reading until as many `releaseReading` have come.
     package func holdReading() {
         readingHolds += 1
-        if readingHolds == 1 { door?.setReading(false) }
+        if readingHolds == 1 { adapter?.setReading(false) }
     }
 
     package func releaseReading() {
         precondition(readingHolds > 0)
         readingHolds -= 1
-        if readingHolds == 0 { door?.setReading(true) }
+        if readingHolds == 0 { adapter?.setReading(true) }
     }
 
     /// The connection published under an alarm.
@@ -90,7 +90,7 @@ package final class GatewayConnection {
         guard !isAlarmed else { return }
         isAlarmed = true
         holdReading()
-        door?.alarmChanged(to: reason)
+        adapter?.alarmChanged(to: reason)
     }
 
     /// The alarm is over, or the connection publishes no more.
@@ -98,7 +98,7 @@ package final class GatewayConnection {
         guard isAlarmed else { return }
         isAlarmed = false
         releaseReading()
-        door?.alarmChanged(to: nil)
+        adapter?.alarmChanged(to: nil)
     }
 
     /// The connection sent a direct reply elsewhere, and the way there has more than it can take.
@@ -138,7 +138,7 @@ package final class GatewayConnection {
 
     // MARK: Ending
 
-    /// Leaves the virtual host, once the door has ended its channels. Idempotent.
+    /// Leaves the virtual host, once the adapter has ended its channels. Idempotent.
     ///
     /// - Parameter done: called when its exclusive queues are gone, or will be in a while.
     package func close(done: @escaping () -> Void = {}) {
@@ -153,17 +153,17 @@ package final class GatewayConnection {
         broker.connectionGone(owner, completion: done)
     }
 
-    /// The client is gone: closes, and lets go of the door. Idempotent.
+    /// The client is gone: closes, and lets go of the adapter. Idempotent.
     package func disconnected() {
         close()
-        if door != nil {
+        if adapter != nil {
             let last = snapshot
             broker.noteEnded(in: vhost) { traffic in
                 traffic.receivedBytes += last.receivedBytes
                 traffic.sentBytes += last.sentBytes
             }
         }
-        door = nil
+        adapter = nil
         broker.forget(self)
     }
 }

@@ -5,7 +5,7 @@ import Primitives
 /// Makes and unmakes one piece of metadata, each time through another node, and sees whether it stays as the last step
 /// left it. Steps are taken in order. When nobody can say whether one will still take effect, another object of a new
 /// name takes the place.
-actor StormClerk {
+actor MetadataWorker {
     /// When a node does not answer for so long, others are asked what became of the step. A command that the node then
     /// repeats for itself finds what was done meanwhile.
     private static let patience = Interval.milliseconds(500)
@@ -136,7 +136,7 @@ actor StormClerk {
         register.ask(for: subject.state(after: step))
         // Who cannot be reached was not asked.
         let isAnswered = try await reach { visit in
-            await succeeds(within: StormClerk.patience) { try await subject.take(step, visit) }
+            await succeeds(within: MetadataWorker.patience) { try await subject.take(step, visit) }
         }
         guard !isAnswered else {
             register.answer()

@@ -4,7 +4,7 @@ import Primitives
 import Topology
 
 // What the gateway says to a channel, and asks it, besides confirms, returns and direct replies.
-extension ClientChannel: DoorChannel {
+extension ClientChannel: AdapterChannel {
     func fail(_ refusal: Refusal) { report(AMQPError(refusal)) }
 
     /// With the sources of earlier gets.

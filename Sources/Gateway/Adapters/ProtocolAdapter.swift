@@ -1,8 +1,8 @@
 package import Primitives
 
-/// What a door knows of one connection, as the gateway calls it. A call never stands for one message alone.
-package protocol DoorConnection: AnyObject {
-    /// For management, with the version that the client speaks; a ``Door``'s name unless it says more.
+/// What an adapter knows of one connection, as the gateway calls it. A call never stands for one message alone.
+package protocol AdapterConnection: AnyObject {
+    /// For management, with the version that the client speaks; a ``ProtocolAdapter``'s name unless it says more.
     var protocolName: String { get }
 
     /// Ends the connection for a reason of the broker's: the node stops, the user is deleted.
@@ -16,22 +16,22 @@ package protocol DoorConnection: AnyObject {
     /// The connection is not read because of an alarm; nil when that is over.
     func alarmChanged(to reason: String?)
     /// The user may have lost rights.
-    func rightsChanged()
-    /// Adds what only the door knows.
+    func permissionsChanged()
+    /// Adds what only the adapter knows.
     func describe(_ snapshot: inout ConnectionSnapshot)
 }
 
-extension DoorConnection {
+extension AdapterConnection {
     package func setReading(_ isOn: Bool) {}
     package func flush() {}
     package func tick(now: Instant) {}
     package func alarmChanged(to reason: String?) {}
-    package func rightsChanged() {}
+    package func permissionsChanged() {}
     package func describe(_ snapshot: inout ConnectionSnapshot) {}
 }
 
 /// A protocol that clients speak over a socket: one of these is made for each that connects.
-package protocol Door: DoorConnection, SendableMetatype {
+package protocol ProtocolAdapter: AdapterConnection, SendableMetatype {
     /// For the log, such as `AMQP`.
     static var name: String { get }
 
@@ -45,17 +45,17 @@ package protocol Door: DoorConnection, SendableMetatype {
     func wanted(after rest: UnsafeRawBufferPointer) -> Int
     /// The socket keeps up again. Often called in the middle of a write.
     func becameWritable()
-    /// The socket is gone: the door ends its channels and calls ``GatewayConnection/disconnected()``.
+    /// The socket is gone: the adapter ends its channels and calls ``GatewayConnection/disconnected()``.
     func disconnected()
 }
 
-extension Door {
+extension ProtocolAdapter {
     package var protocolName: String { Self.name }
 }
 
-/// What a door knows of one channel, as the gateway calls it.
-package protocol DoorChannel: AnyObject {
-    /// The channel cannot go on: the door ends it.
+/// What an adapter knows of one channel, as the gateway calls it.
+package protocol AdapterChannel: AnyObject {
+    /// The channel cannot go on: the adapter ends it.
     func fail(_ refusal: Refusal)
     /// ``Publisher/takeConfirms(_:)`` has something to give. Said once until that is called, but in transactions.
     func confirmsAreDue()
@@ -65,16 +65,16 @@ package protocol DoorChannel: AnyObject {
     func takeReply(_ reply: Envelope)
     /// Whether the client has consumers at the session, or deliveries of it that it has to acknowledge.
     func holdsMessages(of session: QueueSession) -> Bool
-    /// Adds what only the door knows.
+    /// Adds what only the adapter knows.
     func describe(_ snapshot: inout ChannelSnapshot)
-    /// Adds what the door has counted and not given to ``GatewayChannel/earlierTraffic`` yet.
+    /// Adds what the adapter has counted and not given to ``GatewayChannel/earlierTraffic`` yet.
     func count(into traffic: inout MessageTraffic)
     var consumerCount: Int { get }
     var consumerSnapshots: [ConsumerSnapshot] { get }
 }
 
-// For doors without returns, direct replies or consumers.
-extension DoorChannel {
+// For adapters without returns, direct replies or consumers.
+extension AdapterChannel {
     package func returned(_ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer) {}
     package func takeReply(_ reply: Envelope) {}
     package func holdsMessages(of session: QueueSession) -> Bool { false }

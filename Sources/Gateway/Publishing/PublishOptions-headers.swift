@@ -10,8 +10,8 @@ import Topology
 /// - `x-publisher-name` and `x-publishing-id`: a queue drops, and confirms, what does not have a higher id than all
 ///   before it of that name, so that a publisher may send again what it does not know the fate of, even after a crash.
 ///   The number is stored negative, and a negative one asks for nothing.
-extension MessageWishes {
-    /// Reads the wishes among the headers.
+extension PublishOptions {
+    /// Reads the publish options among the headers.
     ///
     /// - Parameter trace: gets the name of the message's trace, if there is one.
     /// - Throws: for one half of a publisher's name and id, or another type than string and whole number.

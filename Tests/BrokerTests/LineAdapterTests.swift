@@ -5,8 +5,8 @@ import QuorumQueue
 import Testing
 import Topology
 
-/// A whole door: `USER name password`, `PUB queue text` and `GET queue`, a line each. It has no check of its own.
-private final class LineDoor: Door, DoorChannel {
+/// A whole adapter: `USER name password`, `PUB queue text` and `GET queue`, a line each. It has no check of its own.
+private final class LineAdapter: ProtocolAdapter, AdapterChannel {
     static let name = "lines"
 
     private let gateway: GatewayConnection
@@ -56,7 +56,7 @@ private final class LineDoor: Door, DoorChannel {
         } catch {
             return fail(error)
         }
-        channel?.door = self
+        channel?.adapter = self
         channel?.publisher.mode = .confirming
         answer("OK")
     }
@@ -94,11 +94,11 @@ private final class LineDoor: Door, DoorChannel {
     }
 }
 
-/// What the gateway gives a door for nothing.
-@Suite struct LineDoorTests {
+/// What the gateway gives an adapter for nothing.
+@Suite struct LineAdapterTests {
     private final class Client: ConnectionTransport {
         private let cluster: FakeCluster
-        private var door: LineDoor?
+        private var adapter: LineAdapter?
         private var heard: [String] = []
         let isWritable = true
         private(set) var isReading = true
@@ -106,11 +106,11 @@ private final class LineDoor: Door, DoorChannel {
         init(_ cluster: FakeCluster, node: Int = 1) {
             self.cluster = cluster
             let ends = ConnectionEndpoints(peerHost: "::1", peerPort: 1, host: "::1", port: 2, isLoopback: true)
-            door = cluster[node].broker.accept(LineDoor.self, transport: self, endpoints: ends)
+            adapter = cluster[node].broker.accept(LineAdapter.self, transport: self, endpoints: ends)
         }
 
         func say(_ lines: String...) -> [String] {
-            _ = Bytes(lines.map { $0 + "\n" }.joined()).withUnsafeBytes { door?.receive($0) }
+            _ = Bytes(lines.map { $0 + "\n" }.joined()).withUnsafeBytes { adapter?.receive($0) }
             cluster.run()
             defer { heard = [] }
             return heard
@@ -118,7 +118,7 @@ private final class LineDoor: Door, DoorChannel {
 
         func write(_ bytes: UnsafeRawBufferPointer) { heard.append(String(decoding: bytes, as: UTF8.self)) }
         func setReading(_ isOn: Bool) { isReading = isOn }
-        func close() { door = nil }
+        func close() { adapter = nil }
     }
 
     private func start(_ configuration: BrokerConfiguration = BrokerConfiguration()) -> FakeCluster {
@@ -129,7 +129,7 @@ private final class LineDoor: Door, DoorChannel {
         return cluster
     }
 
-    @Test func messagesPassBetweenDoors() {
+    @Test func messagesPassBetweenAdapters() {
         let cluster = start()
         let (client, other) = (Client(cluster, node: 2), TestClient.open(cluster, node: 3))
         #expect(

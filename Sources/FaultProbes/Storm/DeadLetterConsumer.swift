@@ -5,7 +5,7 @@ import NIOCore
 import Primitives
 
 /// Takes the dead letters of a storm's queues and tells the ledger what each died of. It lives on its event loop.
-final class StormUndertaker: @unchecked Sendable {
+final class DeadLetterConsumer: @unchecked Sendable {
     private static let prefetch: UInt16 = 200
 
     private let board: StormBoard
@@ -19,12 +19,12 @@ final class StormUndertaker: @unchecked Sendable {
 
     private func consume(on channel: AMQPChannel) {
         link.consume(board.deadLetters, prefetch: Self.prefetch) { delivery in
-            self.bury(Message(delivery))
+            self.noteDeadLetter(Message(delivery))
             channel.ack(delivery.deliveryTag)
         }
     }
 
-    private func bury(_ letter: Message) {
+    private func noteDeadLetter(_ letter: Message) {
         let stamp = letter.body.withUnsafeBytes { body in
             board.bodies.first { $0.size == body.count }?.read(body)
         }
@@ -34,7 +34,7 @@ final class StormUndertaker: @unchecked Sendable {
             death = newest
         }
         let queue = death["queue"]?.text
-        board.ledger.bury(
+        board.ledger.noteDeadLetter(
             stamp, queue: board.queues.firstIndex { $0.name == queue }, reason: death["reason"]?.text ?? "nothing",
             at: .now())
     }

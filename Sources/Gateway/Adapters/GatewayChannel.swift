@@ -4,9 +4,9 @@ package import QuorumQueue
 package import Topology
 
 /// What a client says of messages that it was given.
-package enum Verdict: Sendable {
+package enum Settlement: Sendable {
     case settle
-    case giveBack(ReturnReason)
+    case requeue(ReturnReason)
     /// Given back; the queue's `x-nack-mode` says whether that is a failure.
     case nack
     case discard
@@ -15,8 +15,8 @@ package enum Verdict: Sendable {
 /// A line of work within a connection: one session at each queue that it uses, so that what it publishes, takes and
 /// acknowledges there happens in order.
 ///
-/// References between door, channel and sessions are strong in both directions, because weak and unowned ones cost more
-/// than a message may; `end` takes the circles apart.
+/// The adapter, the channel and its sessions hold strong references to each other, because weak and unowned ones are
+/// too slow for the message path. `end` breaks the cycles.
 package final class GatewayChannel {
     package let number: UInt16
     /// Unique on this node in this incarnation; names the channel to other nodes.
@@ -24,7 +24,7 @@ package final class GatewayChannel {
     package let connection: GatewayConnection
     let broker: BrokerLoop
     package let access: Access
-    package var door: (any DoorChannel)?
+    package var adapter: (any AdapterChannel)?
     package private(set) lazy var publisher = Publisher(self)
 
     /// By group.
@@ -34,7 +34,7 @@ package final class GatewayChannel {
     /// What stands in the `reply-to` of the channel's requests, while it takes direct replies.
     package var replyName: String?
     var traced = TracedMessages()
-    /// What neither the publisher nor the door counts any more.
+    /// What neither the publisher nor the adapter counts any more.
     package var earlierTraffic = MessageTraffic()
     private(set) var hasEnded = false
 
@@ -63,16 +63,16 @@ package final class GatewayChannel {
     }
 
     /// Says what becomes of all that `Operations.take` has taken.
-    package func settleHeld(_ verdict: Verdict) {
+    package func settleHeld(_ settlement: Settlement) {
         guard !held.isEmpty else { return }
-        noteVerdict(tag: 0, multiple: true, verdict)
+        noteSettlement(tag: 0, multiple: true, settlement)
         for (queue, session, number) in held {
-            switch verdict {
+            switch settlement {
             case .settle:
                 earlierTraffic[queue].acknowledged += 1
                 session.settle(0, number...number)
-            case .giveBack(let reason): session.giveBack(0, number...number, reason)
-            case .nack: session.giveBack(0, number...number, broker.nackReason(at: queue))
+            case .requeue(let reason): session.requeue(0, number...number, reason)
+            case .nack: session.requeue(0, number...number, broker.nackReason(at: queue))
             case .discard: session.discard(0, number...number)
             }
         }
@@ -80,21 +80,21 @@ package final class GatewayChannel {
     }
 
     func holdsMessages(of session: QueueSession) -> Bool {
-        held.contains { $0.session === session } || door?.holdsMessages(of: session) ?? false
+        held.contains { $0.session === session } || adapter?.holdsMessages(of: session) ?? false
     }
 
     // MARK: Ending
 
-    /// Gives everything back that the channel has, and lets go of the door. Idempotent.
+    /// Gives everything back that the channel has, and lets go of the adapter. Idempotent.
     package func end() {
         guard !hasEnded else { return }
         // The client was working on these.
-        settleHeld(.giveBack(.failed))
+        settleHeld(.requeue(.failed))
         hasEnded = true
         let traffic = traffic
         broker.statistics.endedTraffic += traffic
         broker.noteEnded(in: access.vhost) { $0.messages += traffic }
-        door = nil
+        adapter = nil
         replyName = nil
         publisher.end()
         let open = sessions.values.sorted { $0.id < $1.id }
@@ -112,7 +112,7 @@ package final class GatewayChannel {
             traffic.receivedToConfirm = publisher.ledger.next - 1
             traffic.confirmed = publisher.ledger.confirmedCount
         }
-        door?.count(into: &traffic)
+        adapter?.count(into: &traffic)
         return traffic
     }
 }

@@ -13,7 +13,7 @@ public struct PublishingID: Hashable, Sendable {
 }
 
 /// What the publisher of a message asks of the queue.
-public struct MessageWishes: Hashable, Sendable {
+public struct PublishOptions: Hashable, Sendable {
     /// Higher ones are delivered first; nil when the publisher set none.
     public var priority: UInt8?
     /// Milliseconds to live.
@@ -22,22 +22,22 @@ public struct MessageWishes: Hashable, Sendable {
     public var delay: UInt64?
     /// Bytes at the beginning of the body that do not count towards a limit of bytes; below 2³⁰.
     @inlinable public var headLength: UInt32 {
-        get { headAndMarks & ~MessageWishes.marks }
-        set { headAndMarks = headAndMarks & MessageWishes.marks | newValue & ~MessageWishes.marks }
+        get { headAndMarks & ~PublishOptions.marks }
+        set { headAndMarks = headAndMarks & PublishOptions.marks | newValue & ~PublishOptions.marks }
     }
     /// The sender keeps the message if the queue is full: it becomes no dead letter of that queue. All nodes have to
     /// know version 4 of the machine.
     @inlinable public var isKept: Bool {
-        get { headAndMarks & MessageWishes.kept != 0 }
-        set { headAndMarks = newValue ? headAndMarks | MessageWishes.kept : headAndMarks & ~MessageWishes.kept }
+        get { headAndMarks & PublishOptions.kept != 0 }
+        set { headAndMarks = newValue ? headAndMarks | PublishOptions.kept : headAndMarks & ~PublishOptions.kept }
     }
     /// The message is a dead letter of some queue, so only ready messages count against the limits of this one. All
     /// nodes have to know version 5 of the machine.
     @inlinable public var isDeadLetter: Bool {
-        get { headAndMarks & MessageWishes.dead != 0 }
-        set { headAndMarks = newValue ? headAndMarks | MessageWishes.dead : headAndMarks & ~MessageWishes.dead }
+        get { headAndMarks & PublishOptions.dead != 0 }
+        set { headAndMarks = newValue ? headAndMarks | PublishOptions.dead : headAndMarks & ~PublishOptions.dead }
     }
-    /// The head's length and both flags share one word, because wishes are compared for each message.
+    /// The head's length and both flags share one word, because options are compared for each message.
     @usableFromInline var headAndMarks: UInt32
     @inlinable static var kept: UInt32 { 1 << 31 }
     @inlinable static var dead: UInt32 { 1 << 30 }
@@ -53,7 +53,7 @@ public struct MessageWishes: Hashable, Sendable {
         self.priority = priority
         self.expiration = expiration
         self.delay = delay
-        headAndMarks = headLength & ~MessageWishes.marks | (isKept ? MessageWishes.kept : 0)
+        headAndMarks = headLength & ~PublishOptions.marks | (isKept ? PublishOptions.kept : 0)
         self.publishingID = publishingID
     }
 
