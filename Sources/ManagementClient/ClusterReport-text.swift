@@ -1,4 +1,5 @@
 import ManagementFormat
+import Primitives
 
 extension ClusterReport {
     /// The number of columns that the text fits in, unless names are long.
@@ -73,20 +74,5 @@ extension ClusterReport {
             return "The clock of \(node.nodeName) is \(error.magnitude / 1_000) s \(error > 0 ? "ahead" : "behind"). "
                 + "TTLs and delays follow the majority's clocks."
         }
-    }
-}
-
-extension String {
-    /// The text broken at spaces into lines of at most `width` characters. A longer word gets a line of its own.
-    package func wrapped(to width: Int) -> String {
-        var lines: [String] = []
-        for word in split(separator: " ") {
-            if let last = lines.last, last.count + 1 + word.count <= width {
-                lines[lines.count - 1] += " \(word)"
-            } else {
-                lines.append(String(word))
-            }
-        }
-        return lines.joined(separator: "\n")
     }
 }

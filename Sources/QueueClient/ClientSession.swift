@@ -38,13 +38,8 @@ struct ClientSession: Sendable {
 
     /// The place of a consumer; nil when it is unknown or its detach was answered.
     func consumer(_ number: UInt32) -> Int? {
-        var low = 0
-        var high = consumers.count
-        while low < high {
-            let middle = (low + high) / 2
-            if consumers[middle].number < number { low = middle + 1 } else { high = middle }
-        }
-        return low < consumers.count && consumers[low].number == number ? low : nil
+        let found = consumers.indices.partitioningIndex { consumers[$0].number >= number }
+        return found < consumers.count && consumers[found].number == number ? found : nil
     }
 
     /// Adds a consumer, keeping the order.

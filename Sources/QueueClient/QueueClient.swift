@@ -210,13 +210,8 @@ extension QueueClient {
     }
 
     func place(of number: UInt64) -> Int? {
-        var low = 0
-        var high = sessions.count
-        while low < high {
-            let middle = (low + high) / 2
-            if sessions[middle].number < number { low = middle + 1 } else { high = middle }
-        }
-        return low < sessions.count && sessions[low].number == number ? low : nil
+        let found = sessions.indices.partitioningIndex { sessions[$0].number >= number }
+        return found < sessions.count && sessions[found].number == number ? found : nil
     }
 
     /// The session's place; free for the session that was asked for last.

@@ -99,13 +99,7 @@ package struct TermLog: Sendable {
 
     /// The position of the run that holds `index`, which is in the log. Mostly the last.
     private func run(of index: LogIndex) -> Int {
-        var low = 0
-        var high = runs.count - 1
-        if runs[high].first <= index { return high }
-        while low + 1 < high {
-            let middle = (low + high) / 2
-            if runs[middle].first <= index { low = middle } else { high = middle }
-        }
-        return low
+        let last = runs.count - 1
+        return runs[last].first <= index ? last : max(runs.partitioningIndex { $0.first > index } - 1, 0)
     }
 }

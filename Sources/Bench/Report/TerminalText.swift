@@ -7,19 +7,7 @@ package enum TerminalText {
 
     /// Breaks `text` at spaces. Every line starts with `indent` spaces; a word that fits on no line is split.
     package static func wrap(_ text: String, indent: Int = 0) -> String {
-        let room = columns - indent
-        var lines: [String] = []
-        for var word in text.split(whereSeparator: \.isWhitespace) {
-            if let last = lines.last, last.count + 1 + word.count <= room {
-                lines[lines.count - 1] += " " + word
-                continue
-            }
-            while !word.isEmpty {
-                lines.append(String(word.prefix(room)))
-                word = word.dropFirst(room)
-            }
-        }
-        return lines.map { String(repeating: " ", count: indent) + $0 }.joined(separator: "\n")
+        text.wrapped(to: columns, indent: indent, splitsLongWords: true)
     }
 
     /// Aligns the first `labels` columns to the left and the others to the right. Long cells are shortened.

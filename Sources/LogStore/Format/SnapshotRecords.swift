@@ -122,12 +122,7 @@ package struct SnapshotMark: Sendable {
 extension [ClosedRange<LogIndex>] {
     /// Whether one of these ascending, disjoint ranges holds `index`.
     func holds(_ index: LogIndex) -> Bool {
-        var low = 0
-        var high = count
-        while low < high {
-            let middle = (low + high) / 2
-            if self[middle].upperBound < index { low = middle + 1 } else { high = middle }
-        }
-        return low < count && self[low].lowerBound <= index
+        let found = partitioningIndex { $0.upperBound >= index }
+        return found < count && self[found].lowerBound <= index
     }
 }

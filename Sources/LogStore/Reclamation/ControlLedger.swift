@@ -222,13 +222,8 @@ struct ControlLedger: Sendable {
     }
 
     private func suppressor(_ sequence: UInt64) -> Int? {
-        var low = 0
-        var high = suppressors.count
-        while low < high {
-            let middle = (low + high) / 2
-            if suppressors[middle].record.sequence < sequence { low = middle + 1 } else { high = middle }
-        }
-        return low < suppressors.count && suppressors[low].record.sequence == sequence ? low : nil
+        let found = suppressors.partitioningIndex { $0.record.sequence >= sequence }
+        return found < suppressors.count && suppressors[found].record.sequence == sequence ? found : nil
     }
 }
 

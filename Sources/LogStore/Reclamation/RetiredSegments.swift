@@ -45,13 +45,8 @@ extension RetiredRange {
 extension [RetiredRange] {
     /// The range that holds a segment; the ranges are ascending and disjoint.
     func range(of segment: UInt32) -> RetiredRange? {
-        var low = 0
-        var high = count
-        while low < high {
-            let middle = (low + high) / 2
-            if self[middle].last < segment { low = middle + 1 } else { high = middle }
-        }
-        return low < count && self[low].first <= segment ? self[low] : nil
+        let found = partitioningIndex { $0.last >= segment }
+        return found < count && self[found].first <= segment ? self[found] : nil
     }
 
     /// The first segment at or behind `segment` in the chain that is not retired.

@@ -153,13 +153,8 @@ struct SegmentAccounts: Sendable {
 
     private func position(of segment: UInt32) -> Int? {
         if let last = accounts.last, last.segment == segment { return accounts.count - 1 }
-        var low = 0
-        var high = accounts.count
-        while low < high {
-            let middle = (low + high) / 2
-            if accounts[middle].segment < segment { low = middle + 1 } else { high = middle }
-        }
-        return low < accounts.count && accounts[low].segment == segment ? low : nil
+        let found = accounts.partitioningIndex { $0.segment >= segment }
+        return found < accounts.count && accounts[found].segment == segment ? found : nil
     }
 
     private mutating func change(_ segment: UInt32, _ body: (inout SegmentAccount) -> Void) {

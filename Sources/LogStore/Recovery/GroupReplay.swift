@@ -99,13 +99,7 @@ struct GroupReplay {
 
     /// The position of the first entry at or behind `index`.
     private func place(of index: LogIndex) -> Int {
-        var low = 0
-        var high = entries.count
-        while low < high {
-            let middle = (low + high) / 2
-            if entries[middle].index < index { low = middle + 1 } else { high = middle }
-        }
-        return low
+        entries.partitioningIndex { $0.index >= index }
     }
 
     // MARK: The end

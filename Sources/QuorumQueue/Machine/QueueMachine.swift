@@ -196,13 +196,7 @@ public struct QueueMachine: Sendable {
 
     /// The place of a session, or where it belongs.
     func place(of id: SessionID) -> Int {
-        var low = 0
-        var high = sessions.count
-        while low < high {
-            let middle = (low + high) / 2
-            if sessions[middle].id < id { low = middle + 1 } else { high = middle }
-        }
-        return low
+        sessions.indices.partitioningIndex { sessions[$0].id >= id }
     }
 
     /// Gives messages to consumers, as long as there are both. One that is alone in its priority gets whole runs,

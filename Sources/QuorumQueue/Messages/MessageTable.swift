@@ -61,13 +61,7 @@ public struct MessageTable: Sendable {
     /// The message with this number among the enqueues of the entry; nil when there is none.
     public subscript(ordinal: Int) -> Location? {
         guard ordinal >= 0 && ordinal < count else { return nil }
-        var low = 0
-        var high = runs.count - 1
-        while low < high {
-            let middle = (low + high + 1) / 2
-            if runs[middle].firstOrdinal <= ordinal { low = middle } else { high = middle - 1 }
-        }
-        let run = runs[low]
+        let run = runs[runs.partitioningIndex { $0.firstOrdinal > ordinal } - 1]
         let place = ordinal - run.firstOrdinal
         let checksum = headers.withUnsafeBytes {
             UInt32(littleEndian: $0.loadUnaligned(fromByteOffset: run.run.checksumsOffset + place * 4, as: UInt32.self))

@@ -1,3 +1,5 @@
+import Primitives
+
 /// A B+ tree of message runs in delivery order. A run is inserted anywhere in logarithmic time, and removed only from
 /// the front.
 ///
@@ -36,18 +38,13 @@ struct RunTree: Sendable {
     }
 
     private mutating func insertBelow(_ run: MessageRun) -> Int {
-        var low = 0
-        var high = runs.count
-        while low < high {
-            let middle = (low + high) / 2
-            if run.precedes(runs[middle]) { low = middle + 1 } else { high = middle }
-        }
-        guard !children.isEmpty else { return insertInLeaf(run, at: low) }
-        let change = children[low].insertBelow(run)
-        if children[low].runs.count > RunTree.nodeLimit {
-            let (bound, later) = children[low].split()
-            runs.insert(bound, at: low)
-            children.insert(later, at: low)
+        let found = runs.partitioningIndex { !run.precedes($0) }
+        guard !children.isEmpty else { return insertInLeaf(run, at: found) }
+        let change = children[found].insertBelow(run)
+        if children[found].runs.count > RunTree.nodeLimit {
+            let (bound, later) = children[found].split()
+            runs.insert(bound, at: found)
+            children.insert(later, at: found)
         }
         return change
     }

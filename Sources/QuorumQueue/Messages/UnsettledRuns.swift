@@ -119,13 +119,8 @@ struct UnsettledRuns: Sendable {
 
     /// The last run that begins at or below `number`, or the first of all; it may be a hole, or end below.
     private func lastRun(upTo number: UInt64) -> Int {
-        var low = head
-        var high = runs.count
-        while low < high {
-            let middle = (low + high) / 2
-            if runs[middle].number <= number { low = middle + 1 } else { high = middle }
-        }
-        return max(low - 1, head)
+        let found = (head..<runs.count).partitioningIndex { runs[$0].number > number }
+        return max(found - 1, head)
     }
 
     /// Visits the runs in order of delivery number.

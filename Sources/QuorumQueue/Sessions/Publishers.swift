@@ -20,7 +20,7 @@ struct Publishers: Sendable {
         }
 
         /// The first range that ends at a number or behind it.
-        private func place(of number: UInt64) -> Int { missing.place { $0.upperBound < number } }
+        private func place(of number: UInt64) -> Int { missing.partitioningIndex { $0.upperBound >= number } }
 
         /// Notes the numbers between a lower one and the lowest so far.
         mutating func reachBack(to number: UInt64) {
@@ -100,7 +100,7 @@ struct Publishers: Sendable {
     private(set) var records: [Record] = []
 
     /// The place of a publisher, or where it belongs.
-    private func place(of publisher: UInt64) -> Int { records.place { $0.publisher < publisher } }
+    private func place(of publisher: UInt64) -> Int { records.partitioningIndex { $0.publisher >= publisher } }
 
     private func find(_ publisher: UInt64) -> Int? {
         let place = place(of: publisher)
@@ -155,17 +155,4 @@ struct Publishers: Sendable {
 
     /// Adds the next record of a snapshot.
     mutating func restore(_ record: Record) { records.append(record) }
-}
-
-extension Array {
-    /// The first place whose element does not precede what is looked for; all that precede it come first.
-    fileprivate func place(_ precedes: (Element) -> Bool) -> Int {
-        var low = 0
-        var high = count
-        while low < high {
-            let middle = (low + high) / 2
-            if precedes(self[middle]) { low = middle + 1 } else { high = middle }
-        }
-        return low
-    }
 }

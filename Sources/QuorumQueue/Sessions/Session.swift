@@ -31,13 +31,7 @@ struct Session: Sendable {
 
     /// The place of the consumer `number`, or where it belongs.
     private func place(of number: UInt32) -> Int {
-        var low = 0
-        var high = consumers.count
-        while low < high {
-            let middle = (low + high) / 2
-            if consumers[middle].number < number { low = middle + 1 } else { high = middle }
-        }
-        return low
+        consumers.indices.partitioningIndex { consumers[$0].number >= number }
     }
 
     func slot(of number: UInt32) -> Int? {
@@ -73,12 +67,6 @@ struct Session: Sendable {
 
     /// The place of the first outcome above `sequence`.
     func firstOutcome(after sequence: UInt64) -> Int {
-        var low = 0
-        var high = outcomes.count
-        while low < high {
-            let middle = (low + high) / 2
-            if outcomes[middle].sequence <= sequence { low = middle + 1 } else { high = middle }
-        }
-        return low
+        outcomes.indices.partitioningIndex { outcomes[$0].sequence > sequence }
     }
 }

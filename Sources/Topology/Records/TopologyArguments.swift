@@ -1,3 +1,5 @@
+import Primitives
+
 /// The arguments of a queue, exchange or binding: named values, sorted by name, no name twice (the first wins, as a
 /// lookup in RabbitMQ's field tables does), so that equality does not depend on the order a client wrote them in.
 package struct TopologyArguments: Hashable, Sendable {
@@ -44,15 +46,8 @@ package struct TopologyArguments: Hashable, Sendable {
 
     /// The value of `name`, by binary search.
     package subscript(name: String) -> TopologyValue? {
-        var low = 0
-        var high = fields.count
-        while low < high {
-            let middle = (low + high) / 2
-            let candidate = fields[middle].name
-            if candidate.hasSameBytes(as: name) { return fields[middle].value }
-            if candidate.precedesInBytes(name) { low = middle + 1 } else { high = middle }
-        }
-        return nil
+        let index = fields.indices.partitioningIndex { !fields[$0].name.precedesInBytes(name) }
+        return index < fields.count && fields[index].name.hasSameBytes(as: name) ? fields[index].value : nil
     }
 }
 

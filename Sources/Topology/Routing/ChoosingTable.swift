@@ -60,24 +60,14 @@ struct ChoosingTable: Sendable {
 
     mutating func insert(_ binding: Binding, _ destination: RouterDestination) {
         let row = ChoosingTable.row(binding, destination)
-        rows.insert(row, at: firstRow { ($0.identity, $0.weight) > (row.identity, row.weight) })
+        rows.insert(row, at: rows.partitioningIndex { ($0.identity, $0.weight) > (row.identity, row.weight) })
     }
 
     mutating func remove(_ binding: Binding, _ destination: RouterDestination) {
         let row = ChoosingTable.row(binding, destination)
-        let start = firstRow { ($0.identity, $0.weight) >= (row.identity, row.weight) }
+        let start = rows.partitioningIndex { ($0.identity, $0.weight) >= (row.identity, row.weight) }
         let index = rows[start...].firstIndex { $0.destination == destination && $0.weight == row.weight }
         if let index { rows.remove(at: index) }
-    }
-
-    /// The position of the first row that meets the condition, by binary search; all later rows must meet it too.
-    private func firstRow(where isMet: (Row) -> Bool) -> Int {
-        var (low, high) = (0, rows.count)
-        while low < high {
-            let middle = (low + high) / 2
-            if isMet(rows[middle]) { high = middle } else { low = middle + 1 }
-        }
-        return low
     }
 
     private static func row(_ binding: Binding, _ destination: RouterDestination) -> Row {

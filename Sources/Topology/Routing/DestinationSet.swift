@@ -34,7 +34,7 @@ struct DestinationSet: Sendable {
     }
 
     private static func insert<T: Comparable>(_ value: T, _ values: inout [T], _ counts: inout [Int32]) {
-        let index = place(of: value, in: values)
+        let index = values.partitioningIndex { $0 >= value }
         if index < values.count && values[index] == value {
             counts[index] += 1
         } else {
@@ -44,23 +44,12 @@ struct DestinationSet: Sendable {
     }
 
     private static func remove<T: Comparable>(_ value: T, _ values: inout [T], _ counts: inout [Int32]) {
-        let index = place(of: value, in: values)
+        let index = values.partitioningIndex { $0 >= value }
         guard index < values.count, values[index] == value else { return }
         counts[index] -= 1
         if counts[index] == 0 {
             values.remove(at: index)
             counts.remove(at: index)
         }
-    }
-
-    /// The first index whose value is not less.
-    private static func place<T: Comparable>(of value: T, in values: [T]) -> Int {
-        var low = 0
-        var high = values.count
-        while low < high {
-            let middle = (low + high) / 2
-            if values[middle] < value { low = middle + 1 } else { high = middle }
-        }
-        return low
     }
 }

@@ -1,6 +1,7 @@
 import ArgumentParser
 import Foundation
 import ManagementClient
+import Primitives
 
 /// How a listing is printed.
 struct FormatOption: ParsableArguments {
