@@ -99,7 +99,8 @@ let package = Package(
         module(
             "Gateway",
             [
-                "AMQP", "CRelease", "LogStore", "PeerLink", "Primitives", "QueueClient", "QuorumQueue", "Replication",
+                "AMQP", "CCrypto", "CRelease", "LogStore", "PeerLink", "Primitives", "QueueClient", "QuorumQueue",
+                "Replication",
                 "Topology", nioCore, nioPosix, nioSSL, logging,
             ]),
         module("AMQPServer", ["AMQP", "Gateway", "Primitives", "QueueClient", "QuorumQueue", "Topology", logging]),

@@ -1,4 +1,5 @@
-/// The system's libcrypto (https://docs.openssl.org/3.0/man3/), of which Warren uses digests and HMAC.
+/// The system's libcrypto (https://docs.openssl.org/3.0/man3/), of which Warren uses digests, HMAC, Base64
+/// and the X.509 parser.
 #ifndef WARREN_CCRYPTO_H
 #define WARREN_CCRYPTO_H
 
@@ -6,5 +7,6 @@
 #include <openssl/err.h>
 #include <openssl/evp.h>
 #include <openssl/hmac.h>
+#include <openssl/x509.h>
 
 #endif

@@ -1,4 +1,6 @@
-/// Whom a client's certificate names: the subject of an X.509 certificate (RFC 5280, section 4.1).
+import CCrypto
+
+/// The subject of a client's X.509 certificate (RFC 5280, section 4.1).
 package struct CertificateSubject: Hashable, Sendable {
     package struct Attribute: Hashable, Sendable {
         /// The object identifier in dots.
@@ -9,25 +11,52 @@ package struct CertificateSubject: Hashable, Sendable {
     /// In the certificate's order; most sets have one attribute.
     package private(set) var sets: [[Attribute]] = []
 
-    /// Reads it out of a certificate; nil when that has another form.
+    /// Reads the subject of a DER-encoded certificate. Returns nil if the certificate is malformed.
     package init?(certificate der: [UInt8]) {
-        var file = DERReader(der[...])
-        guard var certificate = file.next(tag: 0x30), var body = certificate.next(tag: 0x30) else { return nil }
-        // The version may be left out; serial number, algorithm, issuer and validity follow.
-        if body.peek == 0xa0 { _ = body.next() }
-        for tag: UInt8 in [0x02, 0x30, 0x30, 0x30] { guard body.next(tag: tag) != nil else { return nil } }
-        guard var subject = body.next(tag: 0x30) else { return nil }
-        while !subject.isAtEnd {
-            guard var set = subject.next(tag: 0x31) else { return nil }
-            var attributes: [Attribute] = []
-            while !set.isAtEnd {
-                guard var pair = set.next(tag: 0x30), let type = pair.next(tag: 0x06), let value = pair.next() else {
-                    return nil
-                }
-                attributes.append(Attribute(type: type.objectIdentifier, value: value.content.text(tag: value.tag)))
-            }
-            sets.append(attributes)
+        // A failure leaves entries in this thread's error queue.
+        defer { ERR_clear_error() }
+        let certificate = der.withUnsafeBufferPointer { buffer in
+            var cursor = buffer.baseAddress
+            return buffer.isEmpty ? nil : d2i_X509(nil, &cursor, buffer.count)
         }
+        guard let certificate else { return nil }
+        defer { X509_free(certificate) }
+        let subject = X509_get_subject_name(certificate)
+        var currentSet: Int32?
+        for index in 0..<X509_NAME_entry_count(subject) {
+            let entry = X509_NAME_get_entry(subject, index)
+            guard let type = CertificateSubject.dotted(X509_NAME_ENTRY_get_object(entry)),
+                let value = CertificateSubject.text(X509_NAME_ENTRY_get_data(entry))
+            else { return nil }
+            if X509_NAME_ENTRY_set(entry) != currentSet { sets.append([]) }
+            currentSet = X509_NAME_ENTRY_set(entry)
+            sets[sets.count - 1].append(Attribute(type: type, value: value))
+        }
+    }
+
+    private static func dotted(_ identifier: OpaquePointer?) -> String? {
+        let count = OBJ_obj2txt(nil, 0, identifier, 1)
+        guard count > 0 else { return nil }
+        var text = [CChar](repeating: 0, count: Int(count) + 1)
+        OBJ_obj2txt(&text, count + 1, identifier, 1)
+        return String(decoding: text.dropLast().map { UInt8(bitPattern: $0) }, as: UTF8.self)
+    }
+
+    /// Converts TeletexString (as Latin-1), BMPString and UniversalString. The content of any other type is read as
+    /// UTF-8, which some authorities put into types that are meant for ASCII.
+    private static func text(_ value: UnsafePointer<ASN1_STRING>?) -> String? {
+        var buffer: UnsafeMutablePointer<UInt8>?
+        defer { CRYPTO_free(buffer, nil, 0) }
+        let isConverted = [V_ASN1_T61STRING, V_ASN1_BMPSTRING, V_ASN1_UNIVERSALSTRING].contains(ASN1_STRING_type(value))
+        let size = Int(isConverted ? ASN1_STRING_to_UTF8(&buffer, value) : i2d_ASN1_PRINTABLE(value, &buffer))
+        guard size >= 0 else { return nil }
+        var (content, count) = (UnsafePointer(buffer), size)
+        if !isConverted {
+            // Skips the tag and the length. The highest bit of the result reports an error.
+            var (tag, tagClass): (Int32, Int32) = (0, 0)
+            guard ASN1_get_object(&content, &count, &tag, &tagClass, size) & 0x80 == 0 else { return nil }
+        }
+        return String(decoding: UnsafeBufferPointer(start: content, count: count), as: UTF8.self)
     }
 
     /// The common name; several with commas between them. Nil when there is none.
@@ -69,71 +98,5 @@ package struct CertificateSubject: Hashable, Sendable {
             }
         }
         return text
-    }
-}
-
-/// Values one after another in ASN.1's distinguished encoding (X.690), with lengths that are checked.
-private struct DERReader {
-    private var rest: ArraySlice<UInt8>
-
-    init(_ bytes: ArraySlice<UInt8>) { rest = bytes }
-
-    var isAtEnd: Bool { rest.isEmpty }
-    /// The tag that comes next.
-    var peek: UInt8? { rest.first }
-
-    mutating func next() -> (tag: UInt8, content: ArraySlice<UInt8>)? {
-        guard let tag = rest.popFirst(), let first = rest.popFirst() else { return nil }
-        var length = Int(first)
-        if first >= 0x80 {
-            let octets = Int(first & 0x7f)
-            guard (1...4).contains(octets), rest.count >= octets else { return nil }
-            length = rest.prefix(octets).reduce(0) { $0 << 8 | Int($1) }
-            rest = rest.dropFirst(octets)
-        }
-        guard length <= rest.count else { return nil }
-        defer { rest = rest.dropFirst(length) }
-        return (tag, rest.prefix(length))
-    }
-
-    /// What a value of this tag holds.
-    mutating func next(tag: UInt8) -> DERReader? {
-        guard let found = next(), found.tag == tag else { return nil }
-        return DERReader(found.content)
-    }
-
-    /// The content as an object identifier.
-    var objectIdentifier: String {
-        var numbers: [UInt64] = []
-        var number: UInt64 = 0
-        for byte in rest {
-            number = number << 7 | UInt64(byte & 0x7f)
-            guard byte < 0x80 else { continue }
-            if numbers.isEmpty {
-                let first = min(number / 40, 2)
-                numbers = [first, number - first * 40]
-            } else {
-                numbers.append(number)
-            }
-            number = 0
-        }
-        return numbers.map { "\($0)" }.joined(separator: ".")
-    }
-}
-
-extension ArraySlice<UInt8> {
-    /// The text of a string type: BMPString and UniversalString, TeletexString as Latin-1, all others as UTF-8.
-    fileprivate func text(tag: UInt8) -> String {
-        func units(_ width: Int) -> [UInt32] {
-            stride(from: startIndex, to: endIndex - width + 1, by: width).map { start in
-                self[start..<start + width].reduce(0) { $0 << 8 | UInt32($1) }
-            }
-        }
-        switch tag {
-        case 0x14: return String(String.UnicodeScalarView(map { UnicodeScalar($0) }))
-        case 0x1c: return String(String.UnicodeScalarView(units(4).compactMap { UnicodeScalar($0) }))
-        case 0x1e: return String(decoding: units(2).map { UInt16($0) }, as: UTF16.self)
-        default: return String(decoding: self, as: UTF8.self)
-        }
     }
 }

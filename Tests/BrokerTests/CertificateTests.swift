@@ -20,10 +20,13 @@ import Topology
     /// A certificate with these sets of attributes for a subject.
     private static func certificate(_ sets: [[UInt8]]) -> [UInt8] {
         let subject = der(0x30, sets.flatMap { der(0x31, $0) })
-        let body =
-            der(0xa0, der(0x02, [2])) + der(0x02, [1]) + der(0x30, []) + der(0x30, []) + der(0x30, [])
-            + subject + der(0x30, Array(repeating: 7, count: 200))
-        return der(0x30, der(0x30, body) + der(0x30, []) + der(0x03, [0]))
+        // Ed25519 has no parameters. The subject is read without verifying the signature.
+        let algorithm = der(0x30, der(0x06, [0x2b, 0x65, 0x70]))
+        let time = der(0x17, Array("260101000000Z".utf8))
+        let key = der(0x30, algorithm + der(0x03, [0] + Array(repeating: 7, count: 32)))
+        let fields = [der(0xa0, der(0x02, [2])), der(0x02, [1]), algorithm, der(0x30, []), der(0x30, time + time)]
+        let body = Array((fields + [subject, key]).joined())
+        return der(0x30, der(0x30, body) + algorithm + der(0x03, Array(repeating: 0, count: 65)))
     }
 
     private static let name = certificate([
@@ -40,6 +43,18 @@ import Topology
             subject.distinguishedName
                 == "1.2.3.512=\\ x\\ ,EMAILADDRESS=\\#a@b,CN=ann+CN=b\\C3\\B6,O=Ducks\\, \\\"Inc\\\"")
         #expect(CertificateSubject(certificate: CertificateTests.certificate([]))?.commonName == nil)
+    }
+
+    @Test func readsValuesOfEveryType() {
+        func commonName(_ value: [UInt8], tag: UInt8) -> String? {
+            let attribute = CertificateTests.attribute([0x55, 4, 3], value, tag: tag)
+            return CertificateSubject(certificate: CertificateTests.certificate([attribute]))?.commonName
+        }
+        #expect(commonName([0xf6], tag: 0x14) == "ö")
+        #expect(commonName([0, 0, 0, 0xf6], tag: 0x1c) == "ö")
+        #expect(commonName(Array("ö".utf8), tag: 0x16) == "ö")
+        #expect(commonName([0, 0x61], tag: 0x03) == "\0a")
+        #expect(commonName([], tag: 0x0c) == "")
     }
 
     @Test func noBytesAreTooWrong() {
