@@ -56,6 +56,8 @@ package enum CoveragePoint: String, CaseIterable, Sendable {
     case endedLease = "queues deleted automatically"
     case policyChange = "policies that were answered"
     case transaction = "transactions that moved messages"
+    case reconnection = "clients that reconnected after their node died"
+    case resentMessage = "unconfirmed messages sent again after reconnecting"
     case metadataRound = "metadata created and deleted through other nodes"
 }
 

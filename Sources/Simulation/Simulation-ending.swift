@@ -135,7 +135,7 @@ extension Simulation {
             }
             if !process.clients.isIdle { return "\(process.node) has deliveries to answer" }
         }
-        return nil
+        return reconnectingClients.lazy.compactMap(\.unfinishedWork).first
     }
 
     /// Load balancers and operators leave a node alone that counts copies as late.

@@ -44,8 +44,8 @@ package final class Simulation {
     var keptDown: Set<NodeID> = []
     /// No fault begins before this moment.
     var truceUntil = Instant.zero
-    /// Disks that an operator has replaced, one after the other.
-    var renewals: UInt64 = 0
+    /// The clients that move to another node when theirs dies.
+    private(set) var reconnectingClients: [ReconnectingClient] = []
     /// Queues that a lost majority has left without a copy that can go on: an operator deletes them.
     var abandoned: Set<GroupID> = []
     /// No leader is hunted before this moment, so that there is something to disturb.
@@ -81,6 +81,7 @@ package final class Simulation {
         freshQueues = FreshQueues(self)
         leasedQueues = LeasedQueues(self)
         policies = PolicyRounds(self)
+        reconnectingClients = ReconnectingClient.clients(of: self)
         for _ in 0..<plan.nodes {
             volumes.append(Volume())
             running.append(nil)
@@ -206,7 +207,7 @@ package final class Simulation {
         do throws(LogStoreFailure) {
             var configuration = LogConfiguration(segmentSize: 256 << 10, firstSegmentSize: 64 << 10, readySegments: 1)
             configuration.frameLimit = 128 << 10
-            plantBeforeStart(node)
+            DiskDamage(self, on: node).plantBeforeStart()
             defer { disk.skipsEqualWrites = false }
             let (log, recovered) = try NodeLog.open(
                 disk: disk, configuration: configuration, firstIncarnation: firstIncarnation(of: node),
@@ -255,7 +256,7 @@ package final class Simulation {
         network.lost(process, isMachine: isMachine)
         process.crash()
         if isMachine { losePowerOfDisk(node) }
-        loseRecords(node)
+        DiskDamage(self, on: node).loseRecords()
         if plan.disks.copies != nil && random.oneIn(2) { copyDisk(of: process) }
     }
 
@@ -313,6 +314,7 @@ package final class Simulation {
         }
         trace.tell("\(plan)")
         dial()
+        for client in reconnectingClients { client.start() }
         scheduler.after(.milliseconds(250)) { [unowned self] in compare() }
         scheduler.after(.milliseconds(800)) { [unowned self] in beginFaults() }
         advance(to: end)

@@ -127,23 +127,39 @@ extension Checker {
         }
     }
 
-    func delivered(
+    /// Checks a delivery, and returns the message's number if it was published to this queue.
+    @discardableResult func delivered(
         _ group: GroupID, by process: SimulatedProcess, _ consumer: SimulatedConsumer, isRedelivered: Bool,
         _ body: Bytes
-    ) {
+    ) -> UInt64? {
         let model = models[group]
         let takesLetters = model?.takesLetters ?? false
         guard let stamp = body.withUnsafeBytes({ MessageStamp($0) }),
             let message = message(stamp, in: group, takesLetters: takesLetters)
-        else { return fail("no invention", "\(process.node) delivered a message that was never published") }
+        else {
+            fail("no invention", "\(process.node) delivered a message that was never published")
+            return nil
+        }
         guard model?.wasGiven(message, to: process.node, process.shard.incarnation) ?? false else {
-            return fail(
-                "exclusive assignment", "\(process.node) delivered message \(message), which \(group) never gave it")
+            fail("exclusive assignment", "\(process.node) delivered message \(message), which \(group) never gave it")
+            return nil
         }
         simulation.trace.tell("\(process.node) delivered message \(message) of \(group) to '\(consumer.tag)'")
+        if !isRedelivered && !takesLetters { checkFirstDelivery(message, stamp, by: process, consumer) }
         let place = Int(message) - 1
-        if published[place].group == group { published[place].isReceived = true }
-        guard !isRedelivered, !takesLetters else { return }
+        guard published[place].group == group else { return nil }
+        published[place].isReceived = true
+        published[place].settleableDeliveries += 1
+        return message
+    }
+
+    /// Records that a client requeued a delivery or lost its connection, so that this delivery settles nothing.
+    func released(_ message: UInt64) { published[Int(message) - 1].settleableDeliveries -= 1 }
+
+    private func checkFirstDelivery(
+        _ message: UInt64, _ stamp: MessageStamp, by process: SimulatedProcess, _ consumer: SimulatedConsumer
+    ) {
+        let place = Int(message) - 1
         if published[place].isReceivedFresh {
             fail("dedup", "message \(message) was delivered twice without the redelivered flag")
         }
@@ -184,6 +200,8 @@ extension Checker {
             case .settled, .discarded:
                 if !message.isReceived {
                     fail("no loss", "confirmed message \(number) was settled and never delivered")
+                } else if case .settled? = fate, message.settleableDeliveries == 0 {
+                    fail("no loss", "confirmed message \(number) was settled, but no client acknowledged it")
                 }
             case nil:
                 let isParked = models[message.group]?.isParked(number) ?? false

@@ -129,6 +129,8 @@ final class Checker {
         var group: GroupID
         var stamp: MessageStamp
         var isConfirmed = false
+        /// Deliveries to clients, less those that the client requeued or still held when its connection ended.
+        var settleableDeliveries = 0
         var isReceived = false
         var isReceivedFresh = false
         /// The transaction that published it was taken back.

@@ -34,9 +34,10 @@ final class Clientele {
     /// The process is over. What had left it is read still.
     func crash() {
         for connection in connections {
-            connection.hear()
+            connection.socket.read()
             connection.leave()
         }
+        for user in users { user.nodeDied() }
     }
 
     /// Whether every question and every publish was answered.
@@ -48,7 +49,7 @@ final class Clientele {
     var unsettled: String {
         let counts = openCounts > 0 ? ["\(openCounts) counts"] : []
         let changes = steward?.isSettled ?? true ? [] : ["a change of the metadata"]
-        let held = connections.contains(where: \.isHeldUp) ? ["a connection is not read"] : []
+        let held = connections.contains(where: \.socket.isBlocked) ? ["a connection is not read"] : []
         let publishers = connections.allSatisfy(\.isConfirmed) ? [] : ["a publisher to a new queue"]
         let own = users.filter { !$0.isSettled }.map(\.description)
         return (held + counts + changes + publishers + own).joined(separator: ", ")
@@ -56,25 +57,31 @@ final class Clientele {
     /// The first queue that has not answered.
     var unsettledGroup: GroupID? { users.first { !$0.isSettled }?.queue.group }
     /// No delivery waits for a client's answer.
-    var isIdle: Bool { users.allSatisfy(\.isIdle) && connections.allSatisfy(\.hasReadAll) }
+    var isIdle: Bool { users.allSatisfy(\.isIdle) && connections.allSatisfy(\.socket.hasReadAll) }
 
     func forget(_ user: QueueUser) { users.removeAll { $0 === user } }
     func forget(_ mover: QueueMover) { movers.removeAll { $0 === mover } }
 
+    private var isServing: Bool { process.isAnnounced && process.broker.oldestTopology.user("guest") != nil }
+
     /// A new channel on one of two connections; nil before the node serves clients.
     func openChannel() -> SimulatedChannel? {
-        guard process.isAnnounced, process.broker.oldestTopology.user("guest") != nil else { return nil }
+        guard isServing else { return nil }
         for connection in connections where !connection.isOpen && connection.isUnused { connection.leave() }
         connections.removeAll { !$0.isOpen && $0.isUnused }
         if let open = connections.last, open.isOpen, connections.count > 1 || random.oneIn(2) {
             return (connections.first { $0.isOpen && random.oneIn(2) } ?? open).openChannel()
         }
-        let delay = Interval.microseconds(random.oneIn(4) ? random.next(below: 100_000) : 10)
-        let loops = process.broker.loops
-        let loop = loops[Int(random.next(below: UInt64(loops.count)))]
-        let connection = SimulatedConnection(process, on: loop, delay: delay)
+        let connection = SimulatedConnection(newSocket())
         connections.append(connection)
         return connection.openChannel()
+    }
+
+    /// A socket to any of the event loops. One client in four reads slowly.
+    private func newSocket() -> SimulatedSocket {
+        let delay = Interval.microseconds(random.oneIn(4) ? random.next(below: 100_000) : 10)
+        let loops = process.broker.loops
+        return SimulatedSocket(process, on: loops[Int(random.next(below: UInt64(loops.count)))], readDelay: delay)
     }
 
     // MARK: Load
@@ -117,9 +124,10 @@ final class Clientele {
         }
     }
 
-    @discardableResult private func open(_ queue: QueueRecord) -> QueueUser? {
+    /// Connects a new user of `queue`; nil before the node serves clients.
+    @discardableResult func open(_ queue: QueueRecord) -> QueueUser? {
         guard let channel = openChannel() else { return nil }
-        let user = QueueUser(self, channel, queue)
+        let user = QueueUser(self, SimulatedAMQPClient(channel), queue)
         users.append(user)
         return user
     }

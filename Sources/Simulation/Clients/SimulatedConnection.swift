@@ -3,35 +3,24 @@ import AMQPServer
 import Gateway
 import Primitives
 
-/// A client's connection to the broker of a process, without a socket: it speaks frames, and hears what the broker
-/// wrote a moment later.
-final class SimulatedConnection: ConnectionTransport {
-    unowned let process: SimulatedProcess
-    private var connection: ClientConnection?
+/// The client's end of an AMQP 0-9-1 connection: encodes and decodes frames, and passes them to its channels.
+final class SimulatedConnection {
+    let socket: SimulatedSocket
+    var process: SimulatedProcess { socket.process }
     private var channels: [SimulatedChannel] = []
     private var lastChannel: UInt16 = 0
-    /// The broker does not read: this waits.
-    private var outgoing = ByteWriter()
-    private var isRead = true
-    private var incoming = ByteWriter()
-    private var isHearing = false
     private let parser = FrameParser(maximumFrameSize: 0)
 
-    /// How long the client takes to read.
-    private let delay: Interval
-    /// Bytes that the client has not read at which the broker is told to wait.
-    private static let window = 1 << 10
     private static let channelLimit: UInt16 = 1_000
 
-    /// Connects to the virtual host `/` on one of the process's loops, as the user that every new cluster has.
-    init(_ process: SimulatedProcess, on loop: BrokerLoop, delay: Interval) {
-        self.process = process
-        self.delay = delay
-        let endpoints = ConnectionEndpoints(
-            peerHost: "127.0.0.1", peerPort: 40_000, host: "127.0.0.1", port: 5_672, isLoopback: true)
-        connection = loop.accept(ClientConnection.self, transport: self, endpoints: endpoints)
+    /// Connects to the virtual host `/` as the user that every new cluster has.
+    init(_ socket: SimulatedSocket) {
+        self.socket = socket
+        socket.onRead = { [weak self] in self?.decode($0) }
+        socket.onClose = { [weak self] in self?.endChannels() }
+        socket.connect(to: ClientConnection.self, port: 5_672)
         let capabilities: FieldTable = ["consumer_cancel_notify": .bool(true)]
-        outgoing.write(ProtocolHeader.octets)
+        socket.output.write(ProtocolHeader.octets)
         send(
             .connectionStartOk(
                 ConnectionStartOk(
@@ -41,22 +30,19 @@ final class SimulatedConnection: ConnectionTransport {
         send(.connectionOpen(ConnectionOpen(virtualHost: "/")))
     }
 
-    /// Whether it takes more channels.
-    var isOpen: Bool { connection != nil && lastChannel < SimulatedConnection.channelLimit }
-    var isUnused: Bool { channels.isEmpty && hasReadAll }
-    /// Nobody waits for confirms but a queue's users.
+    /// Whether more channels can be opened.
+    var isOpen: Bool { socket.isConnected && lastChannel < SimulatedConnection.channelLimit }
+    var isUnused: Bool { channels.isEmpty && socket.hasReadAll }
+    /// Whether no channel waits for confirms, apart from those of a `QueueUser`.
     var isConfirmed: Bool { !channels.contains(where: \.isAwaitingConfirms) }
-    /// The broker does not read what was said.
-    var isHeldUp: Bool { !isRead && !outgoing.isEmpty }
-    /// Nothing waits to be heard.
-    var hasReadAll: Bool { incoming.isEmpty }
 
-    /// The client ends its socket.
+    /// Closes the socket without the closing handshake.
     func leave() {
-        for channel in channels { channel.end() }
-        connection?.disconnected()
-        connection = nil
+        endChannels()
+        socket.disconnect()
     }
+
+    private func endChannels() { for channel in channels { channel.end() } }
 
     func openChannel() -> SimulatedChannel {
         lastChannel += 1
@@ -68,92 +54,43 @@ final class SimulatedConnection: ConnectionTransport {
 
     func forget(_ channel: SimulatedChannel) { channels.removeAll { $0 === channel } }
 
-    // MARK: Speaking
+    // MARK: Sending
 
     func send(_ method: Method, channel: UInt16 = 0) {
-        method.encodeFrame(channel: channel, into: &outgoing)
-        speak()
+        method.encodeFrame(channel: channel, into: &socket.output)
+        socket.flush()
     }
 
     func publish(
         _ publish: BasicPublish, _ properties: BasicProperties, _ body: UnsafeRawBufferPointer, channel: UInt16
     ) {
-        Method.basicPublish(publish).encodeFrame(channel: channel, into: &outgoing)
+        Method.basicPublish(publish).encodeFrame(channel: channel, into: &socket.output)
         properties.encoded().withUnsafeBytes {
-            outgoing.writeContent(channel: channel, properties: $0, body: body, frameMax: 131_072)
+            socket.output.writeContent(channel: channel, properties: $0, body: body, frameMax: 131_072)
         }
-        speak()
+        socket.flush()
     }
 
-    private func speak() {
-        guard isRead, let connection, !outgoing.isEmpty else { return }
-        let bytes = outgoing.take()
-        let taken = bytes.withUnsafeBytes { connection.receive($0) }
-        if taken != bytes.count {
-            process.simulation.fail("frames", "\(process.node) did not consume a complete frame")
-        }
-        process.setNeedsFlush()
-    }
+    // MARK: Receiving
 
-    // MARK: Hearing
-
-    private func hearSoon() {
-        guard !isHearing else { return }
-        isHearing = true
-        // At the end everything has to get through, one message at a time where that is the prefetch.
-        let pause = process.simulation.isDraining ? min(delay, .milliseconds(1)) : delay
-        process.loop(after: pause) { [weak self] in self?.hear() }
-    }
-
-    /// Reads all that was written: what has left a process reaches its clients also when it ends.
-    func hear() {
-        isHearing = false
-        let wasWritable = isWritable
-        let bytes = incoming.take()
-        bytes.withUnsafeBytes { buffer in
-            var offset = 0
-            do throws(AMQPError) {
-                while let frame = try parser.next(buffer, at: &offset) {
-                    try take(frame, UnsafeRawBufferPointer(rebasing: buffer[frame.payload]))
-                }
-            } catch {
-                process.simulation.fail("frames", "\(process.node) wrote an invalid frame: \(error.replyText)")
+    private func decode(_ buffer: UnsafeRawBufferPointer) {
+        var offset = 0
+        do throws(AMQPError) {
+            while let frame = try parser.next(buffer, at: &offset) {
+                try take(frame, UnsafeRawBufferPointer(rebasing: buffer[frame.payload]))
             }
-            if offset != buffer.count { process.simulation.fail("frames", "\(process.node) wrote half a frame") }
+        } catch {
+            process.simulation.fail("frames", "\(process.node) wrote an invalid frame: \(error.replyText)")
         }
-        if !wasWritable { connection?.becameWritable() }
+        if offset != buffer.count { process.simulation.fail("frames", "\(process.node) wrote half a frame") }
     }
 
     private func take(_ frame: Frame, _ payload: UnsafeRawBufferPointer) throws(AMQPError) {
         if frame.channel > 0 {
-            // One that was closed hears no more.
+            // Frames for a closed channel are dropped.
             try channels.first { $0.number == frame.channel }?.take(frame.type, payload)
         } else if frame.type == .method, case .connectionClose(let close) = try Method(payload: payload) {
             process.simulation.fail("frames", "\(process.node) closed a connection: \(close.replyText)")
         }
-    }
-
-    // MARK: ConnectionTransport
-
-    func write(_ bytes: UnsafeRawBufferPointer) {
-        incoming.write(bytes)
-        hearSoon()
-    }
-
-    var waitingBytes: Int { incoming.count }
-    var isWritable: Bool { incoming.count < SimulatedConnection.window }
-
-    func setReading(_ isOn: Bool) {
-        isRead = isOn
-        guard isOn else { return }
-        process.loop(after: .microseconds(10)) { [weak self] in self?.speak() }
-    }
-
-    func close() {
-        guard let connection else { return }
-        self.connection = nil
-        process.loop(after: .zero) { connection.disconnected() }
-        for channel in channels { channel.end() }
-        channels = []
     }
 }

@@ -43,7 +43,7 @@ extension Simulation {
         }
         beginDamage()
         beginStoreFaults()
-        beginOperators()
+        OperatorActions(self).begin()
         beginMoves()
         chain(plan.disks.majority) { [unowned self] in loseMajority() }
         chain(plan.rounds) { [unowned self] in rounds.turn() }

@@ -111,12 +111,12 @@ extension SimulatedProcess {
     }
 
     /// What it takes to make the write one that went elsewhere, if that is its fate.
-    private func misdirection(of frame: FrameWrite<VirtualDisk.File>) -> Simulation.Misdirection? {
+    private func misdirection(of frame: FrameWrite<VirtualDisk.File>) -> DiskDamage.Misdirection? {
         let odds = simulation.plan.misdirection
         guard odds > 0, simulation.hasFaults, node == simulation.damagedNode, random.oneIn(odds) else { return nil }
         let range = frame.offset..<frame.offset + frame.byteCount
         guard frame.content != .footer, range.upperBound <= disk.count(of: frame.file) else { return nil }
-        return Simulation.Misdirection(
+        return DiskDamage.Misdirection(
             file: frame.file, segment: frame.segment, range: range, before: disk.contents(frame.file, range))
     }
 
@@ -132,7 +132,7 @@ extension SimulatedProcess {
         }
     }
 
-    func synced(_ frame: FrameWrite<VirtualDisk.File>, _ misdirected: Simulation.Misdirection?) {
+    func synced(_ frame: FrameWrite<VirtualDisk.File>, _ misdirected: DiskDamage.Misdirection?) {
         do throws(DiskFailure) {
             try sync(frame)
         } catch {
@@ -144,7 +144,8 @@ extension SimulatedProcess {
             $0.synced(range, of: frame.segment, isFooter: frame.content == .footer)
         }
         if let misdirection {
-            simulation.misdirect(misdirection, next: misdirection.segment == frame.segment ? range : nil, of: node)
+            let next = misdirection.segment == frame.segment ? range : nil
+            DiskDamage(simulation, on: node).misdirect(misdirection, next: next)
         }
         misdirection = misdirected
         if simulation.plant == .footerBeforeData {

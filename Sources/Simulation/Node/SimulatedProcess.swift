@@ -71,7 +71,7 @@ final class SimulatedProcess {
     /// What was asked of the disk while there were faults is done then.
     var diskBusyUntil = Instant.zero
     /// The write before, if it went elsewhere.
-    var misdirection: Simulation.Misdirection?
+    var misdirection: DiskDamage.Misdirection?
 
     /// Where the write before stands in its file, for a planted bug.
     var lastFrame: Range<Int>?

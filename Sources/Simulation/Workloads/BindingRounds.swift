@@ -88,20 +88,16 @@ final class BindingRounds {
             let channel = process.clients.openChannel()
         else { return next() }
         let stamp = checker.newMessage(checker.newPublisher(of: first), PublishOptions(), andTo: [second])
-        var window = PublishWindow()
-        window.add(stamp.message)
-        channel.onNews = { [self, unowned channel] heard in
-            guard let answer = window.answer(heard.method) else { return }
-            if answer.isStored { check(stamp, in: second, expecting: isBound, through: channel.process.node) }
+        let client = SimulatedAMQPClient(channel)
+        client.onEvent = { [self, unowned channel] event in
+            guard case .answered(_, let isStored) = event else { return }
+            if isStored { check(stamp, in: second, expecting: isBound, through: channel.process.node) }
             channel.isAwaitingConfirms = false
             channel.close {}
             next()
         }
-        channel.ask(.confirmSelect(ConfirmSelect())) { _ in }
         channel.isAwaitingConfirms = true
-        stamp.body(count: MessageStamp.size).withUnsafeBytes {
-            channel.publish(BasicPublish(exchange: BindingRounds.exchange, routingKey: key), BasicProperties(), $0)
-        }
+        client.publish(OutgoingMessage(stamp, exchange: BindingRounds.exchange, routingKey: key))
     }
 
     /// Compares a confirmed message with the committed log of the second queue, where it has the next number.

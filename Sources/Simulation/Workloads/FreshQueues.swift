@@ -71,33 +71,31 @@ final class FreshQueues {
         // Somebody may have deleted it, and not heard so.
         guard let group = checker.topology.queue(name, vhost: "/")?.group else { return channel.close {} }
         simulation.coverage.add(.freshPublish)
-        var window = PublishWindow()
-        channel.onNews = { heard in
-            switch heard.method {
-            case .basicReturn: checker.returned(of: group)
-            case .channelClose(let close) where close.replyCode != ReplyCode.internalError.rawValue:
-                checker.expectGone(group, "a publisher of \(name) lost its channel: \(close.replyText)")
-            default:
-                guard let answer = window.answer(heard.method) else { return }
-                if answer.isStored { for message in answer.messages { checker.confirmed(message) } }
-                guard window.isEmpty else { return }
-                channel.isAwaitingConfirms = false
-                channel.close {}
-            }
-        }
         if simulation.random.oneIn(3) {
             channel.ask(.queueDeclare(QueueDeclare(queue: name, passive: true))) { _ in }
         }
-        channel.ask(.confirmSelect(ConfirmSelect())) { _ in }
+        let client = SimulatedAMQPClient(channel)
+        client.onEvent = { [unowned client] event in
+            switch event {
+            case .returned: checker.returned(of: group)
+            case .closed(let reason, let text) where reason != .unavailable:
+                checker.expectGone(group, "a publisher of \(name) lost its channel: \(text)")
+            case .answered(let messages, let isStored):
+                if isStored { for message in messages { checker.confirmed(message) } }
+                guard client.unconfirmed.isEmpty else { return }
+                channel.isAwaitingConfirms = false
+                channel.close {}
+            default: break
+            }
+        }
         channel.isAwaitingConfirms = true
         let publisher = checker.newPublisher(of: group)
         for _ in 0..<1 + simulation.random.next(below: 4) {
             let stamp = checker.newMessage(publisher, PublishOptions())
-            window.add(stamp.message)
-            let publish = BasicPublish(
-                exchange: simulation.random.oneIn(2) ? "amq.direct" : "", routingKey: name,
-                mandatory: simulation.random.oneIn(2))
-            stamp.body(count: MessageStamp.size).withUnsafeBytes { channel.publish(publish, BasicProperties(), $0) }
+            let exchange = simulation.random.oneIn(2) ? "amq.direct" : ""
+            var message = OutgoingMessage(stamp, exchange: exchange, routingKey: name)
+            message.isMandatory = simulation.random.oneIn(2)
+            client.publish(message)
         }
     }
 

@@ -1,0 +1,126 @@
+import AMQP
+import Primitives
+import QuorumQueue
+
+/// A `SimulatedClient` on an AMQP 0-9-1 channel in confirm mode. The channel keeps it alive until the channel ends.
+final class SimulatedAMQPClient: SimulatedClient {
+    private let channel: SimulatedChannel
+    var onEvent: (ClientEvent) -> Void = { _ in }
+    private var lastPublishTag: UInt64 = 0
+    private var publishes: [(tag: UInt64, message: UInt64)] = []
+    /// The tags of the deliveries that are not settled, in order.
+    private var unsettled: [UInt64] = []
+    private var autoAckConsumers: Set<String> = []
+
+    init(_ channel: SimulatedChannel) {
+        self.channel = channel
+        channel.onNews = { [self] in take($0) }
+        channel.ask(.confirmSelect(ConfirmSelect())) { _ in }
+    }
+
+    var isOpen: Bool { channel.isOpen }
+    var unconfirmed: [UInt64] { publishes.map(\.message) }
+    var pendingRequest: String? { channel.openQuestion }
+
+    func publish(_ message: OutgoingMessage) {
+        var properties = BasicProperties()
+        properties.priority = message.options.priority
+        properties.expiration = message.options.expiration.map { "\($0)" }
+        if let delay = message.options.delay { properties.headers = ["x-delay": .int64(Int64(delay))] }
+        if message.isNumbered {
+            properties.headers = properties.headers ?? [:]
+            properties.headers?["x-publisher-name"] = .string(message.publisherName)
+            properties.headers?["x-publishing-id"] = .int64(Int64(message.stamp.number))
+        }
+        lastPublishTag += 1
+        publishes.append((lastPublishTag, message.stamp.message))
+        let publish = BasicPublish(
+            exchange: message.exchange, routingKey: message.routingKey, mandatory: message.isMandatory)
+        message.body.withUnsafeBytes { channel.publish(publish, properties, $0) }
+    }
+
+    func subscribe(_ consumer: SimulatedConsumer, to queue: String) {
+        if consumer.isAutoAck { autoAckConsumers.insert(consumer.tag) }
+        channel.ask(.basicQos(BasicQos(prefetchCount: UInt16(consumer.prefetch)))) { _ in }
+        let arguments: FieldTable = consumer.hasPriority ? ["x-priority": .int32(1)] : [:]
+        let consume = BasicConsume(
+            queue: queue, consumerTag: consumer.tag, noAck: consumer.isAutoAck, exclusive: consumer.isExclusive,
+            arguments: arguments)
+        channel.ask(.basicConsume(consume)) { _ in }
+    }
+
+    func unsubscribe(_ consumer: SimulatedConsumer) {
+        channel.ask(.basicCancel(BasicCancel(consumerTag: consumer.tag))) { _ in }
+    }
+
+    func settle(_ tag: UInt64, as settlement: ClientSettlement, isCumulative: Bool) -> [UInt64] {
+        // `basic.reject` cannot be cumulative.
+        let multiple = isCumulative && settlement != .fail
+        let settled = unsettled.filter { $0 == tag || multiple && $0 < tag }
+        unsettled.removeAll(where: settled.contains)
+        switch settlement {
+        case .acknowledge: channel.send(.basicAck(BasicAck(deliveryTag: tag, multiple: multiple)))
+        case .fail: channel.send(.basicReject(BasicReject(deliveryTag: tag, requeue: true)))
+        case .requeue, .discard:
+            channel.send(.basicNack(BasicNack(deliveryTag: tag, multiple: multiple, requeue: settlement == .requeue)))
+        }
+        return settled
+    }
+
+    func close(_ done: @escaping () -> Void) { channel.close(done) }
+
+    // MARK: Operations that only AMQP 0-9-1 has
+
+    /// Asks for one message. `received` is not called if the queue is empty.
+    func get(from queue: String, isAutoAck: Bool, _ received: @escaping (IncomingMessage) -> Void) {
+        channel.ask(.basicGet(BasicGet(queue: queue, noAck: isAutoAck))) { [self] heard in
+            guard case .basicGetOk(let get) = heard.method else { return }
+            if !isAutoAck { unsettled.append(get.deliveryTag) }
+            received(IncomingMessage(tag: get.deliveryTag, isRedelivered: get.redelivered, body: heard.body))
+        }
+    }
+
+    func setChannelPrefetch(_ count: Int) {
+        channel.ask(.basicQos(BasicQos(prefetchCount: UInt16(count), global: true))) { _ in }
+    }
+
+    func purge(_ queue: String) { channel.ask(.queuePurge(QueuePurge(queue: queue))) { _ in } }
+
+    // MARK: Receiving
+
+    private func take(_ heard: HeardMethod) {
+        switch heard.method {
+        case .basicAck(let ack): answer(ack.deliveryTag, multiple: ack.multiple, isStored: true)
+        case .basicNack(let nack): answer(nack.deliveryTag, multiple: nack.multiple, isStored: false)
+        case .basicReturn: onEvent(.returned)
+        case .basicDeliver(let deliver):
+            if !autoAckConsumers.contains(deliver.consumerTag) { unsettled.append(deliver.deliveryTag) }
+            let message = IncomingMessage(
+                tag: deliver.deliveryTag, isRedelivered: deliver.redelivered, body: heard.body)
+            onEvent(.delivered(message, consumer: deliver.consumerTag))
+        case .basicCancel(let cancel): onEvent(.cancelled(consumer: cancel.consumerTag))
+        case .channelClose(let close):
+            let reason: ClientEvent.CloseReason =
+                switch close.replyCode {
+                case ReplyCode.internalError.rawValue: .unavailable
+                case ReplyCode.accessRefused.rawValue: .accessRefused
+                default: .other
+                }
+            onEvent(.closed(reason, text: close.replyText))
+        default: break
+        }
+    }
+
+    private func answer(_ tag: UInt64, multiple: Bool, isStored: Bool) {
+        func isAnswered(_ publish: (tag: UInt64, message: UInt64)) -> Bool {
+            publish.tag == tag || multiple && publish.tag < tag
+        }
+        let messages = publishes.filter(isAnswered).map(\.message)
+        publishes.removeAll(where: isAnswered)
+        guard !messages.isEmpty else {
+            let process = channel.process
+            return process.simulation.fail("confirms", "\(process.node) answered publish \(tag), which is not pending")
+        }
+        onEvent(.answered(messages: messages, isStored: isStored))
+    }
+}

@@ -1,0 +1,82 @@
+import Primitives
+import QuorumQueue
+
+/// What a workload does over any protocol: publish with confirms, subscribe and settle.
+protocol SimulatedClient: AnyObject {
+    /// Receives what the broker sends, until the client is closed.
+    var onEvent: (ClientEvent) -> Void { get set }
+    /// Whether the client can still send.
+    var isOpen: Bool { get }
+    /// The checker's numbers of the messages that were published and are not answered yet, in order.
+    var unconfirmed: [UInt64] { get }
+    /// The name of the oldest request, other than a publish, that is not answered yet.
+    var pendingRequest: String? { get }
+
+    func publish(_ message: OutgoingMessage)
+    func subscribe(_ consumer: SimulatedConsumer, to queue: String)
+    func unsubscribe(_ consumer: SimulatedConsumer)
+    /// Settles a delivery. `isCumulative` asks to include earlier ones, but the protocol decides which are included.
+    /// - Returns: the tags of all deliveries that were settled.
+    func settle(_ tag: UInt64, as settlement: ClientSettlement, isCumulative: Bool) -> [UInt64]
+    /// Closes gracefully. Events arrive until the broker has answered, and then `done` is called.
+    func close(_ done: @escaping () -> Void)
+}
+
+/// A message to publish.
+struct OutgoingMessage {
+    let stamp: MessageStamp
+    let exchange: String
+    let routingKey: String
+    var size = MessageStamp.size
+    var options = PublishOptions()
+    /// Whether it carries a publisher name and a publishing ID, by which the queue drops duplicates.
+    var isNumbered = false
+    /// Whether the broker is asked to return it if it is unroutable, where the protocol can do that.
+    var isMandatory = false
+
+    init(_ stamp: MessageStamp, exchange: String, routingKey: String) {
+        self.stamp = stamp
+        self.exchange = exchange
+        self.routingKey = routingKey
+    }
+
+    var body: Bytes { stamp.body(count: size) }
+    var publisherName: String { "p\(stamp.publisher)" }
+}
+
+/// A delivered message.
+struct IncomingMessage {
+    /// Identifies the delivery within its client. Later deliveries have higher tags.
+    var tag: UInt64
+    var isRedelivered: Bool
+    var body: Bytes
+}
+
+/// What a client does with a delivery.
+enum ClientSettlement {
+    case acknowledge
+    case requeue
+    /// Requeues it as a failed delivery, where the protocol tells the two apart.
+    case fail
+    case discard
+}
+
+/// What the broker tells a client.
+enum ClientEvent {
+    /// Publishes were confirmed or refused.
+    case answered(messages: [UInt64], isStored: Bool)
+    /// A message came back as unroutable.
+    case returned
+    case delivered(IncomingMessage, consumer: String)
+    /// The broker cancelled a consumer.
+    case cancelled(consumer: String)
+    /// The broker closed the client with an error. No further event follows.
+    case closed(CloseReason, text: String)
+
+    enum CloseReason {
+        /// A queue had no leader for a minute, or the session expired while its node was unreachable.
+        case unavailable
+        case accessRefused
+        case other
+    }
+}

@@ -1,0 +1,101 @@
+import Gateway
+import Primitives
+
+/// The byte pipe between a simulated client and a broker's protocol adapter. It knows no protocol.
+///
+/// The broker receives the client's bytes at once, unless it has paused reading. The client receives the broker's bytes
+/// after a delay.
+final class SimulatedSocket: ConnectionTransport {
+    unowned let process: SimulatedProcess
+    private unowned let loop: BrokerLoop
+    private var adapter: (any ProtocolAdapter)?
+    /// What the client has written and the broker has not read. The client writes whole frames, then calls `flush`.
+    var output = ByteWriter()
+    private var input = ByteWriter()
+    private var isBrokerReading = true
+    private var isReadScheduled = false
+    private let readDelay: Interval
+
+    /// Receives everything that the broker has written since the last call.
+    var onRead: (UnsafeRawBufferPointer) -> Void = { _ in }
+    /// Called when the broker closes the socket. What it wrote before may not have been read yet.
+    var onClose: () -> Void = {}
+
+    /// The number of unread bytes at which the broker is told to stop writing.
+    private static let window = 1 << 10
+
+    init(_ process: SimulatedProcess, on loop: BrokerLoop, readDelay: Interval) {
+        self.process = process
+        self.loop = loop
+        self.readDelay = readDelay
+    }
+
+    var isConnected: Bool { adapter != nil }
+    /// Whether the client has written bytes that the broker does not read.
+    var isBlocked: Bool { !isBrokerReading && !output.isEmpty }
+    var hasReadAll: Bool { input.isEmpty }
+
+    // MARK: The client's end
+
+    func connect<Adapter: ProtocolAdapter>(to adapter: Adapter.Type, port: Int) {
+        let endpoints = ConnectionEndpoints(
+            peerHost: "127.0.0.1", peerPort: 40_000, host: "127.0.0.1", port: port, isLoopback: true)
+        self.adapter = loop.accept(adapter, transport: self, endpoints: endpoints)
+    }
+
+    func disconnect() {
+        adapter?.disconnected()
+        adapter = nil
+    }
+
+    /// Passes `output` to the broker, if it is reading.
+    func flush() {
+        guard isBrokerReading, let adapter, !output.isEmpty else { return }
+        let bytes = output.take()
+        let taken = bytes.withUnsafeBytes { adapter.receive($0) }
+        if taken != bytes.count {
+            process.simulation.fail("frames", "\(process.node) did not consume a complete frame")
+        }
+        process.setNeedsFlush()
+    }
+
+    /// Reads all that the broker has written. Bytes that have left a process arrive even if it has died since.
+    func read() {
+        isReadScheduled = false
+        let wasWritable = isWritable
+        let bytes = input.take()
+        bytes.withUnsafeBytes { onRead($0) }
+        if !wasWritable { adapter?.becameWritable() }
+    }
+
+    private func scheduleRead() {
+        guard !isReadScheduled else { return }
+        isReadScheduled = true
+        // In the final phase every message has to get through, even with a prefetch limit of one.
+        let delay = process.simulation.isDraining ? min(readDelay, .milliseconds(1)) : readDelay
+        process.loop(after: delay) { [weak self] in self?.read() }
+    }
+
+    // MARK: ConnectionTransport
+
+    func write(_ bytes: UnsafeRawBufferPointer) {
+        input.write(bytes)
+        scheduleRead()
+    }
+
+    var waitingBytes: Int { input.count }
+    var isWritable: Bool { input.count < SimulatedSocket.window }
+
+    func setReading(_ isOn: Bool) {
+        isBrokerReading = isOn
+        guard isOn else { return }
+        process.loop(after: .microseconds(10)) { [weak self] in self?.flush() }
+    }
+
+    func close() {
+        guard let adapter else { return }
+        self.adapter = nil
+        process.loop(after: .zero) { adapter.disconnected() }
+        onClose()
+    }
+}

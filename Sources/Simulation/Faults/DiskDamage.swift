@@ -1,0 +1,185 @@
+import LogStore
+import Primitives
+import Replication
+
+/// Corrupts the bytes on one node's disk, within the limits of its `FaultAtlas`.
+struct DiskDamage {
+    private let simulation: Simulation
+    private let node: NodeID
+    private var disk: VirtualDisk { simulation.disk(of: node) }
+
+    init(_ simulation: Simulation, on node: NodeID) {
+        self.simulation = simulation
+        self.node = node
+    }
+
+    private enum Effect: CaseIterable { case flipped, overwritten, unreadable }
+
+    /// Silently damages one structure on the disk, chosen by the plan's weights.
+    func damageAnything() {
+        let sum = simulation.plan.damageWeights.reduce(0, +)
+        var draw = simulation.random.next(below: max(sum, 1))
+        for (weight, damage) in zip(
+            simulation.plan.damageWeights, [damageFooter, damageHeader, damageIdentity, damageEntry, damageFrame])
+        {
+            guard draw >= weight else { return damage() }
+            draw -= weight
+        }
+    }
+
+    private func damageFooter() {
+        let atlas = simulation.atlas(of: node)
+        guard let position = simulation.pick(atlas.footers), let footer = atlas.segments[position].footer else {
+            return
+        }
+        simulation.setAtlas(of: node) { $0.damageFooter(of: position) }
+        harm(FaultAtlas.name(of: atlas.segments[position].number), footer)
+    }
+
+    /// One of the two copies of a segment's header.
+    private func damageHeader() {
+        let atlas = simulation.atlas(of: node)
+        let choice = atlas.segments.indices.filter { !atlas.segments[$0].isHeaderDamaged }
+        guard let position = simulation.pick(choice) else { return }
+        simulation.setAtlas(of: node) { $0.damageHeader(of: position) }
+        let start = simulation.random.oneIn(2) ? 0 : 4_096
+        harm(FaultAtlas.name(of: atlas.segments[position].number), start..<start + 512)
+    }
+
+    /// One of the two copies of the store's identity.
+    private func damageIdentity() {
+        let start = simulation.random.oneIn(2) ? 0 : 4_096
+        guard let file = disk.find("store"), !simulation.volume(of: node).damagedIdentities.contains(file) else {
+            return
+        }
+        simulation.setVolume(of: node) { $0.damagedIdentities.insert(file) }
+        harm("store", start..<start + 48)
+    }
+
+    private func damageEntry() {
+        guard let process = simulation.process(node) else { return }
+        let atlas = simulation.atlas(of: node)
+        var choice: [(EntryLocation, FaultAtlas.Place)] = []
+        for group in process.shard.replicaGroups {
+            for location in process.shard.locations(of: group) {
+                guard let place = atlas.place(of: Int(location.offset), in: location.segment), atlas.mayDamage(place)
+                else { continue }
+                choice.append((location, place))
+            }
+        }
+        guard let (location, place) = simulation.pick(choice) else { return }
+        simulation.setAtlas(of: node) { $0.damageFrame(place) }
+        let start = Int(location.offset)
+        harm(FaultAtlas.name(of: location.segment), start..<start + Int(location.length))
+    }
+
+    private func damageFrame() {
+        let atlas = simulation.atlas(of: node)
+        guard let place = simulation.pick(atlas.frames) else { return }
+        simulation.setAtlas(of: node) { $0.damageFrame(place) }
+        harm(FaultAtlas.name(of: atlas.segments[place.segment].number), atlas.range(of: place))
+    }
+
+    /// Damages a part of a range that one frame, footer or copy has to itself.
+    private func harm(_ name: String, _ range: Range<Int>) {
+        guard let file = disk.find(name), range.upperBound <= disk.count(of: file) else { return }
+        simulation.setVolume(of: node) { $0.isSuspect = true }
+        let start = range.lowerBound + Int(simulation.random.next(below: UInt64(range.count)))
+        let length = min(range.upperBound - start, 1 + Int(simulation.random.next(below: 2_048)))
+        let effect = simulation.plan.hasUnreadableSectors ? simulation.pick(Effect.allCases) ?? .flipped : .flipped
+        simulation.trace.note(node, "damage", UInt64(file.number), UInt64(start))
+        simulation.trace.tell("\(node): \(effect) \(length) of \(name) at \(start)")
+        switch effect {
+        case .flipped:
+            let byte = disk.contents(file, start..<start + 1)
+            disk.impose(byte.map { $0 ^ 1 << UInt8(simulation.random.next(below: 8)) }, on: file, at: start)
+        case .overwritten:
+            disk.impose((0..<length).map { _ in UInt8(simulation.random.next(below: 256)) }, on: file, at: start)
+        case .unreadable: disk.makeUnreadable(file, start..<start + length)
+        }
+    }
+
+    // MARK: Misdirected writes
+
+    /// A write that was reported as synced, and what stood in its place before.
+    struct Misdirection {
+        var file: VirtualDisk.File
+        var segment: UInt32
+        var range: Range<Int>
+        var before: [UInt8]
+    }
+
+    /// The write went elsewhere: to another place of the file, or into another segment. It shows from now on, when the
+    /// page cache has given it up and the next write attests it.
+    func misdirect(_ write: Misdirection, next: Range<Int>?) {
+        let atlas = simulation.atlas(of: node)
+        guard node == simulation.damagedNode, let place = atlas.place(of: write.range.lowerBound, in: write.segment),
+            atlas.mayDamage(place), disk.find(FaultAtlas.name(of: write.segment)) == write.file
+        else { return }
+        let bytes = disk.contents(write.file, write.range)
+        simulation.setVolume(of: node) { $0.isSuspect = true }
+        simulation.setAtlas(of: node) { $0.damageFrame(place) }
+        disk.impose(write.before, on: write.file, at: write.range.lowerBound)
+        simulation.coverage.add(.misdirectedWrite)
+        simulation.trace.note(node, "misdirected", UInt64(write.segment), UInt64(write.range.lowerBound))
+        guard simulation.random.oneIn(2), let position = simulation.pick(simulation.atlas(of: node).sealed),
+            let end = atlas.segments[position].frames.last?.range.upperBound, end - bytes.count >= 8_192,
+            let file = disk.find(FaultAtlas.name(of: atlas.segments[position].number))
+        else {
+            let shift = 512 * (1 + Int(simulation.random.next(below: 8)))
+            return disk.impose(bytes, on: write.file, at: write.range.lowerBound + shift, except: next)
+        }
+        let slots = UInt64((end - bytes.count - 8_192) / 512 + 1)
+        let start = 8_192 + 512 * Int(simulation.random.next(below: slots))
+        simulation.setAtlas(of: node) { $0.damageFrames(of: position, in: start..<start + bytes.count) }
+        disk.impose(bytes, on: file, at: start)
+    }
+
+    // MARK: Loss
+
+    /// Destroys a segment or its header, so that the lost records cannot be identified. This happens at most once.
+    func loseRecords() {
+        guard simulation.options.losesRecords, simulation.plan.damage != nil, simulation.lostNode == nil,
+            simulation.hasFaults, node == simulation.damagedNode,
+            simulation.random.oneIn(8)
+        else { return }
+        let atlas = simulation.atlas(of: node)
+        let used = atlas.segments.filter { !$0.frames.isEmpty && disk.find(FaultAtlas.name(of: $0.number)) != nil }
+        guard let segment = simulation.pick(used) else { return }
+        let name = FaultAtlas.name(of: segment.number)
+        simulation.setVolume(of: node) { ($0.hasLostRecords, $0.isSuspect) = (true, true) }
+        simulation.trace.note(node, "loses records", UInt64(segment.number), 0)
+        guard let file = disk.find(name), simulation.random.oneIn(2) else { return disk.lose(name) }
+        disk.impose([UInt8](repeating: 0xA5, count: 8_192), on: file, at: 0)
+    }
+
+    // MARK: Planted bugs
+
+    /// Prepares the disk for the planted bugs that act during a start.
+    func plantBeforeStart() {
+        disk.skipsEqualWrites = simulation.plant == .pageCacheTrusted
+        disk.skipsDirectorySyncs = simulation.plant == .directoryNotSynced
+        guard simulation.plant == .damageCut, let segment = simulation.atlas(of: node).segments.last,
+            let bad = segment.frames.first(where: { $0.isDamaged }),
+            let file = disk.find(FaultAtlas.name(of: segment.number))
+        else { return }
+        let count = disk.count(of: file) - bad.range.lowerBound
+        disk.impose([UInt8](repeating: 0, count: count), on: file, at: bad.range.lowerBound)
+    }
+
+    // MARK: Repair
+
+    /// Whether a start would find every record on the disk.
+    var isRepaired: Bool {
+        guard let process = simulation.process(node), !process.isWriting, !process.log.hasWork else { return false }
+        return disk.observed {
+            guard let contents = try? StoreInspection(disk: disk).contents() else { return false }
+            var reader = EntryReader(disk: disk)
+            return contents.groups.allSatisfy { group in
+                let recovered = group.recovered
+                return recovered.mayLead
+                    && reader.read(recovered.retained + recovered.entries).allSatisfy { (try? $0.get()) != nil }
+            }
+        }
+    }
+}

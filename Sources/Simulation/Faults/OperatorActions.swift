@@ -1,0 +1,154 @@
+import Primitives
+import Replication
+import Topology
+
+/// Simulates operators who stop nodes and replace disks whenever the health checks allow it, without the checker's
+/// knowledge of the cluster. It also severs data connections between nodes that still exchange heartbeats, which is
+/// the situation that those checks are most likely to misjudge.
+final class OperatorActions {
+    private unowned let simulation: Simulation
+    /// The number of disks that have been replaced in turn.
+    private var renewals: UInt64 = 0
+
+    init(_ simulation: Simulation) { self.simulation = simulation }
+
+    func begin() {
+        simulation.chain(simulation.plan.severance) { [self] in
+            let node = simulation.anyNode
+            sever(node, someOthers(than: node), for: simulation.some(.milliseconds(50), .seconds(6)))
+        }
+        simulation.chain(simulation.plan.maintenance) { [self] in maintain() }
+        simulation.chain(simulation.plan.disks.renewal) { [self] in renewNextDisk() }
+    }
+
+    /// Picks one other node, or all of them, as when a node has the wrong port or certificate.
+    private func someOthers(than node: NodeID) -> [NodeID] {
+        let others = simulation.nodes.filter { $0 != node }
+        return simulation.random.oneIn(2) ? others : [others[Int(simulation.random.next(below: UInt64(others.count)))]]
+    }
+
+    /// The data connections between nodes cannot be made for a while; heartbeats go on.
+    private func sever(_ node: NodeID, _ others: [NodeID], for time: Interval) {
+        simulation.trace.note(node, "severed", UInt64(others.count), 0)
+        for other in others { simulation.network.sever(node, other) }
+        simulation.coverage.add(.severedLink)
+        simulation.scheduler.after(time) { [self] in
+            guard simulation.hasFaults else { return }
+            simulation.trace.note(node, "joined", UInt64(others.count), 0)
+            for other in others { simulation.network.join(node, other) }
+        }
+    }
+
+    // MARK: Probes
+
+    /// What `check quorum` answers: the groups that would be without a majority if the node stopped.
+    private func groupsThatNeed(_ process: SimulatedProcess) -> [GroupID] {
+        var apart: [NodeID: Set<NodeID>] = [:]
+        for one in simulation.processes {
+            for other in simulation.processes where one !== other {
+                let areLinked = one.shard.isLinked(other.node) || other.shard.isLinked(one.node)
+                let areWhole = [one, other].allSatisfy { $0.shard.votelessCopies + $0.shard.lateCopies == 0 }
+                if !areLinked || !areWhole { apart[one.node, default: []].insert(other.node) }
+            }
+        }
+        return process.shard.groupsThatNeedThisNode(apart: apart)
+    }
+
+    /// What `check ready` answers.
+    private func isReady(_ node: NodeID) -> Bool {
+        simulation.process(node).map { $0.isAnnounced && $0.shard.serviceObstacle == nil } ?? false
+    }
+
+    // MARK: Rolling disk replacement
+
+    /// Replaces the disk of the next node once the one before is ready, and the next one is not needed.
+    private func renewNextDisk() {
+        let node = NodeID(UInt16(renewals % UInt64(simulation.size)) + 1)
+        let previous = NodeID(UInt16((renewals + UInt64(simulation.size) - 1) % UInt64(simulation.size)) + 1)
+        guard simulation.checker.topologyApplied > .zero, let process = simulation.process(node),
+            renewals == 0 || isReady(previous),
+            groupsThatNeed(process).isEmpty, isComplete(but: renewals == 0 ? [node] : [node, previous])
+        else { return }
+        renewals += 1
+        simulation.coverage.add(.renewedDisk)
+        simulation.replaceDisk(of: node)
+    }
+
+    /// Whether no group is about to let a member go, or has done so: nobody replaces disks at the same time. Nothing is
+    /// said of the members on `exempt`, which the probes have to know.
+    private func isComplete(but exempt: [NodeID]) -> Bool {
+        simulation.expectedGroups.allSatisfy { group in
+            let others = simulation.members(of: group).filter { !exempt.contains($0) }
+            return simulation.processes.allSatisfy { process in
+                guard let known = process.shard.configurations(of: group).last?.descriptor else { return true }
+                return others.allSatisfy { known.member($0) != nil }
+            }
+        }
+    }
+
+    // MARK: Maintenance
+
+    /// Stops a node where the probe allows it, while others may hear each other without a link. Nothing else happens
+    /// meanwhile: within seconds every queue has a leader without it.
+    private func maintain() {
+        guard simulation.truceUntil <= simulation.now else { return }
+        // What is wrong already is over after six seconds.
+        simulation.truceUntil = simulation.now + .seconds(13)
+        let severed = simulation.anyNode
+        if !simulation.random.oneIn(3) { sever(severed, someOthers(than: severed), for: .seconds(12)) }
+        simulation.scheduler.after(.seconds(7)) { [self] in
+            // A voter whose disk is in doubt cannot help to elect anybody, which no probe tells.
+            guard simulation.hasFaults, simulation.canSpare([]), isCalm(since: simulation.now),
+                simulation.leaderlessGroup == nil,
+                let process = simulation.pick(simulation.processes.filter { groupsThatNeed($0).isEmpty })
+            else { return }
+            if simulation.random.oneIn(3) { drain(simulation.processes.first { $0 !== process }) }
+            stopForMaintenance(process.node)
+        }
+    }
+
+    /// Drains a node, and revives it after six seconds without having stopped it.
+    private func drain(_ process: SimulatedProcess?) {
+        guard let process else { return }
+        simulation.trace.note(process.node, "drained", 0, 0)
+        process.loop(after: .zero) { [self] in
+            process.shard.handOver(now: simulation.now)
+            process.setNeedsFlush()
+        }
+        process.loop(after: .seconds(6)) { [self] in
+            process.shard.revive(now: simulation.now)
+            process.setNeedsFlush()
+        }
+    }
+
+    private func stopForMaintenance(_ node: NodeID) {
+        simulation.crash(node, isMachine: simulation.random.oneIn(2))
+        simulation.keptDown.insert(node)
+        simulation.trace.note(node, "maintained", 0, 0)
+        let (stoppedAt, crashesBefore) = (simulation.now, simulation.crashes)
+        simulation.wait(for: .seconds(4), step: .milliseconds(20)) { [self] in
+            simulation.leaderlessGroup == nil
+        } then: { [self] isLed in
+            guard simulation.hasFaults else { return }
+            if !isLed, simulation.crashes == crashesBefore, isCalm(since: stoppedAt) {
+                simulation.fail(
+                    "check quorum",
+                    "\(node) was reported safe to stop, but 4 s after it stopped \(simulation.leaderlessGroup ?? "")")
+            }
+            simulation.coverage.add(.maintenance)
+            simulation.keptDown.remove(node)
+            simulation.start(node)
+        }
+    }
+
+    /// Whether nothing was wrong since then with the nodes that run, nor between them, but for links that are severed.
+    private func isCalm(since start: Instant) -> Bool {
+        simulation.processes.allSatisfy { one in
+            simulation.isCalm(one, since: start)
+                && simulation.processes.allSatisfy { other in
+                    one === other || simulation.network.isSevered(one.node, other.node)
+                        || simulation.network.isCalm(one.node, other.node, since: start)
+                }
+        }
+    }
+}

@@ -1,0 +1,82 @@
+import Primitives
+import Topology
+
+/// An application that outlives the node to which it is connected. It connects to another node, subscribes again, and
+/// replaces every message that was left unconfirmed with a new one.
+///
+/// Each connection is a `QueueUser`, so all checks of clients apply. In the final phase the application must be
+/// connected, and the broker must have answered all of its messages.
+final class ReconnectingClient {
+    private unowned let simulation: Simulation
+    private let queue: String
+    private var random: SeededRandom
+    private weak var user: QueueUser?
+    /// The node of the current or the most recent connection.
+    private var node: NodeID?
+    private var hasLostNode = false
+    /// The number of messages to send again on the next connection.
+    private var resendCount = 0
+
+    /// The clients of a run. Only every fourth seed has any, and they have a generator of their own, so that the other
+    /// seeds and the planted bugs are not affected by them.
+    static func clients(of simulation: Simulation) -> [ReconnectingClient] {
+        let (seed, plan) = (simulation.options.seed, simulation.plan)
+        guard simulation.plant == nil, seed.isMultiple(of: 4) else { return [] }
+        var random = SeededRandom(seed: seed ^ 0xC11E_5EED)
+        // The other queues admit only particular consumers.
+        let queues = (1...plan.queues).map { "q\($0)" }.filter { !plan.isMoved($0) && !plan.habits(of: $0).isExclusive }
+        guard !queues.isEmpty else { return [] }
+        return (0..<3).map { _ in
+            let queue = queues[Int(random.next(below: UInt64(queues.count)))]
+            return ReconnectingClient(simulation, queue: queue, seed: random.next())
+        }
+    }
+
+    private init(_ simulation: Simulation, queue: String, seed: UInt64) {
+        self.simulation = simulation
+        self.queue = queue
+        random = SeededRandom(seed: seed)
+    }
+
+    /// What the final phase still has to wait for. The current connection's `Clientele` reports its open requests.
+    var unfinishedWork: String? {
+        hasLostNode ? "a client of \(queue) has not reconnected, and has \(resendCount) messages to send again" : nil
+    }
+
+    func start() {
+        simulation.scheduler.after(.milliseconds(5 + random.next(below: 60))) { [unowned self] in
+            turn()
+            start()
+        }
+    }
+
+    private func turn() {
+        if !hasLostNode, user?.isOpen == true, let process = node.flatMap(simulation.process) {
+            return process.loop(after: .zero) { [unowned self] in
+                guard !simulation.isDraining, let user, user.isOpen else { return }
+                simulation.countOperation()
+                user.operate()
+            }
+        }
+        let candidates = simulation.processes.filter { $0.node != node }
+        guard !candidates.isEmpty, hasLostNode || !simulation.isDraining else { return }
+        let process = candidates[Int(random.next(below: UInt64(candidates.count)))]
+        process.loop(after: .zero) { [unowned self, unowned process] in connect(to: process) }
+    }
+
+    private func connect(to process: SimulatedProcess) {
+        // An attempt that waited for a stalled node may have been overtaken by another.
+        guard hasLostNode || user?.isOpen != true, let record = process.broker.oldestTopology.queue(queue, vhost: "/"),
+            let user = process.clients.open(record)
+        else { return }
+        self.user?.onNodeDeath = { _ in }
+        self.user = user
+        node = process.node
+        user.onNodeDeath = { [unowned self] unconfirmed in (hasLostNode, resendCount) = (true, unconfirmed) }
+        if hasLostNode { simulation.coverage.add(.reconnection) }
+        simulation.coverage.add(.resentMessage, UInt64(resendCount))
+        user.drain()
+        for _ in 0..<resendCount { user.publishOne() }
+        (hasLostNode, resendCount) = (false, 0)
+    }
+}
