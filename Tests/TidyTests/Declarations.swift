@@ -1,6 +1,7 @@
 /// What a Swift file declares outside of the bodies of functions.
 struct Declarations {
     struct DeclaredType {
+        var module: String
         /// With the types around it: `Outer.Inner`.
         var name: String
         var path: String
@@ -9,7 +10,17 @@ struct Declarations {
         var storedProperties: Set<String>
     }
 
+    /// A `func` in a type or in one of its extensions.
+    struct Method {
+        var module: String
+        /// The name of the type, as in `DeclaredType`.
+        var type: String
+        var path: String
+        var line: Int
+    }
+
     private(set) var types: [DeclaredType] = []
+    private(set) var methods: [Method] = []
     /// As a link names them, from the module on: `Raft/RaftCore/propose(_:into:)`.
     private(set) var symbols: [String] = []
 
@@ -40,6 +51,9 @@ struct Declarations {
             case "func", "init", "subscript":
                 let name = keyword == "func" ? words[rest].prefix { $0 != "(" && $0 != "<" }.joined() : keyword
                 declared = [name + (bracket("(").map { tokens.labels(at: $0, byName: keyword != "subscript") } ?? "")]
+                guard keyword == "func", scope.count > 1 else { break }
+                let type = scope.dropFirst().joined(separator: ".")
+                methods.append(Method(module: scope[0], type: type, path: path, line: tokens.all[indices[start]].line))
             case "case":
                 declared = names.map { words[$0] + tokens.labels(at: indices[$0] + 1, byName: true) }
             case "var", "let":
@@ -58,7 +72,7 @@ struct Declarations {
                 declared = name
                 types.append(
                     DeclaredType(
-                        name: (scope.dropFirst() + name).joined(separator: "."), path: path,
+                        module: scope[0], name: (scope.dropFirst() + name).joined(separator: "."), path: path,
                         line: tokens.all[indices[start]].line, storedProperties: properties))
             }
             symbols += declared.map { (scope + [$0]).joined(separator: "/") }

@@ -151,6 +151,21 @@ import Testing
         #expect(reasons(1, larger: ["Gone": 40]) == ["Gone is small or gone: take it out of the table"])
     }
 
+    @Test func typesWithManyFunctions() {
+        func part(_ module: String, _ head: String, _ count: Int) -> Declarations {
+            let functions = (0..<count).map { "    static func f\($0)() { func local() {} }\n" }.joined()
+            return Declarations(file("Sources/\(module)/X.swift", "\(head) {\n\(functions)}\nfunc free() {}"))
+        }
+        func reasons(_ parts: Declarations...) -> [String] { Rules.functions(parts).map(\.reason) }
+        let big = part("Raft", "struct Big", 100)
+        let finding = ["Big has 121 functions, at most 120"]
+        #expect(reasons(big, part("Raft", "extension Big", 20)) == [])
+        #expect(reasons(big, part("Raft", "extension Big", 21)) == finding)
+        #expect(reasons(big, part("Gateway", "extension Big: Equatable", 21)) == finding)
+        #expect(reasons(big, part("Gateway", "struct Big", 21)) == [])
+        #expect(reasons(big, part("Raft", "extension Big.Inner", 21)) == [])
+    }
+
     private var targets: LinkTargets {
         let core = """
             public struct Core {

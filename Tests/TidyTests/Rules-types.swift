@@ -1,4 +1,4 @@
-// Extensions let a type grow through many small files: only its stored properties show how large it is.
+// Extensions let a type grow through many small files, so these rules measure the whole type.
 extension Rules {
     static let propertyLimit = 30
     /// Types that were larger when the limit came: each may shrink, not grow, and none is added.
@@ -27,5 +27,24 @@ extension Rules {
             + larger.keys.filter { !large.contains($0) }.sorted().map {
                 Finding(path: #fileID, line: 1, reason: "\($0) is small or gone: take it out of the table")
             }
+    }
+
+    static let functionLimit = 120
+
+    /// Counts the functions of each type, in its declaration and in its extensions in all modules.
+    static func functions(_ files: [Declarations]) -> [Finding] {
+        let modulesByType = Dictionary(grouping: files.flatMap(\.types), by: \.name).mapValues { $0.map(\.module) }
+        func rank(_ module: String) -> Int { Arrows.order.firstIndex(of: module) ?? Arrows.order.count }
+        // Modules may declare types of the same name. An extension belongs to its own module's type, or else to the
+        // nearest one below it.
+        let methodsByType = Dictionary(grouping: files.flatMap(\.methods)) { method in
+            let modules = modulesByType[method.type] ?? []
+            let nearest = modules.filter { rank($0) < rank(method.module) }.max { rank($0) < rank($1) }
+            return [modules.contains(method.module) ? method.module : nearest ?? "", method.type]
+        }
+        return methodsByType.values.filter { $0.count > functionLimit }.map { methods in
+            let reason = "\(methods[0].type) has \(methods.count) functions, at most \(functionLimit)"
+            return Finding(path: methods[0].path, line: methods[0].line, reason: reason)
+        }.sorted { $0.reason < $1.reason }
     }
 }

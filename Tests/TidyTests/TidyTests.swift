@@ -33,6 +33,12 @@ import Testing
         for finding in Rules.storedProperties(types, larger: Rules.largerTypes) { Issue.record("\(finding)") }
     }
 
+    @Test func typesHaveFewFunctions() throws {
+        let files = Array(try TidyTests.declarations.get().values.joined())
+        #expect(files.flatMap(\.methods).count > 1_000, "no functions were found")
+        for finding in Rules.functions(files) { Issue.record("\(finding)") }
+    }
+
     @Test func linksLeadSomewhere() throws {
         let pages = try Repository.this.pages()
         #expect(pages.flatMap(\.links).count > 100, "no links were found")
