@@ -99,6 +99,7 @@ extension ClientChannel {
     func writeConfirms() {
         guard !hasEnded && transaction == nil else { return }
         publisher.takeConfirms { answer in
+            guard !answer.isCoveredByNext else { return }
             if answer.isAck {
                 connection.output.writeAck(channel: number, deliveryTag: answer.tag, multiple: answer.multiple)
             } else {

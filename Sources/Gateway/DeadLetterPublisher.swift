@@ -203,34 +203,21 @@ final class DeadLetterPublisher {
         }
     }
 
-    /// The queues that take a letter: those that it would come back to for ever do not.
+    /// Routes a letter. A queue to which it would return in an endless cycle is left out and named in `circle`.
     private func route(
         _ letter: DeadLetter, _ keys: [Bytes], to exchange: String, vhost: String
     ) -> (queues: [GroupID], histories: [GroupID], circle: String?) {
-        let topology = broker.node.topology
-        let exchange = topology.plainName(exchange: exchange, vhost: vhost)
-        guard let host = topology.virtualHostRef(vhost),
-            let ref = Bytes(exchange).withUnsafeBytes({ topology.exchangeRef($0, in: host) })
-        else { return ([], [], nil) }
-        var buffer = RouteBuffer(seed: broker.randomNumber(), at: broker.node.nodeID)
-        buffer.otherKeys = Array(keys.dropFirst())
-        keys[0].withUnsafeBytes { key in
-            _ = topology.route(
-                ref, in: host, key: key, into: &buffer,
-                headers: { letter.properties.headers?[$0].map { TopologyValue($0) } },
-                properties: { letter.properties[$0] })
+        let routing = broker.routeInternally(to: exchange, in: vhost, key: keys[0], otherKeys: Array(keys[1...])) {
+            letter.properties
         }
-        var reached = buffer.targets
-        if reached.isEmpty && exchange.isEmpty {
-            reached += keys[0].withUnsafeBytes { topology.queueTarget(forLineEndsIn: $0, in: host) }.map { [$0] } ?? []
-        }
+        guard let routing else { return ([], [], nil) }
         var groups: [GroupID] = []
         var circle: String?
-        for group in reached {
-            guard let name = topology.queue(group: group)?.name else { continue }
+        for group in routing.queues {
+            guard let name = broker.node.topology.queue(group: group)?.name else { continue }
             if letter.isCycling(to: name) { circle = name } else { groups.append(group) }
         }
-        return (groups, buffer.histories, circle)
+        return (groups, routing.histories, circle)
     }
 
     /// A newer release may have stored it, and its nodes can read it.

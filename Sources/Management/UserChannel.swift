@@ -22,7 +22,7 @@ struct UserChannel: Sendable {
     /// Publishes a message and waits until its queues have answered.
     ///
     /// - Throws: as `ask`.
-    func publish(_ body: Bytes, to exchange: String, key: String, properties: Bytes) async throws -> HTTPSession.Fate {
+    func publish(_ body: Bytes, to exchange: String, key: String, properties: Bytes) async throws -> PublishOutcome {
         try await wait { session, done in
             session.confirmed = { done(.success($0)) }
             session.channel.publisher.publish(body, to: exchange, key: key, properties: properties, mandatory: true) {
@@ -84,21 +84,13 @@ extension NodeView {
 
 /// The adapter of one request, with one channel. Confined to the broker's event loop.
 final class HTTPSession: AdapterConnection, AdapterChannel {
-    /// Of a message that was published.
-    enum Fate: Sendable {
-        case stored
-        case unrouted
-        case refused
-    }
-
     let protocolName = "HTTP"
     fileprivate let channel: GatewayChannel
     /// Wait for the call under way; the first answer counts.
-    fileprivate var confirmed: ((Fate) -> Void)?
+    fileprivate var confirmed: ((PublishOutcome) -> Void)?
     fileprivate var failed: ((any Error) -> Void)?
     /// Why nothing can be asked any more.
     fileprivate private(set) var failure: (any Error)?
-    private var isReturned = false
 
     fileprivate init(_ connection: GatewayConnection, user: String, vhost: String) throws(Refusal) {
         do {
@@ -129,15 +121,12 @@ final class HTTPSession: AdapterConnection, AdapterChannel {
 
     func shutDown(_ reason: String) { end(HTTPError(.serviceUnavailable, message: "CONNECTION_FORCED - \(reason)")) }
     func fail(_ refusal: Refusal) { end(refusal) }
-    func returned(_ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer) { isReturned = true }
     func confirmsAreDue() { channel.connection.markDirty() }
 
     func flush() {
-        var isAck: Bool?
-        channel.publisher.takeConfirms { isAck = $0.isAck }
-        guard let isAck else { return }
-        confirmed?(isAck ? (isReturned ? .unrouted : .stored) : .refused)
-        isReturned = false
+        var outcome: PublishOutcome?
+        channel.publisher.takeConfirms { outcome = $0.outcome }
+        if let outcome { confirmed?(outcome) }
     }
 }
 

@@ -14,44 +14,67 @@ import Topology
         for _ in 0..<200 {
             var ledger = ConfirmLedger()
             var waiting: [UInt64] = []
-            var refused: Set<UInt64> = []
-            var answered: [UInt64: Bool] = [:]
+            var expected: [UInt64: PublishOutcome] = [:]
+            var outcomes: [UInt64: PublishOutcome] = [:]
+            // What a client concludes that gets only acks and nacks.
+            var acks: [UInt64: Bool] = [:]
             func drain() {
                 ledger.drain { answer in
-                    let tags =
-                        answer.multiple
-                        ? (1...answer.tag).filter { answered[$0] == nil } : [answer.tag]
-                    for tag in tags {
-                        #expect(answered[tag] == nil)
-                        answered[tag] = answer.isAck
+                    for tag in answer.tags { #expect(outcomes.updateValue(answer.outcome, forKey: tag) == nil) }
+                    guard !answer.isCoveredByNext else { return }
+                    for tag in answer.multiple ? (1...answer.tag).filter({ acks[$0] == nil }) : [answer.tag] {
+                        #expect(acks.updateValue(answer.isAck, forKey: tag) == nil)
                     }
                 }
+            }
+            func answer(_ tag: UInt64) {
+                if random.oneIn(4) {
+                    let reason = PublishOutcome.Reason.allCases[Int(random.next(below: 3))]
+                    ledger.refuse(tag, reason)
+                    if expected[tag]?.isAck == true { expected[tag] = .refused(reason) }
+                }
+                let isStored = !random.oneIn(4)
+                ledger.applied(tag...tag, isStored: isStored)
+                if isStored && expected[tag] == .unroutable { expected[tag] = .stored }
             }
             for _ in 0..<50 {
                 switch random.next(below: 4) {
                 case 0:
                     let targets = Int(random.next(below: 3))
                     let tag = ledger.publish(targets: targets)
+                    expected[tag] = .unroutable
                     for _ in 0..<targets { waiting.append(tag) }
                 case 1 where !waiting.isEmpty:
-                    let tag = waiting.remove(at: Int(random.next(below: UInt64(waiting.count))))
-                    if random.oneIn(4) {
-                        ledger.refuse(tag)
-                        refused.insert(tag)
-                    }
-                    ledger.applied(tag...tag)
+                    answer(waiting.remove(at: Int(random.next(below: UInt64(waiting.count)))))
                 case 2: drain()
                 default: break
                 }
-                for (tag, _) in answered { #expect(!waiting.contains(tag)) }
-                #expect(ledger.confirmedCount == UInt64(answered.values.count { $0 }))
+                #expect(outcomes.keys.allSatisfy { !waiting.contains($0) })
+                #expect(acks == outcomes.mapValues(\.isAck))
+                #expect(ledger.confirmedCount == UInt64(acks.values.count { $0 }))
             }
-            for tag in waiting { ledger.applied(tag...tag) }
+            waiting.forEach(answer)
             drain()
-            #expect(answered.count == Int(ledger.next - 1))
             #expect(ledger.unconfirmed == 0)
-            for (tag, isAck) in answered { #expect(isAck == !refused.contains(tag)) }
+            #expect(outcomes == expected)
+            #expect(acks == expected.mapValues(\.isAck))
         }
+    }
+
+    @Test func differentOutcomesShareOneCumulativeAck() {
+        var ledger = ConfirmLedger()
+        for targets in [1, 1, 0, 1, 1, 1] { ledger.publish(targets: targets) }
+        ledger.refuse(5, .queueFull)
+        ledger.refuse(6, .queueDeleted)
+        ledger.applied(1...6)
+        var answers: [ConfirmAnswer] = []
+        ledger.drain { answers.append($0) }
+        #expect(answers.map(\.tags) == [1...2, 3...3, 4...4, 5...5, 6...6])
+        #expect(
+            answers.map(\.outcome) == [.stored, .unroutable, .stored, .refused(.queueFull), .refused(.queueDeleted)])
+        let frames = answers.filter { !$0.isCoveredByNext }
+        #expect(frames.map(\.tag) == [4, 6] && frames.map(\.isAck) == [true, false])
+        #expect(frames.allSatisfy { $0.multiple })
     }
 
     @Test func publishRunsFindTheirTags() {

@@ -42,25 +42,19 @@ extension BrokerLoop {
         }
     }
 
-    /// The queues that a message gets to by what it is bound to.
+    /// The queues that a stored message reaches through a binding's destination.
     private func ways(of message: Bytes, to destination: BindingDestination, vhost: String) -> [GroupID] {
         let topology = node.topology
         switch destination {
         case .queue(let name): return topology.queue(name, vhost: vhost).map { [$0.group] } ?? []
         case .exchange(let name):
-            guard let host = topology.virtualHostRef(vhost),
-                let exchange = Bytes(name).withUnsafeBytes({ topology.exchangeRef($0, in: host) })
-            else { return [] }
-            var buffer = RouteBuffer(seed: randomNumber(), at: node.nodeID)
-            message.withUnsafeBytes { bytes in
+            return message.withUnsafeBytes { bytes in
                 guard let envelope = try? Envelope(bytes),
                     let properties = try? BasicProperties(decoding: envelope.properties)
-                else { return }
-                _ = topology.route(
-                    exchange, in: host, key: envelope.routingKey, into: &buffer,
-                    headers: { properties.headers?[$0].map { TopologyValue($0) } }, properties: { properties[$0] })
+                else { return [] }
+                let key = Bytes(copying: envelope.routingKey)
+                return routeInternally(to: name, in: vhost, key: key) { properties }?.queues ?? []
             }
-            return buffer.targets
         }
     }
 }

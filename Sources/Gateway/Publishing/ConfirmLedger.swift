@@ -1,16 +1,9 @@
 import Primitives
 
-/// One answer to publishes: `basic.ack` or `basic.nack` for `tag`, or for everything unanswered up to it.
-package struct ConfirmAnswer: Hashable, Sendable {
-    package var tag: UInt64
-    package var multiple: Bool
-    package var isAck: Bool
-}
-
 /// The unconfirmed publishes of one channel in confirm mode, by publish number from 1.
 ///
-/// A publish is answered when every queue it was routed to has answered. Answers are coalesced: those without a gap
-/// from the oldest unconfirmed publish on become one `multiple` answer, others are answered one by one.
+/// A publish is answered when every queue it was routed to has answered. Complete publishes without a gap from the
+/// oldest unconfirmed one are answered in ranges of equal outcome. The others are answered one by one.
 package struct ConfirmLedger: Sendable {
     /// Per publish: queues that have not answered, and the flags below. `base` numbers the first.
     private var pending = Ring<UInt32>()
@@ -21,9 +14,13 @@ package struct ConfirmLedger: Sendable {
     /// Publishes answered by `basic.ack`.
     package private(set) var confirmedCount: UInt64 = 0
 
-    private static let refused: UInt32 = 1 << 31
-    private static let answered: UInt32 = 1 << 30
-    private static let countMask: UInt32 = (1 << 30) - 1
+    private static let answered: UInt32 = 1 << 31
+    /// At least one queue has answered without being deleted first.
+    private static let stored: UInt32 = 1 << 30
+    /// The raw value of the first `PublishOutcome.Reason`, or 0.
+    private static let reasonShift: UInt32 = 27
+    private static let reasonMask: UInt32 = 7 << reasonShift
+    private static let countMask: UInt32 = (1 << reasonShift) - 1
 
     package init() {}
 
@@ -43,14 +40,18 @@ package struct ConfirmLedger: Sendable {
         return tag
     }
 
-    /// One queue has stored the publishes of `tags`.
-    package mutating func applied(_ tags: ClosedRange<UInt64>) {
+    /// One queue has answered the publishes of `tags`.
+    ///
+    /// - Parameter isStored: false when the queue was deleted instead. A publish that no queue stored is unroutable.
+    package mutating func applied(_ tags: ClosedRange<UInt64>, isStored: Bool = true) {
+        let flag = isStored ? ConfirmLedger.stored : 0
         var run: ClosedRange<UInt64>?
         for tag in tags where tag >= base && tag < next {
             let index = Int(tag - base)
-            guard pending[index] & ConfirmLedger.countMask > 0 else { continue }
-            pending[index] -= 1
-            guard pending[index] & ConfirmLedger.countMask == 0 else { continue }
+            let state = pending[index]
+            guard state & ConfirmLedger.countMask > 0 else { continue }
+            pending[index] = (state - 1) | flag
+            guard state & ConfirmLedger.countMask == 1 else { continue }
             if let open = run, open.upperBound + 1 == tag {
                 run = open.lowerBound...tag
             } else {
@@ -61,10 +62,17 @@ package struct ConfirmLedger: Sendable {
         if let open = run { complete(open) }
     }
 
-    /// One queue refused the publish `tag`: it becomes a nack, once all its queues have answered.
-    package mutating func refuse(_ tag: UInt64) {
-        guard tag >= base && tag < next else { return }
-        pending[Int(tag - base)] |= ConfirmLedger.refused
+    /// Marks the publish `tag` as refused. It is answered once all its queues have answered, with the first reason.
+    package mutating func refuse(_ tag: UInt64, _ reason: PublishOutcome.Reason) {
+        guard tag >= base && tag < next, pending[Int(tag - base)] & ConfirmLedger.reasonMask == 0 else { return }
+        pending[Int(tag - base)] |= UInt32(reason.rawValue) << ConfirmLedger.reasonShift
+    }
+
+    private static func outcome(_ state: UInt32) -> PublishOutcome {
+        if let reason = PublishOutcome.Reason(rawValue: UInt8((state & reasonMask) >> reasonShift)) {
+            return .refused(reason)
+        }
+        return state & stored == 0 ? .unroutable : .stored
     }
 
     private mutating func complete(_ tags: ClosedRange<UInt64>) {
@@ -86,9 +94,9 @@ package struct ConfirmLedger: Sendable {
             for tag in max(range.lowerBound, base)...range.upperBound {
                 let index = Int(tag - base)
                 guard pending[index] & ConfirmLedger.answered == 0 else { continue }
-                let isAck = pending[index] & ConfirmLedger.refused == 0
-                if isAck { confirmedCount += 1 }
-                emit(ConfirmAnswer(tag: tag, multiple: false, isAck: isAck))
+                let outcome = ConfirmLedger.outcome(pending[index])
+                if outcome.isAck { confirmedCount += 1 }
+                emit(ConfirmAnswer(tags: tag...tag, outcome: outcome))
                 pending[index] |= ConfirmLedger.answered
             }
         }
@@ -96,26 +104,26 @@ package struct ConfirmLedger: Sendable {
     }
 
     private mutating func drainFront(_ emit: (ConfirmAnswer) -> Void) {
-        var open: (isAck: Bool, last: UInt64, count: Int)?
+        // An answer is held back until it is known whether the next one covers it.
+        var previous: ConfirmAnswer?
         while let state = pending.first, state & ConfirmLedger.countMask == 0 {
-            let tag = base
-            pending.popFirst()
-            base += 1
-            if state & ConfirmLedger.answered != 0 { continue }
-            let isAck = state & ConfirmLedger.refused == 0
-            if isAck { confirmedCount += 1 }
-            if let current = open, current.isAck == isAck {
-                open = (isAck, tag, current.count + 1)
-            } else {
-                if let current = open {
-                    emit(ConfirmAnswer(tag: current.last, multiple: current.count > 1, isAck: current.isAck))
-                }
-                open = (isAck, tag, 1)
+            let first = base
+            repeat {
+                pending.popFirst()
+                base += 1
+            } while pending.first == state
+            guard state & ConfirmLedger.answered == 0 else { continue }
+            var answer = ConfirmAnswer(
+                tags: first...base - 1, outcome: ConfirmLedger.outcome(state), multiple: base - first > 1)
+            if answer.isAck { confirmedCount += base - first }
+            if var previous {
+                previous.isCoveredByNext = previous.isAck == answer.isAck
+                if previous.isCoveredByNext { answer.multiple = true }
+                emit(previous)
             }
+            previous = answer
         }
-        if let current = open {
-            emit(ConfirmAnswer(tag: current.last, multiple: current.count > 1, isAck: current.isAck))
-        }
+        if let previous { emit(previous) }
     }
 }
 

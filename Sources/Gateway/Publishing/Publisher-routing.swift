@@ -2,7 +2,7 @@ import AMQP
 import Primitives
 import Topology
 
-// Where a message goes that the route cache does not know.
+// Routing of the messages that the route cache does not cover.
 extension Publisher {
     /// Whether the header table may hold `CC` or `BCC`: a look at the bytes, which may say yes for no reason.
     func hasExtraKeys() -> Bool {
@@ -22,55 +22,33 @@ extension Publisher {
         }
     }
 
-    /// Routes through the topology, checking the exchange and the right to write to it.
-    /// - Parameter isLast: the message is not routed again, wherever it goes.
+    /// Routes the present message through the topology, with the permissions of the channel's user.
+    /// - Parameter isLast: the message is not routed again, even if it has no target.
     func resolve(_ body: UnsafeRawBufferPointer, isLast: Bool) throws(Refusal) -> [RouteTarget] {
         let address = head.withAddress { Array($0) }
         let access = channel.access
         let (topology, vhost) = (access.topology, access.vhost)
-        let names = topology.plainName(
-            exchange: head.withParts { exchange, _, _ in String(decoding: exchange, as: UTF8.self) }, vhost: vhost)
         let headers = try headerTable()
         let extraKeys = try Publisher.extraKeys(headers)
-        try access.check(.write, exchange: names)
-        // Found anew each time: a snapshot that takes the topology's place makes new handles before it is told of.
-        guard let host = topology.virtualHostRef(vhost),
-            let exchange = head.withParts({ name, _, _ in topology.exchangeRef(name, in: host) })
-                ?? Bytes(names).withUnsafeBytes({ topology.exchangeRef($0, in: host) })
-        else { throw .missing(.exchange(names, vhost: vhost)) }
-        let record = topology.exchange(names, vhost: vhost)
-        if record?.isInternal ?? false {
-            throw .reserved("cannot publish to internal exchange '\(names)' in vhost '\(vhost)'")
+        let routing = try head.withParts { exchange, key, _ throws(Refusal) in
+            try broker.route(
+                to: String(decoding: exchange, as: UTF8.self), in: vhost, key: key, otherKeys: extraKeys,
+                checking: access, headers: { headers?[$0] }, properties: { self.property($0) })
         }
-        if record?.routingType == .topic {
-            let keys = [head.withParts { _, key, _ in Bytes(copying: key) }] + extraKeys
-            for key in keys { try access.check(.write, key: String(decoding: key), of: record) }
-        }
-        var buffer = broker.borrowRouteBuffer()
-        defer { broker.returnRouteBuffer(buffer) }
-        buffer.otherKeys = extraKeys
-        let groups = head.withParts { _, key, _ in
-            _ = topology.route(
-                exchange, in: host, key: key, into: &buffer, headers: { headers?[$0].map { TopologyValue($0) } },
-                properties: { self.property($0) })
-            guard buffer.targets.isEmpty && names.isEmpty else { return buffer.targets }
-            return topology.queueTarget(forLineEndsIn: key, in: host).map { [$0] } ?? []
-        }
-        broker.flushing.turn.charge(TurnBudget.routing + buffer.work + (head.count + buffer.targets.count) / 64)
-        let isCacheable = !buffer.dependsOnHeaders && extraKeys.isEmpty
-        // What is to be routed again keeps its keys.
-        let isRouted = !groups.isEmpty || isLast
+        broker.flushing.turn.charge(routing.work + (head.count + routing.queues.count) / 64)
+        // A message that will be routed again keeps its `BCC` header.
+        let isRouted = !routing.queues.isEmpty || isLast
         if isRouted, let copies = headers?["BCC"] {
             let hidden = topology.isEnabled(.deadLettersBeforeDeletion) ? copies.keys : []
             try head.removeHeader("BCC", keeping: hidden.isEmpty ? nil : FurtherKeys(hidden: hidden))
         }
-        if isRouted { for group in buffer.histories { broker.notices.store(head, body, in: group) } }
-        var targets = groups.map { RouteTarget.queue(channel.session(for: $0)) }
-        if names.isEmpty, let requester = requester() { targets.append(requester) }
+        if isRouted { for group in routing.histories { broker.notices.store(head, body, in: group) } }
+        var targets = routing.queues.map { RouteTarget.queue(channel.session(for: $0)) }
+        if routing.exchangeName.isEmpty, let requester = requester() { targets.append(requester) }
         let generation = broker.topologyGeneration
         publish.tally = broker.statistics.exchanges.place(
-            of: exchange, named: names, vhost: vhost, in: topology, generation: generation)
-        if isCacheable {
+            of: routing.exchange, named: routing.exchangeName, vhost: vhost, in: topology, generation: generation)
+        if routing.isCacheable {
             routes.insert(Route(address: address, targets: targets, tally: publish.tally), generation: generation)
         }
         return targets
@@ -110,19 +88,6 @@ extension Publisher {
         else { return nil }
         return .requester(address)
     }
-}
-
-extension BrokerLoop {
-    /// The loop's buffer for routing, to be given back after use. A new buffer would have to clear a mark for every
-    /// node of a topic exchange.
-    func borrowRouteBuffer() -> RouteBuffer {
-        var buffer = flushing.spareRouteBuffer.take() ?? RouteBuffer(at: node.nodeID)
-        buffer.reseed(randomNumber())
-        buffer.otherKeys = []
-        return buffer
-    }
-
-    func returnRouteBuffer(_ buffer: RouteBuffer) { flushing.spareRouteBuffer = buffer }
 }
 
 extension BasicProperties {

@@ -34,7 +34,7 @@ extension Publisher {
             at: publish.tally, key: head.withParts { _, key, _ in String(decoding: key, as: UTF8.self) })
     }
 
-    /// Nobody knows where the message belongs.
+    /// Refuses a message that has no known target while the metadata cannot be verified.
     private func refuse(_ body: UnsafeRawBufferPointer) throws(Refusal) {
         switch mode {
         case .transactional:
@@ -42,21 +42,19 @@ extension Publisher {
         case .unconfirmed: store([], body)
         case .confirming:
             let tag = ledger.publish(targets: 1)
-            ledger.refuse(tag)
-            confirm(tag...tag)
+            refuse(tag...tag, .unavailable)
         }
     }
 
-    /// The queue that these publishes went to is gone, and they with it. They count as unrouted, unless there may have
-    /// been another way for them, or somebody wants to have back what goes nowhere.
+    /// Answers publishes whose queue was deleted before it confirmed them. They are refused if they were mandatory, or
+    /// if a route may have been added since. Otherwise the deleted queue does not count as one of their targets.
     func lost(_ publishes: [ClosedRange<UInt64>], _ routing: RoutingMark?) {
         guard !publishes.isEmpty else { return }
         broker.confirmMetadata { [self, channel] isCurrent in
             guard !channel.hasEnded else { return }
             let isNowhere = isCurrent && routing == RoutingMark(ways: broker.certainty.openedWays, isMandatory: false)
             for tags in publishes {
-                if !isNowhere { for tag in tags { ledger.refuse(tag) } }
-                confirm(tags)
+                if isNowhere { confirm(tags, isStored: false) } else { refuse(tags, .queueDeleted) }
             }
         }
     }

@@ -282,9 +282,17 @@ package final class Publisher {
     // MARK: Confirms
 
     /// One queue has answered the publishes of these numbers.
-    func confirm(_ tags: ClosedRange<UInt64>) {
-        ledger.applied(tags)
+    ///
+    /// - Parameter isStored: false when the queue was deleted instead.
+    func confirm(_ tags: ClosedRange<UInt64>, isStored: Bool = true) {
+        ledger.applied(tags, isStored: isStored)
         if !isAdapterNotified { notifyAdapter() }
+    }
+
+    /// Refuses the publishes of these numbers on behalf of one queue, which will not answer them.
+    func refuse(_ tags: ClosedRange<UInt64>, _ reason: PublishOutcome.Reason) {
+        for tag in tags { ledger.refuse(tag, reason) }
+        confirm(tags, isStored: false)
     }
 
     private func notifyAdapter() {
@@ -296,7 +304,7 @@ package final class Publisher {
     /// Publishes without an answer.
     package var unconfirmed: Int { ledger.unconfirmed }
 
-    /// Gives the answers that are due, as few as will do.
+    /// Emits the outcomes of the publishes that have become complete since the last call.
     package func takeConfirms(_ emit: (ConfirmAnswer) -> Void) {
         isAdapterNotified = false
         guard ledger.hasAnswers else { return }

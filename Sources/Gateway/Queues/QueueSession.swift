@@ -212,7 +212,7 @@ package final class QueueSession: QueueUser {
     func outcome(_ outcome: Outcome, of sequence: UInt64) {
         if case .rejected = outcome {
             if let tag = publishes.tag(of: sequence), !channel.broker.planted(.forgetsRefusals) {
-                publisher.ledger.refuse(tag)
+                publisher.ledger.refuse(tag, .queueFull)
             }
             return
         }
@@ -278,10 +278,7 @@ package final class QueueSession: QueueUser {
     private func queueGone() {
         let lost = takePublishes(through: .max)
         if handle.isTransient {
-            for tags in lost {
-                for tag in tags { publisher.ledger.refuse(tag) }
-                publisher.confirm(tags)
-            }
+            for tags in lost { publisher.refuse(tags, .queueDeleted) }
         } else {
             publisher.lost(lost, marks.count == 1 ? marks.first?.mark : nil)
         }

@@ -72,7 +72,7 @@ extension GatewayChannel {
     /// An answer to publishes is on its way to the client.
     func noteAnswer(_ answer: ConfirmAnswer) {
         traced.publishes.removeAll { publish in
-            guard publish.tag == answer.tag || (answer.multiple && publish.tag < answer.tag) else { return false }
+            guard answer.tags.contains(publish.tag) else { return false }
             note(publish.trace, answer.isAck ? .confirmed : .refused)
             return true
         }

@@ -3,9 +3,8 @@ import Primitives
 import QueueClient
 import Topology
 
-/// Publishes what the broker itself has to say: copies of messages, those that exchanges remember, too, and news of the
-/// cluster. Nobody waits for it: where
-/// a queue is too far behind, it is dropped.
+/// Publishes the broker's own messages: trace copies, the copies that recent-history exchanges keep, and cluster
+/// events. These messages are not confirmed, and are dropped when a target queue is too far behind.
 final class NoticePublisher {
     private unowned let broker: BrokerLoop
     private let targets = PublishTargets()
@@ -27,18 +26,13 @@ final class NoticePublisher {
     }
 
     /// - Parameters:
-    ///   - exchange: nothing happens where there is none.
-    ///   - key: what fits into 255 bytes counts.
-    ///   - properties: asked for when there is a queue that takes the message.
+    ///   - exchange: nothing is published if it does not exist.
+    ///   - key: truncated to 255 bytes.
+    ///   - properties: called at most once, and only if routing or a target queue needs them.
     func publish(
         to exchange: String, in vhost: String, key: String, _ body: UnsafeRawBufferPointer,
         _ properties: () -> BasicProperties
     ) {
-        let topology = broker.node.topology
-        let name = Bytes(exchange)
-        guard let host = topology.virtualHostRef(vhost),
-            let source = name.withUnsafeBytes({ topology.exchangeRef($0, in: host) })
-        else { return }
         let key = Bytes(key.clipped(toBytes: 255))
         var made: BasicProperties?
         func message() -> BasicProperties {
@@ -47,17 +41,13 @@ final class NoticePublisher {
             made = new
             return new
         }
-        var buffer = broker.borrowRouteBuffer()
-        defer { broker.returnRouteBuffer(buffer) }
-        key.withUnsafeBytes { key in
-            _ = topology.route(
-                source, in: host, key: key, into: &buffer,
-                headers: { message().headers?[$0].map { TopologyValue($0) } }, properties: { message()[$0] })
+        guard let routing = broker.routeInternally(to: exchange, in: vhost, key: key, properties: message) else {
+            return
         }
-        let groups = buffer.targets + buffer.histories
+        let groups = routing.queues + routing.histories
         guard !groups.isEmpty else { return }
         var head = EnvelopeHead()
-        name.withUnsafeBytes { name in key.withUnsafeBytes { head.begin(exchange: name, routingKey: $0) } }
+        Bytes(exchange).withUnsafeBytes { name in key.withUnsafeBytes { head.begin(exchange: name, routingKey: $0) } }
         message().encoded().withUnsafeBytes { head.finish(properties: $0) }
         for group in groups { store(head, body, in: group) }
     }

@@ -62,14 +62,11 @@ struct Messages {
                 throw HTTPError(
                     .serviceUnavailable, message: "publishers are blocked: a memory or disk alarm is in effect")
             }
-            let fate = try await channel.publish(payload, to: exchange, key: key, properties: properties)
-            guard fate != .refused else {
-                throw HTTPError(
-                    .badRequest,
-                    message: "the message was rejected: either a queue is full, or this node knows no matching "
-                        + "queue and the metadata leader did not respond")
+            let outcome = try await channel.publish(payload, to: exchange, key: key, properties: properties)
+            if case .refused(let reason) = outcome {
+                throw HTTPError(.badRequest, message: "the message was rejected: \(reason)")
             }
-            return Publication(routed: fate == .stored)
+            return Publication(routed: outcome == .stored)
         }
     }
 

@@ -1,0 +1,80 @@
+import AMQP
+import Primitives
+import Topology
+
+/// Where the topology sends one message.
+struct Routing {
+    let exchange: ExchangeRef
+    /// The exchange's own name, which lacks any line breaks that the publisher's spelling had.
+    let exchangeName: String
+    /// The target queues, each once.
+    let queues: [GroupID]
+    /// The queues that keep the message for recent-history exchanges. They do not make the message routable.
+    let histories: [GroupID]
+    /// Whether every message with the same exchange and routing key has these targets until the topology changes.
+    let isCacheable: Bool
+    /// The cost of routing, in the units of `TurnBudget`.
+    let work: Int
+}
+
+extension BrokerLoop {
+    /// Resolves an exchange and routes a message through it, by this loop's replica of the metadata.
+    ///
+    /// - Parameters:
+    ///   - otherKeys: routing keys in addition to `key`, from the headers `CC` and `BCC`.
+    ///   - access: the client whose permissions are checked. Nil when the broker itself publishes, which may also use
+    ///     internal exchanges.
+    ///   - headers: looks up a header of the message; called only for exchanges that route by headers.
+    ///   - properties: looks up a property of the message; called only for exchanges that hash one.
+    /// - Throws: when the exchange does not exist, or `access` may not publish to it with these keys.
+    func route(
+        to exchangeName: String, in vhost: String, key: UnsafeRawBufferPointer, otherKeys: [Bytes] = [],
+        checking access: Access?, headers: (String) -> FieldValue?, properties: (HashedProperty) -> TopologyValue?
+    ) throws(Refusal) -> Routing {
+        let topology = node.topology
+        var name = topology.plainName(exchange: exchangeName, vhost: vhost)
+        try access?.check(.write, exchange: name)
+        // References are not kept between calls, because installing a metadata snapshot replaces them.
+        guard let host = topology.virtualHostRef(vhost),
+            let exchange = name.withUTF8({ topology.exchangeRef(UnsafeRawBufferPointer($0), in: host) })
+        else { throw .missing(.exchange(name, vhost: vhost)) }
+        if let access, let record = topology.exchange(name, vhost: vhost) {
+            guard !record.isInternal else {
+                throw .reserved("cannot publish to internal exchange '\(name)' in vhost '\(vhost)'")
+            }
+            if record.routingType == .topic {
+                try access.check(.write, key: String(decoding: key, as: UTF8.self), of: record)
+                for key in otherKeys { try access.check(.write, key: String(decoding: key), of: record) }
+            }
+        }
+        // The buffer is reused, because a new one would have to clear a mark for every node of a topic exchange.
+        var buffer = flushing.spareRouteBuffer.take() ?? RouteBuffer(at: node.nodeID)
+        defer { flushing.spareRouteBuffer = buffer }
+        buffer.reseed(randomNumber())
+        buffer.otherKeys = otherKeys
+        _ = topology.route(
+            exchange, in: host, key: key, into: &buffer, headers: { headers($0).map { TopologyValue($0) } },
+            properties: properties)
+        var queues = buffer.targets
+        if queues.isEmpty, name.isEmpty, let queue = topology.queueTarget(forLineEndsIn: key, in: host) {
+            queues = [queue]
+        }
+        return Routing(
+            exchange: exchange, exchangeName: name, queues: queues, histories: buffer.histories,
+            isCacheable: !buffer.dependsOnHeaders && otherKeys.isEmpty, work: TurnBudget.routing + buffer.work)
+    }
+
+    /// Routes a message that the broker itself publishes.
+    ///
+    /// - Parameter properties: called only for exchanges that look at headers or properties.
+    /// - Returns: nil when the exchange does not exist.
+    func routeInternally(
+        to exchange: String, in vhost: String, key: Bytes, otherKeys: [Bytes] = [], properties: () -> BasicProperties
+    ) -> Routing? {
+        key.withUnsafeBytes { key in
+            try? route(
+                to: exchange, in: vhost, key: key, otherKeys: otherKeys, checking: nil,
+                headers: { properties().headers?[$0] }, properties: { properties()[$0] })
+        }
+    }
+}

@@ -1,0 +1,49 @@
+/// What became of a published message.
+package enum PublishOutcome: Hashable, Sendable {
+    /// Why a message was refused.
+    package enum Reason: UInt8, Hashable, Sendable, CaseIterable, CustomStringConvertible {
+        /// A target queue is at its length limit and rejects publishes.
+        case queueFull = 1
+        /// A target queue was deleted before it confirmed the message.
+        case queueDeleted
+        /// This node knows no matching queue and could not verify that its metadata is current.
+        case unavailable
+
+        package var description: String {
+            switch self {
+            case .queueFull: "a queue is full"
+            case .queueDeleted: "a queue was deleted before it stored the message"
+            case .unavailable: "this node knows no matching queue and the metadata leader did not respond"
+            }
+        }
+    }
+
+    /// Every target queue that still exists has stored the message, or it was sent on as a direct reply.
+    case stored
+    /// No queue matches the message, or all matching queues were deleted before they confirmed it.
+    case unroutable
+    /// The message may be missing from a target queue. Other target queues may have stored it.
+    case refused(Reason)
+
+    /// Whether AMQP 0-9-1 reports this outcome with `basic.ack` rather than `basic.nack`.
+    package var isAck: Bool {
+        if case .refused = self { false } else { true }
+    }
+}
+
+/// The outcome of consecutive publishes of one channel. Every publish is in the range of exactly one answer.
+package struct ConfirmAnswer: Hashable, Sendable {
+    /// The publish numbers, which start at 1. Answers arrive in the order of completion, not of these numbers.
+    package var tags: ClosedRange<UInt64>
+    package var outcome: PublishOutcome
+    /// Whether this answer is cumulative: every publish up to `tag` is answered now. False for a single publish that
+    /// covers no earlier answer.
+    package var multiple = false
+    /// Whether the next answer of the same ``Publisher/takeConfirms(_:)`` call is cumulative and has the same `isAck`.
+    /// A protocol that knows only cumulative acks and nacks can skip this answer.
+    package var isCoveredByNext = false
+
+    /// The last publish number of the range.
+    package var tag: UInt64 { tags.upperBound }
+    package var isAck: Bool { outcome.isAck }
+}
