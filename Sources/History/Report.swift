@@ -41,9 +41,9 @@ package struct Report: Sendable {
             var reader = ByteReader(bytes)
             var report = Report(marks: try [Mark](decoding: &reader))
             while !reader.isAtEnd {
-                var entry = Entry(try Subject(decoding: &reader), try Readings(decoding: &reader))
-                if try reader.read(UInt8.self) != 0 { entry.lostKey = try reader.readString(limit: 1_024) }
-                report.entries.append(entry)
+                let (subject, readings) = (try Subject(decoding: &reader), try Readings(decoding: &reader))
+                let lostKey = try reader.read(UInt8.self) == 0 ? nil : try reader.readString(limit: 1_024)
+                if let subject { report.entries.append(Entry(subject, readings, lostKey: lostKey)) }
             }
             return report
         }

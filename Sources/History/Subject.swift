@@ -1,6 +1,9 @@
 package import Primitives
 
 /// What has a history.
+///
+/// A subject is encoded as its kind, a varint, followed by its identity. The identity of every kind after 5 must be one
+/// length-prefixed byte string, so that a node that does not know the kind can skip it.
 package enum Subject: Hashable, Sendable {
     case cluster
     case node(NodeID)
@@ -33,7 +36,8 @@ package enum Subject: Hashable, Sendable {
         }
     }
 
-    init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+    /// Nil for a kind of a later release.
+    init?(decoding reader: inout ByteReader) throws(DecodingFailure) {
         switch try reader.readVarint() {
         case 0: self = .cluster
         case 1: self = .node(NodeID(rawValue: try reader.read(UInt16.self)))
@@ -43,7 +47,9 @@ package enum Subject: Hashable, Sendable {
             self = .exchange(vhost: vhost, name: Bytes(copying: try reader.readLengthPrefixed(limit: 1 << 16)))
         case 4: self = .connection(try reader.readString())
         case 5: self = .virtualHost(Bytes(copying: try reader.readLengthPrefixed(limit: 1 << 16)))
-        case let kind: throw .invalid("subject \(kind) of a history")
+        default:
+            _ = try reader.readLengthPrefixed(limit: 1 << 17)
+            return nil
         }
     }
 }

@@ -128,6 +128,22 @@ import Testing
         #expect(history.times == now - 5...now)
     }
 
+    @Test mutating func subjectsOfALaterReleaseAreSkipped() throws {
+        /// Gives the subject of the virtual host "later" a kind that this release does not know.
+        func relabelled(_ encoded: [UInt8]) throws -> Bytes {
+            let subject = [5, 5] + Array("later".utf8)
+            var bytes = encoded
+            bytes[try #require(bytes.indices.first { bytes[$0...].starts(with: subject) })] = 99
+            return Bytes(bytes)
+        }
+        let later = Report.Entry(.virtualHost(Bytes("later")), Readings([.unroutable: 2]), lostKey: "k")
+        let known = Report.Entry(queue, Readings([.ready: 3]))
+        #expect(try Report(decoding: relabelled(Report([later, known]).encoded)).entries == [known])
+        for _ in 0..<3 { pass([later, known]) }
+        let extract = try Extract(decoding: relabelled(history.extract([later.subject, queue]).encoded))
+        #expect(Array(extract.series.keys) == [queue])
+    }
+
     @Test(arguments: 1...4) mutating func anyBytesOfAPeerAreTakenOrRefused(_ seed: Int) throws {
         let exchange = Subject.exchange(vhost: Bytes("/"), name: Bytes("x"))
         let report = Report(
