@@ -83,6 +83,7 @@ let package = Package(
         .target(name: "CRelease"),
         module("Primitives", ["CLZ4", "CPlatform"]),
         module("AMQP", ["Primitives"], exclude: ["Generator"]),
+        module("Messages", ["AMQP", "Primitives"]),
         module("Raft", ["Primitives"]),
         module("QuorumQueue", ["Primitives", heap]),
         module("QueueClient", ["Primitives", "QuorumQueue"]),
@@ -99,11 +100,12 @@ let package = Package(
         module(
             "Gateway",
             [
-                "AMQP", "CCrypto", "CRelease", "LogStore", "PeerLink", "Primitives", "QueueClient", "QuorumQueue",
-                "Replication",
-                "Topology", nioCore, nioPosix, nioSSL, logging,
+                "AMQP", "CCrypto", "CRelease", "LogStore", "Messages", "PeerLink", "Primitives", "QueueClient",
+                "QuorumQueue", "Replication", "Topology", nioCore, nioPosix, nioSSL, logging,
             ]),
-        module("AMQPServer", ["AMQP", "Gateway", "Primitives", "QueueClient", "QuorumQueue", "Topology", logging]),
+        module(
+            "AMQPServer",
+            ["AMQP", "Gateway", "Messages", "Primitives", "QueueClient", "QuorumQueue", "Topology", logging]),
         module("AMQPClient", ["AMQP", "Primitives", nioCore, nioPosix, nioSSL]),
         module("Bench", ["AMQP", "AMQPClient", "Primitives", nioCore, nioPosix, histogram]),
         module("FaultProbes", ["AMQP", "AMQPClient", "Bench", "Primitives", nioCore, nioPosix], offMessagePath),
@@ -120,8 +122,8 @@ let package = Package(
             "Management",
             [
                 "AMQP", "CHeap", "CConsoleFiles", "CPlatform", "Gateway", "History", "LogStore", "ManagementFormat",
-                "PeerLink", "Primitives", "QuorumQueue", "Replication", "Topology", hummingbird, hummingbirdCore,
-                nioCore, nioHTTP1, nioPosix, nioSSL, logging,
+                "Messages", "PeerLink", "Primitives", "QuorumQueue", "Replication", "Topology", hummingbird,
+                hummingbirdCore, nioCore, nioHTTP1, nioPosix, nioSSL, logging,
             ], offMessagePath),
         module("SimulatorArguments", ["Primitives", argumentParser], offMessagePath),
         .executableTarget(
@@ -136,8 +138,8 @@ let package = Package(
         module(
             "Simulation",
             [
-                "AMQP", "AMQPServer", "Gateway", "LogStore", "PeerLink", "Primitives", "QueueClient", "QuorumQueue",
-                "Raft", "Replication", "Topology", logging,
+                "AMQP", "AMQPServer", "Gateway", "LogStore", "Messages", "PeerLink", "Primitives", "QueueClient",
+                "QuorumQueue", "Raft", "Replication", "Topology", logging,
             ]),
         .executableTarget(
             name: "Simulator",
@@ -147,8 +149,8 @@ let package = Package(
         .target(
             name: "FuzzTargets",
             dependencies: [
-                "AMQP", "Gateway", "LogStore", "PeerLink", "Primitives", "QueueClient", "QuorumQueue", "Raft",
-                "Replication", "Settings", "Topology",
+                "AMQP", "Gateway", "LogStore", "Messages", "PeerLink", "Primitives", "QueueClient", "QuorumQueue",
+                "Raft", "Replication", "Settings", "Topology",
             ], path: "Tests/FuzzTargets", swiftSettings: settings),
 
         .executableTarget(
@@ -182,6 +184,7 @@ let package = Package(
                 "AMQP", "Gateway", "History", "LogStore", "Management", "ManagementClient", "ManagementFormat",
                 "PeerLink", "Primitives", "Replication", "Topology", nioCore, nioEmbedded, nioHTTP1, nioPosix,
             ]),
+        tests("MessagesTests", ["AMQP", "Messages", "Primitives"]),
         tests("PeerLinkTests", ["PeerLink", "Primitives", nioCore, nioPosix, nioEmbedded, logging]),
         tests("PrimitivesTests", ["Primitives"]),
         tests("QueueClientTests", ["QueueClient", "QuorumQueue", "Primitives"]),

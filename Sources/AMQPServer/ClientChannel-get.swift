@@ -1,5 +1,6 @@
 import AMQP
 import Gateway
+import Messages
 import Primitives
 
 extension ClientChannel {

@@ -1,5 +1,6 @@
 import AMQP
 import Gateway
+import Messages
 import Primitives
 
 // From the frames of a publish to the channel's publisher, and its answers back.

@@ -1,6 +1,7 @@
 import AMQP
 import Gateway
 import Logging
+import Messages
 import Primitives
 import QuorumQueue
 import Topology
@@ -24,7 +25,7 @@ extension ClientChannel {
         if !consume.noWait { send(.basicConsumeOk(BasicConsumeOk(consumerTag: tag))) }
     }
 
-    func takeReply(_ reply: Envelope) {
+    func takeReply(_ reply: MessageView) {
         guard let replyTag, connection.waitingBytes < ClientChannel.replyBacklog else { return }
         guard let properties = reply.properties(MessageHistory(), room: gateway.connection.propertiesRoom) else {
             return tellLostReply(reply)
@@ -45,7 +46,7 @@ extension ClientChannel {
     }
 
     /// There is no queue where the reply could wait for somebody else.
-    private func tellLostReply(_ reply: Envelope) {
+    private func tellLostReply(_ reply: MessageView) {
         broker.logger.warning(
             "dropped a direct reply: its headers exceed the requester's frame_max",
             metadata: [

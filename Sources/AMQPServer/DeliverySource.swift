@@ -1,6 +1,7 @@
 import AMQP
 import Gateway
 import Logging
+import Messages
 import Primitives
 import QueueClient
 import QuorumQueue
@@ -130,7 +131,7 @@ final class DeliverySource: QueueConsumer {
 
     @inline(__always)
     private func write(
-        _ envelope: Envelope, _ properties: UnsafeRawBufferPointer, _ number: UInt64, _ history: MessageHistory
+        _ envelope: MessageView, _ properties: UnsafeRawBufferPointer, _ number: UInt64, _ history: MessageHistory
     ) {
         let connection = channel.connection
         let deliveryTag = take(number)
@@ -152,9 +153,9 @@ final class DeliverySource: QueueConsumer {
     }
 
     /// The envelope; one that cannot be read stays in its queue.
-    private func readable(_ buffer: UnsafeRawBufferPointer, _ number: UInt64) -> Envelope? {
-        do throws(DecodingFailure) {
-            return try Envelope(buffer)
+    private func readable(_ buffer: UnsafeRawBufferPointer, _ number: UInt64) -> MessageView? {
+        do throws(UnreadableMessage) {
+            return try MessageView(buffer)
         } catch {
             leave(number, .unreadable(error))
             return nil

@@ -1,4 +1,5 @@
 import AMQP
+package import Messages
 package import Primitives
 package import QuorumQueue
 
@@ -34,7 +35,7 @@ package enum ContentRoom {
     }
 }
 
-extension Envelope {
+extension MessageView {
     /// The properties for a reader, with `x-acquired-count` and `x-delivery-count`, as RabbitMQ's quorum queues add
     /// them to messages that came back, and that failed.
     ///

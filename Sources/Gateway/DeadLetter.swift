@@ -1,4 +1,5 @@
 import AMQP
+import Messages
 import Primitives
 import QuorumQueue
 
@@ -30,7 +31,8 @@ struct DeadLetter {
     ///   - isMarked: queues know the broker's record of a message's deaths from what a publisher sent.
     /// - Throws: when what the queue holds is no message.
     init(
-        _ envelope: Envelope, queue: String, reason: DeathReason, history: MessageHistory?, time: UInt64, isMarked: Bool
+        _ envelope: MessageView, queue: String, reason: DeathReason, history: MessageHistory?, time: UInt64,
+        isMarked: Bool
     ) throws(Refusal) {
         self.queue = queue
         self.reason = reason
@@ -57,7 +59,7 @@ struct DeadLetter {
 
     /// Flags and list of the letter made from `envelope`: what the broker has nothing to say of is as the publisher
     /// sent it.
-    func encodedProperties(from envelope: Envelope) -> Bytes {
+    func encodedProperties(from envelope: MessageView) -> Bytes {
         guard let scan = try? PropertyScan(envelope.properties) else { return properties.encoded() }
         var writer = ByteWriter()
         scan.write(envelope.properties, settingHeaders: story, intoDeadLetter: &writer)

@@ -1,3 +1,4 @@
+import Messages
 import Primitives
 import QuorumQueue
 import Topology

@@ -1,5 +1,6 @@
 import AMQP
 import Logging
+import Messages
 import Primitives
 import QueueClient
 import QuorumQueue
@@ -121,7 +122,7 @@ final class DeadLetterPublisher {
         let isMarked = broker.node.topology.isEnabled(.returningStores)
         let hasFurtherKeys = broker.node.topology.isEnabled(.deadLettersBeforeDeletion)
         known.message.withUnsafeBytes { buffer in
-            guard let envelope = try? Envelope(buffer),
+            guard let envelope = try? MessageView(buffer),
                 let letter = try? DeadLetter(
                     envelope, queue: record.name, reason: reason,
                     history: record.hasClassicRules ? nil : known.history, time: time, isMarked: isMarked)

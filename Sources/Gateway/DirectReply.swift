@@ -1,3 +1,4 @@
+import Messages
 package import Primitives
 import QuorumQueue
 import Topology
@@ -159,7 +160,7 @@ extension GatewayChannel {
     fileprivate func takeReply(_ message: Bytes) {
         guard let replyName else { return }
         message.withUnsafeBytes { buffer in
-            guard let reply = try? Envelope(buffer), reply.routingKey.elementsEqual(replyName.utf8) else { return }
+            guard let reply = try? MessageView(buffer), reply.routingKey.elementsEqual(replyName.utf8) else { return }
             adapter?.takeReply(reply)
         }
     }

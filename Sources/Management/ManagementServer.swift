@@ -64,7 +64,7 @@ package struct ManagementServer: Sendable {
         FeatureFlags(view: view).addRoutes(to: restricted)
         Queues(view: view).addRoutes(to: restricted)
         QueueDiagnoses(view: view).addRoutes(to: restricted)
-        Messages(view: view).addRoutes(to: restricted)
+        MessageRoutes(view: view).addRoutes(to: restricted)
         MessageMoves(view: view).addRoutes(to: restricted)
         ExchangeChanges(view: view).addRoutes(to: restricted)
         BindingChanges(view: view).addRoutes(to: restricted)

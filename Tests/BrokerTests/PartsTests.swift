@@ -168,27 +168,6 @@ import Topology
 
     // MARK: Formats
 
-    @Test func envelopesComeBackAsTheyWent() throws {
-        var head = EnvelopeHead()
-        Bytes("exchange").withUnsafeBytes { exchange in
-            Bytes("key").withUnsafeBytes { head.begin(exchange: exchange, routingKey: $0) }
-        }
-        Bytes("props").withUnsafeBytes { head.finish(properties: $0) }
-        let message = Bytes("body").withUnsafeBytes { head.message(body: $0) }
-        try message.withUnsafeBytes { buffer in
-            let envelope = try Envelope(buffer)
-            #expect(String(decoding: envelope.exchange, as: UTF8.self) == "exchange")
-            #expect(String(decoding: envelope.routingKey, as: UTF8.self) == "key")
-            #expect(String(decoding: envelope.properties, as: UTF8.self) == "props")
-            #expect(String(decoding: envelope.body, as: UTF8.self) == "body")
-        }
-        for count in 0..<message.count - 4 {
-            #expect(throws: DecodingFailure.self) {
-                try message[0..<count].withUnsafeBytes { _ = try Envelope($0) }
-            }
-        }
-    }
-
     @Test func gatewayMessagesSurviveTheWire() throws {
         let resources = NodeResources(
             reading: ResourceReading(memoryUsed: 300, diskFree: nil), limits: ResourceLimits(memory: 7, diskFree: 900),

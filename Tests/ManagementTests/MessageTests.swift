@@ -33,11 +33,11 @@ import Testing
 
     @Test func showsBodies() throws {
         let plain = try MessageRequest(wish)
-        #expect(MessageView.show(Array("né".utf8), plain) == ("né", "string"))
-        #expect(MessageView.show([0xff, 0], plain) == ("/wA=", "base64"))
-        #expect(MessageView.show(Array("abc".utf8), try changed("truncate", .integer(2))) == ("ab", "string"))
-        #expect(MessageView.show(Array("abc".utf8), try changed("encoding", "base64")) == ("YWJj", "base64"))
-        #expect(MessageView.show([], plain) == ("", "string"))
+        #expect(ShownMessage.show(Array("né".utf8), plain) == ("né", "string"))
+        #expect(ShownMessage.show([0xff, 0], plain) == ("/wA=", "base64"))
+        #expect(ShownMessage.show(Array("abc".utf8), try changed("truncate", .integer(2))) == ("ab", "string"))
+        #expect(ShownMessage.show(Array("abc".utf8), try changed("encoding", "base64")) == ("YWJj", "base64"))
+        #expect(ShownMessage.show([], plain) == ("", "string"))
     }
 
     @Test func propertiesGoBothWays() throws {

@@ -2,10 +2,10 @@
 enum Arrows {
     /// The targets from the bottom up: one may import those before it.
     static let order = [
-        "CCrypto", "CHeap", "CLZ4", "CPCRE2", "CPlatform", "CRelease", "Primitives", "AMQP", "Raft", "QuorumQueue",
-        "QueueClient", "Topology", "LogStore", "PeerLink", "Replication", "Gateway", "AMQPServer", "Settings",
-        "History", "CConsoleFiles", "ManagementFormat", "Management", "ManagementClient", "AMQPClient", "Bench",
-        "FaultProbes", "SimulatorArguments", "warren", "Simulation", "Simulator",
+        "CCrypto", "CHeap", "CLZ4", "CPCRE2", "CPlatform", "CRelease", "Primitives", "AMQP", "Messages", "Raft",
+        "QuorumQueue", "QueueClient", "Topology", "LogStore", "PeerLink", "Replication", "Gateway", "AMQPServer",
+        "Settings", "History", "CConsoleFiles", "ManagementFormat", "Management", "ManagementClient", "AMQPClient",
+        "Bench", "FaultProbes", "SimulatorArguments", "warren", "Simulation", "Simulator",
     ]
 
     /// Targets that see a broker from outside only, and what of ours they may import.
@@ -18,7 +18,8 @@ enum Arrows {
 
     /// No clock, no randomness, no I/O, no threads, no event loop: time and entropy come in as arguments.
     static let pure: Set = [
-        "Primitives", "AMQP", "Raft", "QuorumQueue", "QueueClient", "Topology", "AMQPServer", "Settings", "History",
+        "Primitives", "AMQP", "Messages", "Raft", "QuorumQueue", "QueueClient", "Topology", "AMQPServer", "Settings",
+        "History",
     ]
     /// Pure but for the files in their `Shell` folder.
     static let pureCore: Set = ["LogStore", "PeerLink", "Replication", "Gateway"]

@@ -1,3 +1,4 @@
+import Messages
 package import Primitives
 import QueueClient
 package import QuorumQueue
@@ -57,7 +58,7 @@ package final class GatewayChannel {
 
     // MARK: Messages taken one by one
 
-    func hold(_ got: GotMessage, _ envelope: Envelope) {
+    func hold(_ got: GotMessage, _ envelope: MessageView) {
         held.append((got.queue, got.session, got.number))
         noteDelivery(envelope, from: got.queue.name, tag: UInt64(held.count), redelivered: got.redelivered)
     }

@@ -1,3 +1,4 @@
+package import Messages
 package import Primitives
 
 /// What an adapter knows of one connection, as the gateway calls it. A call never stands for one message alone.
@@ -62,7 +63,7 @@ package protocol AdapterChannel: AnyObject {
     /// A mandatory message went nowhere; its confirm follows.
     func returned(_ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer)
     /// A direct reply with the right name.
-    func takeReply(_ reply: Envelope)
+    func takeReply(_ reply: MessageView)
     /// Whether the client has consumers at the session, or deliveries of it that it has to acknowledge.
     func holdsMessages(of session: QueueSession) -> Bool
     /// Adds what only the adapter knows.
@@ -76,7 +77,7 @@ package protocol AdapterChannel: AnyObject {
 // For adapters without returns, direct replies or consumers.
 extension AdapterChannel {
     package func returned(_ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer) {}
-    package func takeReply(_ reply: Envelope) {}
+    package func takeReply(_ reply: MessageView) {}
     package func holdsMessages(of session: QueueSession) -> Bool { false }
     package func describe(_ snapshot: inout ChannelSnapshot) {}
     package func count(into traffic: inout MessageTraffic) {}

@@ -1,4 +1,5 @@
 import AMQP
+import Messages
 import Primitives
 import Topology
 
@@ -49,9 +50,9 @@ extension BrokerLoop {
         case .queue(let name): return topology.queue(name, vhost: vhost).map { [$0.group] } ?? []
         case .exchange(let name):
             return message.withUnsafeBytes { bytes in
-                guard let envelope = try? Envelope(bytes),
-                    let properties = try? BasicProperties(decoding: envelope.properties)
-                else { return [] }
+                guard let envelope = try? MessageView(bytes), let properties = envelope.decodedProperties else {
+                    return []
+                }
                 let key = Bytes(copying: envelope.routingKey)
                 return routeInternally(to: name, in: vhost, key: key) { properties }?.queues ?? []
             }

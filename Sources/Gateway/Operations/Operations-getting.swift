@@ -1,3 +1,4 @@
+package import Messages
 package import Primitives
 package import QuorumQueue
 package import Topology
@@ -15,8 +16,8 @@ package struct GotMessage {
     package let properties: Bytes
     fileprivate let message: Bytes
 
-    package func withEnvelope(_ body: (Envelope) -> Void) {
-        message.withUnsafeBytes { if let envelope = try? Envelope($0) { body(envelope) } }
+    package func withEnvelope(_ body: (MessageView) -> Void) {
+        message.withUnsafeBytes { if let envelope = try? MessageView($0) { body(envelope) } }
     }
 }
 
@@ -105,8 +106,8 @@ extension Operations {
         _ message: Bytes, _ history: MessageHistory, from queue: QueueRecord, _ session: QueueSession
     ) -> Bytes? {
         message.withUnsafeBytes { buffer in
-            do throws(DecodingFailure) {
-                let envelope = try Envelope(buffer)
+            do throws(UnreadableMessage) {
+                let envelope = try MessageView(buffer)
                 let shown = queue.hasClassicRules ? history.uncounted : history
                 let properties = envelope.properties(shown, room: session.channel.connection.propertiesRoom)
                 if properties == nil { session.tell(.tooLarge(envelope.properties.count), in: queue.name) }

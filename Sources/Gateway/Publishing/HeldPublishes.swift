@@ -1,3 +1,4 @@
+import Messages
 import Primitives
 
 /// Routed messages that their queues do not have yet: those of an open transaction, or one message for many queues.

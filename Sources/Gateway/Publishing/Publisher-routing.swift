@@ -1,4 +1,5 @@
 import AMQP
+import Messages
 import Primitives
 import Topology
 
@@ -40,7 +41,7 @@ extension Publisher {
         let isRouted = !routing.queues.isEmpty || isLast
         if isRouted, let copies = headers?["BCC"] {
             let hidden = topology.isEnabled(.deadLettersBeforeDeletion) ? copies.keys : []
-            try head.removeHeader("BCC", keeping: hidden.isEmpty ? nil : FurtherKeys(hidden: hidden))
+            head.removeHeader("BCC", keeping: hidden.isEmpty ? nil : FurtherKeys(hidden: hidden))
         }
         if isRouted { for group in routing.histories { broker.notices.store(head, body, in: group) } }
         var targets = routing.queues.map { RouteTarget.queue(channel.session(for: $0)) }

@@ -1,4 +1,5 @@
 package import AMQP
+import Messages
 package import Primitives
 import QuorumQueue
 import Replication

@@ -5,7 +5,7 @@ package import Topology
 
 /// A message that somebody looks at where it waits.
 package struct SeenMessage: Sendable {
-    /// As the queue stores it (`Envelope`).
+    /// As the queue stores it; `MessageView` reads it.
     package let message: Bytes
     package let history: MessageHistory
     /// Messages that wait behind it.

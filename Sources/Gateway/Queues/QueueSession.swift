@@ -1,5 +1,6 @@
 import Logging
-package import Primitives
+package import Messages
+import Primitives
 package import QueueClient
 package import QuorumQueue
 import Topology
@@ -299,7 +300,7 @@ package final class QueueSession: QueueUser {
         /// It has so many bytes of properties, which is more than `GatewayConnection.propertiesRoom`.
         case tooLarge(Int)
         /// It was stored by a newer release, or is damaged.
-        case unreadable(DecodingFailure)
+        case unreadable(UnreadableMessage)
     }
 
     /// Says in the log that a message stays in its queue, once a minute at most.

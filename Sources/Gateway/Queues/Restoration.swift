@@ -1,4 +1,5 @@
 import AMQP
+import Messages
 package import Primitives
 import QueueClient
 package import QuorumQueue
@@ -7,66 +8,64 @@ import Topology
 /// A message from a backup, which goes into a queue as it was in one: with the exchange and the routing key that it was
 /// published with.
 package struct RestoredMessage: Sendable {
-    let message: Bytes
-    let options: PublishOptions
-
-    fileprivate init(message: Bytes, options: PublishOptions) {
-        self.message = message
-        self.options = options
-    }
+    fileprivate var message: Bytes
+    fileprivate var options: PublishOptions
+    /// The number of its format, if this release cannot read that.
+    fileprivate var unknownFormat: UInt8?
 
     /// In bytes.
     fileprivate var bodyLength: Int { message.count - Int(options.headLength) }
 
-    /// Its life begins anew. That it was delivered before is forgotten, and so is its publisher's number.
+    /// Prepares a stored message for another queue. Its TTL starts again, and its delivery count is not kept.
+    ///
+    /// A message of an unknown format is stored unchanged, but without its priority and TTL, which cannot be read.
     ///
     /// - Parameters:
     ///   - message: as a queue stored it.
     ///   - due: in wall time, when it can be delivered; zero for at once.
-    ///   - id: a queue that has one of this id already confirms the message and drops it; nil for none.
-    /// - Throws: for what no queue stored.
+    ///   - id: a queue that already has a message with this ID confirms the message and drops it; nil for none.
+    /// - Throws: when the message is malformed.
     package init(_ message: Bytes, due: WallTime, now: WallTime, id: PublishingID?) throws {
         self.message = message
-        options = try message.withUnsafeBytes { buffer in
-            let envelope = try Envelope(buffer)
-            let scan = try PropertyScan(envelope.properties)
-            return PublishOptions(
-                priority: scan.flags.contains(.priority) ? scan.priority : nil,
-                expiration: try scan.expirationMilliseconds(in: envelope.properties),
-                delay: due > now ? due.milliseconds - now.milliseconds : nil,
-                headLength: UInt32(clamping: buffer.count - envelope.body.count), publishingID: id)
+        let delay = due > now ? due.milliseconds - now.milliseconds : nil
+        do {
+            options = try message.withUnsafeBytes { buffer in
+                let envelope = try MessageView(buffer)
+                let scan = try PropertyScan(envelope.properties)
+                return PublishOptions(
+                    priority: scan.flags.contains(.priority) ? scan.priority : nil,
+                    expiration: try scan.expirationMilliseconds(in: envelope.properties), delay: delay,
+                    headLength: UInt32(clamping: buffer.count - envelope.body.count), publishingID: id)
+            }
+        } catch UnreadableMessage.unknownFormat(let format) {
+            options = PublishOptions(delay: delay, publishingID: id)
+            unknownFormat = format
         }
     }
 }
 
 extension RestoredMessage {
-    /// For nodes of older releases, which know no further keys.
+    /// The message without further keys, which nodes of older releases cannot read.
     ///
-    /// - Parameter knowsDeaths: they know other origins than a publisher.
+    /// - Parameter knowsDeaths: whether those nodes can read the origin of a dead letter.
     fileprivate func older(knowsDeaths: Bool) -> RestoredMessage {
-        guard message.count > 0, message[0] != Envelope.published else { return self }
-        return message.withUnsafeBytes { buffer in
-            guard let envelope = try? Envelope(buffer) else { return self }
-            var writer = ByteWriter(capacity: message.count)
-            writer.write(Envelope.published + UInt8(knowsDeaths ? envelope.deaths : 0))
-            for name in [envelope.exchange, envelope.routingKey] {
-                writer.write(UInt8(name.count))
-                writer.write(name)
-            }
-            writer.write(UInt32(envelope.properties.count))
-            writer.write(envelope.properties)
-            var options = options
-            options.headLength = UInt32(clamping: writer.count)
-            writer.write(envelope.body)
-            return RestoredMessage(message: writer.take(), options: options)
+        message.withUnsafeBytes { buffer in
+            guard let view = try? MessageView(buffer), view.deaths > 0 || view.furtherKeys != nil else { return self }
+            var head = EnvelopeHead()
+            head.begin(exchange: view.exchange, routingKey: view.routingKey, deaths: knowsDeaths ? view.deaths : 0)
+            head.finish(properties: view.properties)
+            var older = self
+            older.message = head.message(body: view.body)
+            older.options.headLength = UInt32(clamping: head.count)
+            return older
         }
     }
 
-    /// As it goes to queues that can leave a message that they have no room for to its sender.
+    /// The message with the mark that its sender keeps it if the queue is full.
     fileprivate var asKept: RestoredMessage {
-        var options = options
-        options.isKept = true
-        return RestoredMessage(message: message, options: options)
+        var kept = self
+        kept.options.isKept = true
+        return kept
     }
 }
 
@@ -96,6 +95,8 @@ package enum RestorationOutcome: Hashable, Sendable {
     case alarm(String)
     /// Nothing was tried: a body has more bytes than a message may have.
     case tooLarge(limit: Int)
+    /// Nothing was tried: a message has this unknown format, and nodes of an older release might discard it.
+    case unknownFormat(UInt8)
 }
 
 /// Messages of a backup on their way into a queue, in a session of their own.
@@ -139,9 +140,9 @@ extension BrokerLoop {
     ) {
         if let alarm = alarms.reason { return answer(.alarm(alarm)) }
         let knowsDeaths = node.topology.isEnabled(.returningStores)
-        let messages = messages.map {
-            node.topology.isEnabled(.deadLettersBeforeDeletion) ? $0.asKept : $0.older(knowsDeaths: knowsDeaths)
-        }
+        let isCurrent = node.topology.isEnabled(.deadLettersBeforeDeletion)
+        if !isCurrent, let format = messages.compactMap(\.unknownFormat).first { return answer(.unknownFormat(format)) }
+        let messages = messages.map { isCurrent ? $0.asKept : $0.older(knowsDeaths: knowsDeaths) }
         let limit = configuration.maxMessageSize
         guard messages.allSatisfy({ $0.bodyLength <= limit }) else { return answer(.tooLarge(limit: limit)) }
         guard let handle = existing(group) else { return answer(.unknown) }

@@ -1,4 +1,5 @@
 import AMQP
+import Messages
 import Primitives
 import Topology
 
@@ -17,7 +18,7 @@ extension GatewayChannel {
         }
     }
 
-    func copyDelivery(_ envelope: Envelope, from queue: String, redelivered: Bool) {
+    func copyDelivery(_ envelope: MessageView, from queue: String, redelivered: Bool) {
         let name = String(decoding: envelope.exchange, as: UTF8.self)
         // What is got from a queue of copies is not copied again.
         guard name != GatewayChannel.traceExchange else { return }

@@ -1,4 +1,5 @@
 import AMQP
+package import Messages
 import Primitives
 import QuorumQueue
 import Replication
@@ -81,7 +82,7 @@ extension GatewayChannel {
     /// A message is on its way to the client. Needed only for one with headers, or while `Tracing.isCopying`.
     ///
     /// - Parameter tag: by which the client will acknowledge it; nil when it will not.
-    package func noteDelivery(_ envelope: Envelope, from queue: String, tag: UInt64?, redelivered: Bool) {
+    package func noteDelivery(_ envelope: MessageView, from queue: String, tag: UInt64?, redelivered: Bool) {
         if broker.tracing.isCopying(access.vhost) { copyDelivery(envelope, from: queue, redelivered: redelivered) }
         guard let trace = envelope.trace else { return }
         note(trace, .delivered, at: queue)

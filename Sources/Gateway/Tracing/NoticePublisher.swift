@@ -1,4 +1,5 @@
 import AMQP
+import Messages
 import Primitives
 import QueueClient
 import Topology

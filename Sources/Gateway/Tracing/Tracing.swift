@@ -1,4 +1,5 @@
 import AMQP
+import Messages
 import Primitives
 package import Replication
 package import Topology
@@ -88,34 +89,7 @@ extension HeaderValue {
     }
 }
 
-extension Envelope {
-    /// Whether the properties have a header table: a look at their flags.
-    @inline(__always)
-    package var hasHeaders: Bool {
-        properties.count > 6 && properties[0] & UInt8(PropertyFlags.headers.rawValue >> 8) != 0
-    }
-
-    /// What the header `x-trace` says; nil without one.
-    var trace: String? {
-        guard hasHeaders, properties.mayName("x-trace"), let scan = try? PropertyScan(properties) else { return nil }
-        var trace: String?
-        try? scan.forEachHeader(in: properties) { name, value in
-            if name.elementsEqual("x-trace".utf8) { trace = value.traceName }
-        }
-        return trace
-    }
-}
-
-extension UnsafeRawBufferPointer {
-    /// Whether a header of that name may be among these properties: a look at the bytes, which may say yes for no
-    /// reason.
-    fileprivate func mayName(_ header: StaticString) -> Bool {
-        let length = header.utf8CodeUnitCount
-        guard count > length else { return false }
-        let name = UnsafeRawBufferPointer(start: header.utf8Start, count: length)
-        for index in 0..<count - length where self[index] == UInt8(length) && self[index + 1] == name[0] {
-            if self[(index + 1)...].starts(with: name) { return true }
-        }
-        return false
-    }
+extension MessageView {
+    /// The trace name in the header `x-trace`; nil without one.
+    var trace: String? { header("x-trace")?.traceName }
 }

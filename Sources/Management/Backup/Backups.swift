@@ -124,6 +124,10 @@ struct Backups {
                 message: "the queue did not confirm the messages; they may or may not have been stored")
         case .alarm(let reason):
             throw HTTPError(.serviceUnavailable, message: "publishers are blocked: \(reason)")
+        case .unknownFormat(let format):
+            throw HTTPError(
+                .badRequest,
+                message: "a message of queue '\(queue.name)' has the unknown format \(format); upgrade all nodes first")
         case .tooLarge(let limit):
             throw HTTPError(
                 .badRequest,

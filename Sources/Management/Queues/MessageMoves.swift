@@ -79,6 +79,8 @@ struct MessageMoves {
                 message: "queue '\(queue.name)' did not confirm the message; it may now be in both queues")
         case .alarm(let reason):
             throw HTTPError(.serviceUnavailable, message: "publishers are blocked: \(reason)")
+        case .unknownFormat(let format):
+            throw HTTPError(.badRequest, message: "a message has the unknown format \(format)")
         case .tooLarge(let limit):
             throw HTTPError(.badRequest, message: "a message is larger than max_message_size (\(limit) bytes)")
         }

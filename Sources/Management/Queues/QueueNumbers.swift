@@ -2,6 +2,7 @@ import AMQP
 import Foundation
 import Gateway
 import ManagementFormat
+import Messages
 import Primitives
 import QuorumQueue
 import Replication
@@ -53,7 +54,7 @@ struct QueueNumbers: Codable, Sendable {
         exclusive_tag = details.contents.exclusiveTag
         delivery_limit = status.deliveryLimit
         head_message_timestamp = details.head?.withUnsafeBytes { head in
-            (try? BasicProperties(decoding: Envelope(head).properties))?.timestamp
+            (try? MessageView(head))?.decodedProperties?.timestamp
         }
         idle_since = details.idleSince.map { moment in
             let milliseconds = broker.commonMilliseconds(at: max(moment, broker.replication.startedAt), WallClock())

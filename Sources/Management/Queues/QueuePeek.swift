@@ -15,7 +15,7 @@ struct QueuePeek {
     /// - Throws: 400 for a wish to reject the messages of a queue that is declared as `quorum`.
     func messages(
         of name: String, _ wish: MessageRequest, limit: Int, _ context: ManagementContext
-    ) async throws -> [MessageView]? {
+    ) async throws -> [ShownMessage]? {
         let vhost = try context.part("vhost")
         let visitor = context.visitor
         let found = try await view.look { broker in
@@ -37,22 +37,24 @@ struct QueuePeek {
             return queue
         }
         guard let queue = found else { return nil }
-        var shown: [MessageView] = []
-        var size = 0
+        var shown: [ShownMessage] = []
+        // Unreadable messages are seen but not shown.
+        var (seen, size) = (0, 0)
         var largest = limit / QueuePeek.portions.lowerBound
         while shown.count < wish.count && size < limit {
             let fitting = min(max((limit - size) / max(largest, 1), 1), QueuePeek.portions.upperBound)
             let count = min(wish.count - shown.count, fitting)
-            let skipped = shown.count
+            let skipped = seen
             let part: [SeenMessage]? = try await view.ask(within: NodeView.changeLimit) { broker, done in
                 guard let loop = broker.loop else { return done(.success(nil)) }
                 loop.look(at: queue, skipping: skipped, count: count) { done(.success($0)) }
             }
             guard let part else { throw HTTPError(.notFound) }
+            seen += part.count
             largest = part.map(\.message.count).max() ?? 0
             for message in part {
                 size += message.message.count
-                if let view = MessageView(message, wish) { shown.append(view) }
+                if let view = ShownMessage(message, wish) { shown.append(view) }
             }
             guard part.count == count else { break }
         }

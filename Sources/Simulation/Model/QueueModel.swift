@@ -1,4 +1,5 @@
 import Gateway
+import Messages
 import Primitives
 import QuorumQueue
 
@@ -272,7 +273,7 @@ struct QueueModel {
         if options.priority != nil || options.expiration != nil || options.delay != nil || options.publishingID != nil {
             hasOptions = true
         }
-        let found = body.withUnsafeBytes { (try? Envelope($0)).flatMap { MessageStamp($0.body) } }
+        let found = body.withUnsafeBytes { (try? MessageView($0)).flatMap { MessageStamp($0.body) } }
         guard var stamp = found, let number = identify(stamp) else {
             return fail("no invention", "an entry holds a message that was never published, or was altered")
         }

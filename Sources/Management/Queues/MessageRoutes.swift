@@ -3,12 +3,13 @@ import Foundation
 import Gateway
 import Hummingbird
 package import ManagementFormat
+import Messages
 import Primitives
 import QuorumQueue
 import Topology
 
 /// `POST /api/queues/VHOST/NAME/get` and `POST /api/exchanges/VHOST/NAME/publish`: messages for people who look.
-struct Messages {
+struct MessageRoutes {
     let view: NodeView
 
     /// Bytes of an answer after which a queue is not asked for more messages, and what each has besides its body.
@@ -30,21 +31,21 @@ struct Messages {
     }
 
     private func get(_ queue: String, _ wish: MessageRequest, _ context: ManagementContext) async throws
-        -> [MessageView]
+        -> [ShownMessage]
     {
         if wish.mode.isLook,
             let shown = try await QueuePeek(view: view).messages(
-                of: queue, wish, limit: Messages.answerLimit, context)
+                of: queue, wish, limit: MessageRoutes.answerLimit, context)
         {
             return shown
         }
         return try await view.withChannel(to: try context.part("vhost"), context) { channel in
-            var messages: [MessageView] = []
+            var messages: [ShownMessage] = []
             var size = 0
-            while messages.count < wish.count && size < Messages.answerLimit {
+            while messages.count < wish.count && size < MessageRoutes.answerLimit {
                 guard let taken = try await channel.ask({ $0.take(from: queue, $1) }) else { break }
-                let message = MessageView(taken, wish)
-                size += message.payload.utf8.count + taken.properties.count + Messages.messageOverhead
+                let message = ShownMessage(taken, wish)
+                size += message.payload.utf8.count + taken.properties.count + MessageRoutes.messageOverhead
                 messages.append(message)
             }
             try await channel.settle(wish.mode.settlement)
@@ -54,7 +55,7 @@ struct Messages {
 
     private func publish(_ exchange: String, _ body: JSON, _ context: ManagementContext) async throws -> Publication {
         let key = try body.name(of: "routing_key")
-        let payload = try Messages.payload(body)
+        let payload = try MessageRoutes.payload(body)
         let properties = try BasicProperties(body["properties"] ?? .null).encoded()
         return try await view.withChannel(to: try context.part("vhost"), context) { channel in
             let isAlarmed = try await view.look { !($0.loop?.alarmedNodes.isEmpty ?? true) }
@@ -158,7 +159,7 @@ package struct MessageRequest: Hashable, Sendable {
 }
 
 /// A message in RabbitMQ's JSON.
-package struct MessageView: ResponseEncodable, Sendable {
+package struct ShownMessage: ResponseEncodable, Sendable {
     /// Of the whole body.
     package var payload_bytes: Int
     package var redelivered: Bool
@@ -179,17 +180,17 @@ package struct MessageView: ResponseEncodable, Sendable {
         message_count = Int(clamping: taken.remaining)
         let decoded = taken.properties.withUnsafeBytes { try? BasicProperties(decoding: $0) }
         properties = JSON(decoded ?? BasicProperties())
-        (payload, payload_encoding) = MessageView.show(taken.body.toArray(), wish)
+        (payload, payload_encoding) = ShownMessage.show(taken.body.toArray(), wish)
     }
 
     /// Nil for a message that cannot be read.
     init?(_ seen: SeenMessage, _ wish: MessageRequest) {
         let parts = seen.message.withUnsafeBytes { buffer in
-            (try? Envelope(buffer)).map { envelope in
+            (try? MessageView(buffer)).map { envelope in
                 (
                     exchange: String(decoding: envelope.exchange, as: UTF8.self),
                     key: String(decoding: envelope.routingKey, as: UTF8.self),
-                    properties: try? BasicProperties(decoding: envelope.properties), body: [UInt8](envelope.body)
+                    properties: envelope.decodedProperties, body: [UInt8](envelope.body)
                 )
             }
         }
@@ -200,7 +201,7 @@ package struct MessageView: ResponseEncodable, Sendable {
         routing_key = parts.key
         message_count = Int(clamping: seen.remaining)
         properties = JSON(parts.properties ?? BasicProperties())
-        (payload, payload_encoding) = MessageView.show(parts.body, wish)
+        (payload, payload_encoding) = ShownMessage.show(parts.body, wish)
     }
 
     /// A body as it is shown, and how that is written.

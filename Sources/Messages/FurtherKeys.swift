@@ -1,26 +1,24 @@
-package import Primitives
+public import Primitives
 
-/// What a message's headers do not say of the keys that its dead letters are routed by. Written since
+/// What the broker needs to route a message's dead letters, and cannot take from its headers. Written since
 /// `ClusterFeature.deadLettersBeforeDeletion`.
 ///
-/// Layout: u8 1 when the header `CC` counts no more, varint count, then each key with its length as a varint.
-package struct FurtherKeys: Hashable, Sendable {
-    /// The first byte of an envelope that has them; its origin follows.
-    static let origin: UInt8 = 0
-    /// No content header has room for more.
+/// Layout: a u8 that is 1 if `replaceCopies` is set, a varint count, then each hidden key with its length as a varint.
+public struct FurtherKeys: Hashable, Sendable {
+    /// The most keys, and the longest key, that are read.
     private static let limit = 1 << 16
 
-    /// The keys of the header `BCC`, which no reader gets to see.
-    package var hidden: [Bytes]
-    /// The message came as a dead letter with a key that its queue had named: the header `CC` only tells of the past.
-    package var replaceCopies: Bool
+    /// The keys of the header `BCC`, which is removed before the message is stored.
+    public var hidden: [Bytes]
+    /// The message was dead-lettered with its queue's own routing key, so its header `CC` is no longer used to route.
+    public var replaceCopies: Bool
 
-    package init(hidden: [Bytes], replaceCopies: Bool = false) {
+    public init(hidden: [Bytes], replaceCopies: Bool = false) {
         self.hidden = hidden
         self.replaceCopies = replaceCopies
     }
 
-    func encoded() -> Bytes {
+    @usableFromInline func encoded() -> Bytes {
         var writer = ByteWriter()
         writer.write(UInt8(replaceCopies ? 1 : 0))
         writer.writeVarint(UInt64(hidden.count))

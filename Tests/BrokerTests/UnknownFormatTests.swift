@@ -1,0 +1,92 @@
+import AMQP
+import Gateway
+import Primitives
+import QuorumQueue
+import Replication
+import Testing
+import Topology
+
+/// Stored messages in a format that only a newer release can read.
+@Suite struct UnknownFormatTests {
+    private static let unknown = Bytes([0, 0, 7] + Array("from a newer release".utf8))
+    private let cluster = FakeCluster()
+    private let client: TestClient
+
+    init() { client = TestClient.open(cluster) }
+
+    /// Declares the queue `q` with a message of an unknown format, followed by a readable one.
+    private func fill(_ arguments: FieldTable = [:]) throws -> FakeCluster.Queue {
+        cluster.change(.raiseFeatureLevel(.newest))
+        client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true, arguments: arguments)))
+        cluster.upgrade("q")
+        #expect(try restore(into: "q") == .stored(refused: 0))
+        client.publish("readable", key: "q")
+        _ = client.hear()
+        return try #require(cluster.queue("q"))
+    }
+
+    private func restore(into queue: String) throws -> RestorationOutcome? {
+        let message = try RestoredMessage(Self.unknown, due: .zero, now: .zero, id: nil)
+        var outcome: RestorationOutcome?
+        cluster[1].broker.restore([message], into: try #require(cluster.group(queue))) { outcome = $0 }
+        cluster.run()
+        return outcome
+    }
+
+    private func contents(of queue: String) throws -> [Bytes] {
+        var seen: [SeenMessage] = []
+        let record = try #require(cluster[1].topology.queue(queue, vhost: "/"))
+        cluster[1].broker.look(at: record, skipping: 0, count: 10) { seen = $0 ?? [] }
+        cluster.run()
+        return seen.map(\.message)
+    }
+
+    @Test(arguments: [false, true]) func aConsumerLeavesItInTheQueue(noAck: Bool) throws {
+        _ = try fill()
+        client.send(.basicConsume(BasicConsume(queue: "q", consumerTag: "c", noAck: noAck)))
+        #expect(client.hear().filter { $0.hasPrefix("deliver") } == ["deliver c 1 [readable]"])
+        if !noAck { client.send(.basicAck(BasicAck(deliveryTag: 1))) }
+        // Long enough for more returns than the default delivery limit allows.
+        for _ in 0..<120 { cluster.tick(1_000) }
+        #expect(client.hear().allSatisfy { $0 == "heartbeat" })
+        client.disconnect()
+        cluster.tick(1_000)
+        #expect(try contents(of: "q") == [Self.unknown])
+    }
+
+    @Test func aGetSkipsIt() throws {
+        _ = try fill()
+        for _ in 1...2 { client.send(.basicGet(BasicGet(queue: "q", noAck: true))) }
+        #expect(client.hear() == ["get-ok 1 of 0 [readable]", "get-empty"])
+        #expect(try contents(of: "q") == [Self.unknown])
+    }
+
+    @Test func itsDeadLetterStaysInTheSourceQueue() throws {
+        client.send(.queueDeclare(QueueDeclare(queue: "target", durable: true)))
+        let source = try fill(["x-dead-letter-exchange": "", "x-dead-letter-routing-key": "target"])
+        cluster.configure("q") { ($0.hasDeadLetterExchange, $0.maxLength) = (true, 0) }
+        cluster[1].broker.take(.deadLettersWait(try #require(cluster.group("q"))))
+        for _ in 0..<30 { cluster.tick(1_000) }
+        #expect(cluster.queue("target")?.machine.messagesReady == 1)
+        #expect(source.machine.messagesDead + source.machine.deadLettersInFlight == 1)
+    }
+
+    @Test func aRecentHistoryExchangeKeepsAndReplaysIt() throws {
+        cluster.change(.raiseFeatureLevel(.newest))
+        client.send(.exchangeDeclare(ExchangeDeclare(exchange: "h", type: "x-recent-history", durable: true)))
+        let history = try #require(cluster[1].topology.exchange("h", vhost: "/")?.historyQueue)
+        client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
+        for queue in [history, "q"] { cluster.upgrade(queue) }
+        #expect(try restore(into: history) == .stored(refused: 0))
+        client.send(.exchangeBind(ExchangeBind(destination: "amq.fanout", source: "h")))
+        client.send(.queueBind(QueueBind(queue: "q", exchange: "h")))
+        #expect(try contents(of: "q") == [Self.unknown])
+        #expect(try contents(of: history) == [Self.unknown])
+    }
+
+    @Test func itIsNotRestoredWhileOlderNodesMightDiscardIt() throws {
+        client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
+        #expect(try restore(into: "q") == .unknownFormat(7))
+        #expect(cluster.queue("q")?.machine.messagesReady == 0)
+    }
+}
