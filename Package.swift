@@ -35,6 +35,7 @@ let nioPosix: Target.Dependency = .product(name: "NIOPosix", package: "swift-nio
 let nioEmbedded: Target.Dependency = .product(name: "NIOEmbedded", package: "swift-nio")
 let nioSSL: Target.Dependency = .product(name: "NIOSSL", package: "swift-nio-ssl")
 let nioHTTP1: Target.Dependency = .product(name: "NIOHTTP1", package: "swift-nio")
+let nioWebSocket: Target.Dependency = .product(name: "NIOWebSocket", package: "swift-nio")
 let heap: Target.Dependency = .product(name: "HeapModule", package: "swift-collections")
 let hashTrees: Target.Dependency = .product(name: "HashTreeCollections", package: "swift-collections")
 let hummingbird: Target.Dependency = .product(name: "Hummingbird", package: "hummingbird")
@@ -84,6 +85,7 @@ let package = Package(
         module("Primitives", ["CLZ4", "CPlatform"]),
         module("AMQP", ["Primitives"], exclude: ["Generator"]),
         module("Messages", ["AMQP", "Primitives"]),
+        module("STOMP", ["Primitives"]),
         module("Raft", ["Primitives"]),
         module("QuorumQueue", ["Primitives", heap]),
         module("QueueClient", ["Primitives", "QuorumQueue"]),
@@ -101,11 +103,12 @@ let package = Package(
             "Gateway",
             [
                 "AMQP", "CCrypto", "CRelease", "LogStore", "Messages", "PeerLink", "Primitives", "QueueClient",
-                "QuorumQueue", "Replication", "Topology", nioCore, nioPosix, nioSSL, logging,
+                "QuorumQueue", "Replication", "Topology", nioCore, nioHTTP1, nioPosix, nioSSL, nioWebSocket, logging,
             ]),
         module(
             "AMQPServer",
             ["AMQP", "Gateway", "Messages", "Primitives", "QueueClient", "QuorumQueue", "Topology", logging]),
+        module("STOMPServer", ["AMQP", "CCrypto", "Gateway", "Messages", "Primitives", "STOMP", "Topology", logging]),
         module("AMQPClient", ["AMQP", "Primitives", nioCore, nioPosix, nioSSL]),
         module("Bench", ["AMQP", "AMQPClient", "Primitives", nioCore, nioPosix, histogram]),
         module("FaultProbes", ["AMQP", "AMQPClient", "Bench", "Primitives", nioCore, nioPosix], offMessagePath),
@@ -131,7 +134,8 @@ let package = Package(
             dependencies: [
                 "AMQPClient", "AMQPServer", "Bench", "CPlatform", "FaultProbes", "Gateway", "LogStore", "Management",
                 "ManagementClient", "ManagementFormat", "PeerLink", "Primitives", "QuorumQueue", "Replication",
-                "Settings", "SimulatorArguments", "Topology", argumentParser, nioCore, nioPosix, logging, lifecycle,
+                "STOMPServer", "Settings", "SimulatorArguments", "Topology", argumentParser, nioCore, nioPosix, logging,
+                lifecycle,
                 signals,
             ], swiftSettings: settings + offMessagePath),
 

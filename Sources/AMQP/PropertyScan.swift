@@ -123,6 +123,12 @@ public struct HeaderValue {
     /// Octets of the type letter and the value.
     public var byteCount: Int { raw.count }
 
+    /// The bytes of a long string or a byte array, without copying them; nil for other types.
+    package var stringBytes: UnsafeRawBufferPointer? {
+        guard raw.count >= 5, raw[0] == UInt8(ascii: "S") || raw[0] == UInt8(ascii: "x") else { return nil }
+        return UnsafeRawBufferPointer(rebasing: raw[5...])
+    }
+
     /// The value; nil for bytes that are none.
     public var decoded: FieldValue? {
         var reader = ByteReader(raw)

@@ -2,6 +2,7 @@ import AMQP
 import Gateway
 import Messages
 import Primitives
+import Topology
 
 extension ClientChannel {
     func basicGet(_ get: BasicGet) throws(AMQPError) {
@@ -14,20 +15,16 @@ extension ClientChannel {
     }
 
     private func write(_ got: GotMessage, noAck: Bool) {
-        let source = makeSource(
-            tag: "", queue: got.queue, noAck: noAck, isExclusive: false, prefetch: 0,
-            timeout: acknowledgementTimeout(got.queue), state: .getting)
-        source.session = got.session
-        let tag = source.take(got.number)
+        let tag = subscriptions.track(got, isAutoAck: noAck)
         got.withEnvelope { envelope in
-            gateway.noteDelivery(envelope, from: source.queue, tag: noAck ? nil : tag, redelivered: got.redelivered)
-            let start = connection.output.count
-            defer { connection.noteAnswer(from: start) }
-            connection.output.writeGetOk(
+            gateway.noteDelivery(envelope, from: got.queue.name, tag: noAck ? nil : tag, redelivered: got.redelivered)
+            let start = output.bytes.count
+            defer { output.noteReply(from: start) }
+            output.bytes.writeGetOk(
                 channel: number, deliveryTag: tag, redelivered: got.redelivered, exchange: envelope.exchange,
                 routingKey: envelope.routingKey, messageCount: UInt32(clamping: got.remaining))
             got.properties.withUnsafeBytes {
-                connection.output.writeContent(
+                output.bytes.writeContent(
                     channel: number, properties: $0, body: envelope.body, frameMax: connection.tuning.frameMax)
             }
         }

@@ -6,7 +6,7 @@ import Primitives
 // From the frames of a publish to the channel's publisher, and its answers back.
 extension ClientChannel {
     func confirmSelect(_ select: ConfirmSelect) throws(AMQPError) {
-        guard transaction == nil else {
+        guard gateway.transaction == nil else {
             throw AMQPError(.preconditionFailed, "cannot switch from tx to confirm mode", method: ConfirmSelect.id)
         }
         publisher.mode = .confirming
@@ -77,34 +77,32 @@ extension ClientChannel {
     // MARK: Answers
 
     func returned(_ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer) {
-        let start = connection.output.count
+        let start = output.bytes.count
         head.withParts { exchange, key, properties in
-            connection.output.writeReturn(channel: number, .noRoute, exchange: exchange, routingKey: key)
+            output.bytes.writeReturn(channel: number, .noRoute, exchange: exchange, routingKey: key)
             ContentRoom.returned(properties, room: gateway.connection.propertiesRoom).withUnsafeBytes {
-                connection.output.writeContent(
+                output.bytes.writeContent(
                     channel: number, properties: $0, body: body, frameMax: connection.tuning.frameMax)
             }
         }
-        connection.noteAnswer(from: start)
-        if connection.output.count >= ClientConnection.spillSize { connection.spill() }
-        connection.markDirty()
+        output.noteReply(from: start)
+        output.didWrite()
     }
 
     func confirmsAreDue() {
-        if let transaction { return continueCommit(transaction) }
         connection.confirming.append(self)
         connection.markDirty()
     }
 
     /// Writes the acks and nacks that are due.
     func writeConfirms() {
-        guard !hasEnded && transaction == nil else { return }
+        guard !hasEnded && gateway.transaction == nil else { return }
         publisher.takeConfirms { answer in
             guard !answer.isCoveredByNext else { return }
             if answer.isAck {
-                connection.output.writeAck(channel: number, deliveryTag: answer.tag, multiple: answer.multiple)
+                output.bytes.writeAck(channel: number, deliveryTag: answer.tag, multiple: answer.multiple)
             } else {
-                connection.output.writeNack(
+                output.bytes.writeNack(
                     channel: number, deliveryTag: answer.tag, multiple: answer.multiple, requeue: false)
             }
         }

@@ -13,7 +13,7 @@ extension ClientChannel {
 
     func consumeReplies(_ consume: BasicConsume) throws(AMQPError) {
         func refuse(_ text: String) -> AMQPError { AMQPError(.preconditionFailed, text, method: BasicConsume.id) }
-        guard consumers[consume.consumerTag] == nil else {
+        guard subscriptions[consume.consumerTag] == nil else {
             throw AMQPError(
                 .notAllowed, "attempt to reuse consumer tag '\(consume.consumerTag)'", method: BasicConsume.id)
         }
@@ -26,23 +26,22 @@ extension ClientChannel {
     }
 
     func takeReply(_ reply: MessageView) {
-        guard let replyTag, connection.waitingBytes < ClientChannel.replyBacklog else { return }
+        guard let replyTag, output.waitingBytes < ClientChannel.replyBacklog else { return }
         guard let properties = reply.properties(MessageHistory(), room: gateway.connection.propertiesRoom) else {
             return tellLostReply(reply)
         }
         gateway.earlierTraffic.classic.toAutoAckConsumers &+= 1
-        let deliveryTag = unacked.skip()
+        let deliveryTag = subscriptions.skipTag()
         replyTag.withUnsafeBytes { consumerTag in
             properties.withUnsafeBytes { properties in
-                connection.output.write(
+                output.bytes.write(
                     DeliveryFrames(
                         channel: number, consumerTag: consumerTag, deliveryTag: deliveryTag, redelivered: false,
                         exchange: reply.exchange, routingKey: reply.routingKey, properties: properties,
                         body: reply.body, frameMax: connection.tuning.frameMax))
             }
         }
-        if connection.output.count >= ClientConnection.spillSize { connection.spill() }
-        connection.markDirty()
+        output.didWrite()
     }
 
     /// There is no queue where the reply could wait for somebody else.

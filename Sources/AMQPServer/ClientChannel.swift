@@ -3,7 +3,6 @@ import Gateway
 import Logging
 import Primitives
 import QuorumQueue
-import Topology
 
 /// One AMQP channel: its publishes, consumers, acknowledgements and the operation it waits for.
 ///
@@ -20,7 +19,9 @@ final class ClientChannel {
     let number: UInt16
     let gateway: GatewayChannel
     let publisher: Publisher
+    let subscriptions: SubscriptionTable
     let connection: ClientConnection
+    let output: ConnectionOutput
     let broker: BrokerLoop
 
     /// Our `channel.close` is out: frames are thrown away until its answer.
@@ -32,26 +33,15 @@ final class ClientChannel {
     var content = ContentProgress()
     /// The beginning of a body that comes in several frames.
     var body = ByteWriter()
-    /// Set in transaction mode.
-    var transaction: Transaction?
 
     /// The queue that an empty name stands for.
     var recentQueue = ""
 
     // Consuming
-    var unacked = UnackedRing()
-    /// By slot; what the tags in `unacked` name.
-    var sources: [DeliverySource?] = []
-    var freeSlots: [UInt32] = []
-    /// Scratch memory of `acknowledge`, kept so that an ack allocates nothing.
-    var acknowledged: [AcknowledgedRun] = []
-    var consumers: [String: DeliverySource] = [:]
     /// The tag of the consumer that takes the channel's direct replies.
     var replyTag: Bytes?
     /// Unacknowledged deliveries per consumer; 0 leaves it to the queue.
     var prefetch: UInt32 = 0
-    /// Some sources have messages that the client cannot read.
-    var hasLeftDeliveries = false
 
     // Waiting
     /// The operation under way; 0 for none.
@@ -65,25 +55,22 @@ final class ClientChannel {
     /// When the frame came that is being replayed.
     private(set) var replayedAge: MetadataAge?
     private var holdsReading = false
-    /// Ends the `basic.cancel` under way, whether or not the queue has answered.
-    var endCancel: (() -> Void)?
     /// Tags of consumers that ended during this channel's own `queue.delete`; nil at other times. They are announced
     /// after `delete-ok`, because py-amqp fails a call that is answered with `basic.cancel`.
     var deferredCancels: [String]?
-
-    private static let cancelTimeout = Interval.seconds(1)
 
     init(_ gateway: GatewayChannel, connection: ClientConnection) {
         number = gateway.number
         self.gateway = gateway
         publisher = gateway.publisher
+        subscriptions = gateway.subscriptions
         self.connection = connection
+        output = connection.output
         broker = connection.broker
         gateway.adapter = self
     }
 
     var vhost: String { gateway.access.vhost }
-    var topology: Topology { broker.node.topology }
 
     // MARK: Frames
 
@@ -228,7 +215,7 @@ final class ClientChannel {
     func replay() {
         guard !isReplaying else { return }
         isReplaying = true
-        while operation == 0, !isClosing, !hasEnded, !gateway.connection.isBehindOnAnswers,
+        while operation == 0, !isClosing, !hasEnded, !output.isBehindOnReplies,
             let frame = deferred.popFirst()
         {
             deferredBytes -= frame.payload.count + FrameFormat.overhead
@@ -303,45 +290,25 @@ final class ClientChannel {
     /// Gives everything back that the channel holds. Idempotent.
     func end(isOrderly: Bool = false) {
         guard !hasEnded else { return }
-        leaveDeliveries(isOrderly: isOrderly)
         hasEnded = true
         operation = 0
         content.reset()
         body = ByteWriter()
-        transaction = nil
         dropDeferred()
         if holdsReading {
             holdsReading = false
             gateway.connection.releaseReading()
         }
-        for consumer in consumersInOrder { gateway.announce("consumer.deleted", consumer.snapshot) }
-        gateway.end()
-        for source in sources {
-            source?.session = nil
-            source?.attached = nil
-        }
-        sources.removeAll()
-        consumers.removeAll()
-        endCancel = nil
-        unacked = UnackedRing()
+        gateway.end(isOrderly: isOrderly)
     }
 
-    func tick(now: Instant) {
-        if !isClosing && !hasEnded {
-            expireDeliveries()
-            returnLeftDeliveries(now: now)
-            for consumer in consumers.values { consumer.notePace(at: now) }
+    /// Fails the channel if its pending operation has taken too long.
+    ///
+    /// - Returns: whether an operation is still pending.
+    func tick(now: Instant) -> Bool {
+        if operation != 0, let refusal = gateway.stall(since: operationSince, now: now) {
+            fail(AMQPError(refusal, method: operationMethod))
         }
-        // Whoever stops a consumer while its queue has no leader is not to wait for one.
-        if let endCancel, now - operationSince > ClientChannel.cancelTimeout { endCancel() }
-        // Back-pressure on a publish has no time limit. A commit fails when it makes no progress.
-        if publisher.isWaiting && transaction == nil { return }
-        guard operation != 0, now - max(operationSince, publisher.lastProgress) > broker.configuration.operationTimeout
-        else { return }
-        fail(
-            AMQPError(
-                .internalError, "the queue has no leader, or the leader did not respond in time",
-                method: operationMethod,
-                scope: .channel))
+        return isBusy
     }
 }

@@ -10,7 +10,7 @@ extension ClientConnection {
     /// - Parameter isOrderly: the broker closes it through no fault of the client.
     package func fail(_ error: AMQPError, isOrderly: Bool = false) {
         guard stage != .closed, stage != .closing, stage != .leaving else { return }
-        guard !hasLostSocket else { return release() }
+        guard !output.hasLostSocket else { return release() }
         broker.logger.warning(
             "connection closed: \(error.replyText)",
             metadata: ["connection": "\(endpoints.name)", "code": "\(error.code.rawValue)", "user": "\(gateway.user)"])
@@ -22,13 +22,14 @@ extension ClientConnection {
     /// is done, it may declare its exclusive queues again.
     func leave() {
         if openChannels.contains(where: \.isBusy) {
+            (gateway.deadlines.heartbeatAfter, gateway.deadlines.silenceLimit) = (nil, nil)
             guard let leavesSince else { return leavesSince = broker.now }
             // Publishes that are held back get more time: while the client is there, or while they make progress.
-            if hasWaitingPublisher && !hasLostSocket { return self.leavesSince = broker.now }
+            if hasWaitingPublisher && !output.hasLostSocket { return self.leavesSince = broker.now }
             let since = openChannels.reduce(leavesSince) { max($0, $1.publisher.lastProgress) }
             guard broker.now - since > broker.configuration.closeTimeout else { return }
         }
-        guard !hasLostSocket else { return release() }
+        guard !output.hasLostSocket else { return release() }
         gateway.log("connection closed by its client")
         guard gateway.ownsExclusiveQueues else { return confirmClose() }
         closingSince = broker.now
@@ -51,9 +52,8 @@ extension ClientConnection {
 
     package func shutDown(_ reason: String) { fail(AMQPError(.connectionForced, reason), isOrderly: true) }
 
-    package func disconnected() {
+    package func socketClosed() {
         if stage == .open { gateway.log("client unexpectedly closed its socket", level: .warning) }
-        hasLostSocket = true
         // Otherwise a commit could reach only some of its queues, and messages that were read would be dropped.
         if stage == .open && hasWaitingPublisher { leave() } else { release() }
     }
@@ -63,14 +63,13 @@ extension ClientConnection {
     /// Gives back everything of a connection whose socket is gone.
     private func release() {
         tearDown(to: .closed)
-        output.removeAll()
         gateway.disconnected()
     }
 
     /// Everything is said: the socket closes once it is written.
     func finish() {
-        guard !hasLostSocket else { return release() }
+        guard !output.hasLostSocket else { return release() }
         tearDown(to: .closed)
-        markDirty()
+        output.finish()
     }
 }

@@ -4,8 +4,7 @@ import Logging
 package import Primitives
 import Topology
 
-/// One client's connection: frames in, frames out, no socket. Its bytes come through `receive` and leave through the
-/// transport when the loop flushes.
+/// The AMQP 0-9-1 adapter of one client connection.
 package final class ClientConnection: ProtocolAdapter {
     package enum Stage: Sendable {
         /// Waiting for the protocol header.
@@ -20,20 +19,12 @@ package final class ClientConnection: ProtocolAdapter {
         case closed
     }
 
-    /// Bytes of output that are written without waiting for the flush: the copy is then still in the cache, and the
-    /// client can begin.
-    static let spillSize = 128 << 10
-    /// Output memory that is kept from flush to flush, in bytes.
-    private static let keptOutput = 512 << 10
-    /// Time without output after which that memory is given back.
-    private static let outputRest = Interval.seconds(2)
-
-    package static let name = "AMQP"
+    package static let clientProtocol = ClientProtocol.amqp091
     package var protocolName: String { "AMQP 0-9-1" }
 
-    let gateway: GatewayConnection
+    package let gateway: GatewayConnection
     let broker: BrokerLoop
-    let transport: any ConnectionTransport
+    let output: ConnectionOutput
     var endpoints: ConnectionEndpoints { gateway.endpoints }
 
     package internal(set) var stage = Stage.header
@@ -44,37 +35,19 @@ package final class ClientConnection: ProtocolAdapter {
     var closingSince = Instant.zero
     /// When the client closed the connection or its socket while channels had something to do.
     var leavesSince: Instant?
-    /// The socket is gone, and the connection only finishes the publishes that it had read.
-    var hasLostSocket = false
 
     var tuning: ConnectionTuning { didSet { gateway.propertiesRoom = tuning.propertiesRoom } }
     var capabilities: ClientCapabilities { handshake.capabilities }
 
     private var channels = ChannelTable()
 
-    /// Frames for the client, not yet handed to the transport.
-    var output = ByteWriter()
-    private var holdsOutputMemory = false
-    /// Auto-acknowledged deliveries written to `output` and not settled.
-    var autoAcks: [DeliverySource] = []
-    /// The client does not read: what is written to it only fills this node's memory.
-    private(set) var isBackedUp = false
-    /// Consumers whose queues wait for the client to read.
-    var narrowed: [DeliverySource] = []
     /// Channels with confirms to write.
     var confirming: [ClientChannel] = []
-    /// Bytes from the client that are done with.
-    private var receivedBytes: UInt64 = 0
-    /// Bytes handed to the transport.
-    private(set) var sentBytes: UInt64 = 0
-    var unreadAnswers = UnreadAnswers()
-    private var lastSent: Instant
 
-    package init(_ gateway: GatewayConnection, transport: any ConnectionTransport) {
+    package init(_ gateway: GatewayConnection) {
         self.gateway = gateway
         broker = gateway.broker
-        self.transport = transport
-        lastSent = broker.now
+        output = gateway.output
         tuning = ConnectionTuning(
             frameMax: broker.configuration.frameMax, channelMax: broker.configuration.channelMax,
             heartbeat: broker.configuration.heartbeatSeconds)
@@ -86,8 +59,15 @@ package final class ClientConnection: ProtocolAdapter {
 
     // MARK: Input
 
-    package func receive(_ buffer: UnsafeRawBufferPointer) -> Int {
-        gateway.lastReceived = broker.now
+    package static func recognizes(_ firstBytes: UnsafeRawBufferPointer) -> Bool? {
+        switch ProtocolHeader.match(firstBytes) {
+        case .incomplete: nil
+        case .refused: false
+        case .accepted: true
+        }
+    }
+
+    package func consume(_ buffer: UnsafeRawBufferPointer) -> Int {
         if hasLostFraming || stage == .closed { return buffer.count }
         var offset = 0
         if stage == .header {
@@ -114,7 +94,6 @@ package final class ClientConnection: ProtocolAdapter {
             fail(error)
             if hasLostFraming || stage == .closed { return buffer.count }
         }
-        receivedBytes &+= UInt64(offset)
         return offset
     }
 
@@ -126,10 +105,8 @@ package final class ClientConnection: ProtocolAdapter {
     }
 
     private func refuseProtocol(_ buffer: UnsafeRawBufferPointer) {
-        broker.logger.warning(
-            "connection refused: not an AMQP 0-9-1 protocol header",
-            metadata: ["connection": "\(endpoints.name)", "octets": "\(Array(buffer.prefix(8)))"])
-        output.write(ProtocolHeader.octets)
+        gateway.logForeignProtocol(expected: "an AMQP 0-9-1 protocol header", buffer)
+        output.bytes.write(ProtocolHeader.octets)
         finish()
     }
 
@@ -180,7 +157,7 @@ package final class ClientConnection: ProtocolAdapter {
     private func takeOpen(_ method: Method) throws(AMQPError) {
         switch method {
         case .connectionClose: leave()
-        case .connectionUpdateSecret: try updateSecret()
+        case .connectionUpdateSecret(let update): updateSecret(update)
         case .connectionBlocked, .connectionUnblocked, .connectionCloseOk: break
         default:
             throw AMQPError(.channelError, "unexpected method on channel 0", method: method.id)
@@ -214,9 +191,9 @@ package final class ClientConnection: ProtocolAdapter {
 
     /// Appends a method frame.
     func send(_ method: Method, channel: UInt16) {
-        let start = output.count
-        method.encodeFrame(channel: channel, into: &output)
-        noteAnswer(from: start)
+        let start = output.bytes.count
+        method.encodeFrame(channel: channel, into: &output.bytes)
+        output.noteReply(from: start)
         markDirty()
     }
 
@@ -226,79 +203,24 @@ package final class ClientConnection: ProtocolAdapter {
         if !gateway.isDirty { gateway.markDirty() }
     }
 
-    /// Hands everything over to the transport.
+    // MARK: Calls from the gateway
+
     package func flush() {
-        if !confirming.isEmpty {
-            let start = output.count
-            for channel in confirming { channel.writeConfirms() }
-            noteAnswer(from: start)
-            confirming.removeAll(keepingCapacity: true)
-        }
-        spill()
-        if stage == .closed {
-            transport.close()
-        } else {
-            checkAnswers()
-            settleAutoAcks()
-            if isBackedUp { noteBacklog() }
-            if !isBackedUp && !narrowed.isEmpty { widen() }
-        }
+        guard !confirming.isEmpty else { return }
+        let start = output.bytes.count
+        for channel in confirming { channel.writeConfirms() }
+        output.noteReply(from: start)
+        confirming.removeAll(keepingCapacity: true)
     }
 
-    /// Hands the output over to the transport.
-    func spill() {
-        guard !output.isEmpty else { return }
-        if !hasLostSocket { output.withUnsafeBytes { transport.write($0) } }
-        noteBacklog()
-        sentBytes &+= UInt64(output.count)
-        if output.count > ClientConnection.keptOutput { output = ByteWriter() } else { output.removeAll() }
-        holdsOutputMemory = true
-        lastSent = broker.now
+    package func resume() {
+        for channel in openChannels { channel.replay() }
     }
 
-    /// The socket keeps up again: the next flush settles what it took.
-    package func becameWritable() {
-        if !autoAcks.isEmpty || isBackedUp || gateway.isBehindOnAnswers { markDirty() }
-    }
+    package func writeHeartbeat() { output.bytes.writeHeartbeat() }
 
-    /// Bytes for the client that its socket has not taken.
-    var waitingBytes: Int { transport.isWritable ? 0 : transport.waitingBytes + output.count }
-
-    private func noteBacklog() {
-        isBackedUp = !transport.isWritable && transport.waitingBytes >= broker.configuration.backlogLimit
-    }
-
-    /// Pauses a consumer that has delivered to this backed-up connection. If the backlog has doubled nevertheless, all
-    /// consumers are paused: each of many could otherwise add one large message.
-    func pauseDeliveries(after source: DeliverySource) {
-        guard !source.isPaused, source.session?.canPause == true else { return }
-        guard waitingBytes >= 2 * broker.configuration.backlogLimit else { return source.pause() }
-        for channel in openChannels {
-            for consumer in channel.consumersInOrder { consumer.pause() }
-        }
-    }
-
-    private func widen() {
-        let sources = narrowed
-        narrowed = []
-        for source in sources { source.widen() }
-    }
-
-    /// The socket keeps up: what it took is settled.
-    package func settleAutoAcks() {
-        guard !autoAcks.isEmpty && transport.isWritable && !hasLostSocket else { return }
-        var settling: [DeliverySource] = []
-        swap(&settling, &autoAcks)
-        for source in settling { source.settleWritten() }
-        settling.removeAll(keepingCapacity: true)
-        if autoAcks.isEmpty { swap(&settling, &autoAcks) }
-    }
-
-    // MARK: What the gateway says
-
-    package func setReading(_ isOn: Bool) {
-        if !isOn || stage != .closed { transport.setReading(isOn) }
-    }
+    /// AMQP closes the socket without a closing handshake in all of these cases.
+    package func timedOut(_ timeout: ConnectionTimeout) { finish() }
 
     package func alarmChanged(to reason: String?) {
         guard stage == .open && capabilities.connectionBlocked else { return }
@@ -307,18 +229,11 @@ package final class ClientConnection: ProtocolAdapter {
                 ?? .connectionUnblocked(ConnectionUnblocked()), channel: 0)
     }
 
-    /// A right that was taken away ends what it was needed for.
-    package func permissionsChanged() {
-        for channel in openChannels { channel.cancelForbiddenConsumers() }
-    }
-
     package func describe(_ snapshot: inout ConnectionSnapshot) {
-        if stage == .leaving || stage == .closing || stage == .closed { snapshot.state = "closing" }
         snapshot.channels = channels.count
         (snapshot.frameMax, snapshot.channelMax, snapshot.heartbeat) = (
             tuning.frameMax, tuning.channelMax, tuning.heartbeat
         )
-        (snapshot.receivedBytes, snapshot.sentBytes) = (receivedBytes, sentBytes)
     }
 
     // MARK: Ending
@@ -329,8 +244,6 @@ package final class ClientConnection: ProtocolAdapter {
     func tearDown(to next: Stage, isOrderly: Bool = false, done: @escaping () -> Void = {}) {
         for channel in openChannels { channel.end(isOrderly: isOrderly) }
         channels.removeAll()
-        autoAcks.removeAll()
-        narrowed.removeAll()
         confirming.removeAll()
         stage = next
         gateway.close(done: done)
@@ -338,44 +251,17 @@ package final class ClientConnection: ProtocolAdapter {
 
     // MARK: Time
 
-    /// Heartbeats and time limits. Called about twice a second.
-    package func tick(now: Instant) {
+    package func tick(now: Instant) -> Bool {
         switch stage {
-        case .header, .handshake:
-            guard now - gateway.connectedAt > broker.configuration.handshakeTimeout else { return }
-            broker.logger.warning("handshake timeout", metadata: ["connection": "\(endpoints.name)"])
-            finish()
-        case .leaving:
-            if now - closingSince > broker.configuration.closeTimeout { confirmClose() }
-        case .closing:
-            if now - closingSince > broker.configuration.closeTimeout { finish() }
+        case .header, .handshake, .closed: return false
+        case .leaving: if now - closingSince > broker.configuration.closeTimeout { confirmClose() }
+        case .closing: if now - closingSince > broker.configuration.closeTimeout { finish() }
         case .open:
-            channels.forEach { $0.tick(now: now) }
-            expireAnswers(now: now)
-            guard stage == .open else { return }
-            if leavesSince != nil { return leave() }
-            if holdsOutputMemory && output.isEmpty && now - lastSent > ClientConnection.outputRest {
-                holdsOutputMemory = false
-                output = ByteWriter()
-            }
-            beat(now: now)
-        case .closed: break
+            var isBusy = false
+            channels.forEach { if $0.tick(now: now) { isBusy = true } }
+            guard stage == .open, leavesSince != nil else { return isBusy }
+            leave()
         }
-    }
-
-    private func beat(now: Instant) {
-        guard tuning.heartbeat > 0 else { return }
-        let half = Interval.milliseconds(UInt64(tuning.heartbeat) * 500)
-        if now - lastSent >= half {
-            output.writeHeartbeat()
-            markDirty()
-        }
-        // While we do not read, silence says nothing.
-        if gateway.readingHolds > 0 { gateway.lastReceived = now }
-        guard now - gateway.lastReceived > half * 4 else { return }
-        broker.logger.warning(
-            "missed heartbeats from client",
-            metadata: ["connection": "\(endpoints.name)", "timeout": "\(tuning.heartbeat)s"])
-        finish()
+        return true
     }
 }

@@ -37,7 +37,7 @@ package struct Handshake: Sendable {
     /// What to do next.
     package enum Action: Sendable {
         /// Check the credentials; then call `authenticated` or give up.
-        case authenticate(user: String, password: [UInt8])
+        case authenticate(Credentials)
         /// The same for whom the client's certificate names.
         case authenticateByCertificate
         /// Nothing until the client goes on.
@@ -157,42 +157,16 @@ package struct Handshake: Sendable {
                 .accessRefused, "unsupported authentication mechanism '\(startOk.mechanism)'",
                 method: ConnectionStartOk.id, scope: .connection)
         }
-        switch mechanism {
-        case .plain: return try Handshake.plain(startOk.response.toArray())
-        case .amqplain: return try Handshake.amqplain(startOk.response)
-        case .external: return .authenticateByCertificate
+        guard mechanism != .external else { return .authenticateByCertificate }
+        let response = startOk.response
+        guard
+            let credentials = mechanism == .plain
+                ? Credentials(saslPlain: response) : Credentials(saslAMQPlain: response)
+        else {
+            throw AMQPError(
+                .accessRefused, "invalid \(mechanism.rawValue) response", method: ConnectionStartOk.id,
+                scope: .connection)
         }
-    }
-
-    /// RFC 4616: authorization identity, NUL, user, NUL, password.
-    private static func plain(_ response: [UInt8]) throws(AMQPError) -> Action {
-        guard let first = response.firstIndex(of: 0),
-            let second = response[(first + 1)...].firstIndex(of: 0),
-            let user = String(validating: response[(first + 1)..<second], as: UTF8.self)
-        else { throw unreadable("PLAIN") }
-        return .authenticate(user: user, password: Array(response[(second + 1)...]))
-    }
-
-    /// RabbitMQ's own: the fields of a table without its length word.
-    private static func amqplain(_ response: Bytes) throws(AMQPError) -> Action {
-        var writer = ByteWriter(capacity: response.count + 4)
-        writer.writeBigEndian(UInt32(response.count))
-        writer.write(response)
-        let table = writer.withUnsafeBytes { buffer -> FieldTable? in
-            var reader = ByteReader(buffer)
-            return try? reader.readFieldTable()
-        }
-        guard let user = table?["LOGIN"]?.text, let password = table?["PASSWORD"] else { throw unreadable("AMQPLAIN") }
-        switch password {
-        case .string(let text): return .authenticate(user: user, password: Array(text.utf8))
-        case .illFormedString(let bytes), .bytes(let bytes):
-            return .authenticate(user: user, password: bytes.toArray())
-        default: throw unreadable("AMQPLAIN")
-        }
-    }
-
-    private static func unreadable(_ mechanism: String) -> AMQPError {
-        AMQPError(
-            .accessRefused, "invalid \(mechanism) response", method: ConnectionStartOk.id, scope: .connection)
+        return .authenticate(credentials)
     }
 }

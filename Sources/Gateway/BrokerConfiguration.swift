@@ -33,6 +33,8 @@ package struct BrokerConfiguration: Sendable {
     package var consumersPerChannel: Int?
     /// How clients may prove who they are; `external` over TLS only.
     package var authenticationMechanisms: Set<AuthenticationMechanism> = [.plain, .amqplain]
+    /// The backends that check credentials, in the order in which they are asked.
+    package var authenticators: [any Authenticator] = [InternalAuthenticator()]
     /// Whose name a client's certificate gives.
     package var certificateLogin = CertificateLogin.distinguishedName
     /// Users that may only connect from the loopback interface.
@@ -62,6 +64,9 @@ package struct BrokerConfiguration: Sendable {
     /// Memory and disk space at which publishers have to wait.
     package var resourceLimits = ResourceLimits()
 
+    /// The settings of the STOMP adapter.
+    package var stomp = STOMPOptions()
+
     /// Where the exchange is that news of the cluster go to.
     package var eventVirtualHost = "/"
 
@@ -72,6 +77,9 @@ package struct BrokerConfiguration: Sendable {
         /// `test.sabotage`: the delivery fault that the broker commits once.
         package var sabotage: SabotageKind?
     #endif
+
+    /// The product and its release, for protocols that name the server in one string. The server adds the release.
+    package var serverName = "Warren"
 
     /// The defaults.
     package init() {}

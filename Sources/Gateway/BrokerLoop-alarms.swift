@@ -128,7 +128,9 @@ extension BrokerLoop {
         guard let due = alarms.nextRelief else { return alarms.nextRelief = now + BrokerLoop.reliefDelay }
         guard now >= due else { return }
         alarms.nextRelief = now + BrokerLoop.reliefInterval
-        func size(_ channel: GatewayChannel) -> Int { channel.publisher.held.countedBytes }
+        func size(_ channel: GatewayChannel) -> Int {
+            channel.publisher.held.countedBytes + channel.namedTransactions.countedBytes
+        }
         let blocked = channels.values.filter {
             $0.connection.isAlarmed && size($0) > 0 && $0.publisher.pace.distribution == nil
         }

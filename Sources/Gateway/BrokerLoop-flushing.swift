@@ -49,7 +49,7 @@ extension BrokerLoop {
         swap(&connections, &flushing.dirtyConnections)
         for connection in connections {
             connection.isDirty = false
-            connection.adapter?.flush()
+            connection.flush()
         }
         var handles: [QueueHandle] = []
         swap(&handles, &flushing.dirtyQueues)

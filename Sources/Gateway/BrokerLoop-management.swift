@@ -20,11 +20,6 @@ extension BrokerLoop {
         arguments["x-max-priority"] == nil ? defaultQueueType(in: vhost) : .classic
     }
 
-    /// The addresses at which AMQP clients are listened for, and whether with TLS.
-    package var listenAddresses: [(address: ListenAddress, isEncrypted: Bool)] {
-        listeners.map { ($0.address, $0.isEncrypted) }
-    }
-
     /// The declaration of a queue from definitions, checked and placed as a client's is; nobody's rights are looked at.
     ///
     /// - Parameter type: what is known of it besides the arguments.

@@ -12,7 +12,7 @@ extension BrokerLoop {
             case .virtualHostDeleted(let name):
                 close("vhost '\(name)' is down") { $0.vhost.hasSameBytes(as: name) }
                 statistics.endedByVirtualHost[Bytes(name)] = nil
-            case .userDeleted(let name): close("user '\(name)' is deleted") { $0.user.hasSameBytes(as: name) }
+            case .userDeleted(let name): close("user '\(name)' is deleted") { $0.principal.isStoredUser(name) }
             case .permissionsSet(let record): endForbiddenConsumers { $0.isOf(record.user, in: record.vhost) }
             case .permissionsCleared(let user, let vhost): endForbiddenConsumers { $0.isOf(user, in: vhost) }
             // Many changes at once may have taken rights away.
@@ -25,9 +25,8 @@ extension BrokerLoop {
         announce(changes)
     }
 
-    /// A right that was taken away ends what it was needed for.
     private func endForbiddenConsumers(where isConcerned: (GatewayConnection) -> Bool) {
-        for connection in sortedConnections(where: isConcerned) { connection.adapter?.permissionsChanged() }
+        for connection in sortedConnections(where: isConcerned) { connection.permissionsChanged() }
     }
 
     /// Closes the connections of this name for a reason.
@@ -36,7 +35,7 @@ extension BrokerLoop {
     }
 
     private func close(_ reason: String, where isMeant: (GatewayConnection) -> Bool) {
-        for connection in sortedConnections(where: isMeant) { connection.adapter?.shutDown(reason) }
+        for connection in sortedConnections(where: isMeant) { connection.shutDown(reason) }
     }
 
     private func sortedConnections(where isMeant: (GatewayConnection) -> Bool) -> [GatewayConnection] {
@@ -46,6 +45,6 @@ extension BrokerLoop {
 
 extension GatewayConnection {
     fileprivate func isOf(_ user: String, in vhost: String) -> Bool {
-        self.user.hasSameBytes(as: user) && self.vhost.hasSameBytes(as: vhost)
+        principal.isStoredUser(user) && self.vhost.hasSameBytes(as: vhost)
     }
 }

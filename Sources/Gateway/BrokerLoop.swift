@@ -39,6 +39,7 @@ package final class BrokerLoop {
     var usageReport = UsageReport()
     /// By id.
     var connections: [UInt64: GatewayConnection] = [:]
+    var schedule: ConnectionSchedule
     /// By serial number.
     var channels: [UInt64: GatewayChannel] = [:]
     /// The queues in use.
@@ -57,7 +58,7 @@ package final class BrokerLoop {
     var cleanups: [TopologyCommand] = []
 
     var flushing = Flushing()
-    var listeners: [Listener] = []
+    package internal(set) var listeners: [Listener] = []
     /// The node stops: no client is taken any more.
     var isShuttingDown = false
     package internal(set) var statistics = Statistics()
@@ -83,6 +84,7 @@ package final class BrokerLoop {
             sabotage = configuration.sabotage.map { Sabotage($0) }
         #endif
         random = SeededRandom(seed: seed)
+        schedule = ConnectionSchedule(now: now)
         self.now = now
     }
 
@@ -153,8 +155,10 @@ package final class BrokerLoop {
     private static let stall = Interval.seconds(1)
 
     private func tick(now: Instant) {
-        // What clients sent while the loop stood still is not read yet: their silence says nothing.
-        if now - self.now > BrokerLoop.stall { for connection in connections.values { connection.lastReceived = now } }
+        // Input that arrived while the loop was stalled has not been read yet, so no client counts as silent.
+        if now - self.now > BrokerLoop.stall {
+            for connection in connections.values { connection.deadlines.lastReceived = now }
+        }
         self.now = now
         guard now - lastSweep >= Interval.milliseconds(100) else { return }
         let isHalfSecond = now.nanoseconds / 500_000_000 != lastSweep.nanoseconds / 500_000_000
@@ -183,7 +187,9 @@ package final class BrokerLoop {
         notices.tick(now: now)
         guard isHalfSecond else { return }
         tracing.follow(node.topology)
-        for connection in connections.values.sorted(by: { $0.id < $1.id }) { connection.adapter?.tick(now: now) }
+        for id in schedule.takeDue(now: now) {
+            if let connection = connections[id] { reschedule(connection, at: connection.tick(now: now)) }
+        }
         relieveMemoryAlarm()
         retryCleanups()
     }
@@ -199,18 +205,19 @@ package final class BrokerLoop {
     /// Whether the node has more connections than it is to serve.
     var isOverConnectionLimit: Bool { connectionCount.isAbove(configuration.connectionLimit) }
 
-    /// Takes a client who speaks an adapter's protocol; nil when the node takes none.
-    package func accept<Kind: ProtocolAdapter>(
-        _ kind: Kind.Type, transport: any ConnectionTransport, endpoints: ConnectionEndpoints
-    ) -> Kind? {
-        guard let connection = accept(endpoints) else { return nil }
-        let adapter = Kind(connection, transport: transport)
-        connection.adapter = adapter
-        return adapter
+    /// Accepts a client of an adapter's protocol. Returns nil if the node accepts no more clients.
+    package func accept<Adapter: ProtocolAdapter>(
+        _ kind: Adapter.Type, transport: any ConnectionTransport, endpoints: ConnectionEndpoints
+    ) -> Adapter? {
+        accept(Adapter.clientProtocol, transport: transport, endpoints: endpoints)?.attach(kind)
     }
 
-    /// Takes a client, whose adapter the caller sets; nil when the node takes none.
-    package func accept(_ endpoints: ConnectionEndpoints) -> GatewayConnection? {
+    /// Accepts a client whose adapter the caller sets. Returns nil if the node accepts no more clients.
+    ///
+    /// - Parameter transport: nil for a client without a socket of its own.
+    package func accept(
+        _ clientProtocol: ClientProtocol, transport: (any ConnectionTransport)? = nil, endpoints: ConnectionEndpoints
+    ) -> GatewayConnection? {
         if isShuttingDown { return nil }
         // Some more than the limit are let in to be told so.
         guard connectionCount.admit(limit: configuration.connectionLimit + BrokerLoop.connectionSpare) else {
@@ -218,26 +225,36 @@ package final class BrokerLoop {
                 "connection refused: connection limit reached", metadata: ["connection": "\(endpoints.name)"])
             return nil
         }
-        let connection = GatewayConnection(self, endpoints: endpoints)
+        let connection = GatewayConnection(
+            self, clientProtocol, transport: transport ?? NoTransport(), endpoints: endpoints)
         connections[connection.id] = connection
+        connection.wake()
         statistics.churn.connectionsOpened += 1
         return connection
     }
 
+    /// Sets when a connection next gets a tick; nil for not before its next input or output.
+    func reschedule(_ connection: GatewayConnection, at deadline: Instant?) {
+        schedule.schedule(connection, at: connections[connection.id] == nil ? nil : deadline)
+    }
+
     func forget(_ connection: GatewayConnection) {
         guard connections.removeValue(forKey: connection.id) != nil else { return }
+        reschedule(connection, at: nil)
         statistics.churn.connectionsClosed += 1
         connectionCount.leave()
     }
 
     func register(_ channel: GatewayChannel) {
         channels[channel.serial] = channel
+        channel.connection.channels[channel.serial] = channel
         statistics.churn.channelsOpened += 1
         channel.announce("channel.created")
     }
 
     func unregister(_ channel: GatewayChannel) {
         guard channels.removeValue(forKey: channel.serial) != nil else { return }
+        channel.connection.channels[channel.serial] = nil
         statistics.churn.channelsClosed += 1
         channel.announce("channel.closed")
     }

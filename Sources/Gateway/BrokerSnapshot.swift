@@ -218,7 +218,7 @@ extension BrokerLoop {
         totals.connections = connections.count
         totals.channels = channels.count
         for channel in channels.values {
-            totals.consumers += channel.adapter?.consumerCount ?? 0
+            totals.consumers += channel.subscriptions.consumerCount
             if channel.publisher.publishedCount > 0 { totals.publishers += 1 }
         }
         return totals
@@ -234,14 +234,9 @@ extension BrokerLoop {
 
     /// The bytes of all connections so far.
     package func connectionBytes() -> [ConnectionBytes] {
-        // Names and properties are not needed, so one snapshot serves all.
-        guard var snapshot = connections.values.first?.snapshot else { return [] }
-        return connections.values.map { connection in
-            (snapshot.receivedBytes, snapshot.sentBytes) = (0, 0)
-            connection.adapter?.describe(&snapshot)
-            return ConnectionBytes(
-                endpoints: connection.endpoints, vhost: connection.vhost, received: snapshot.receivedBytes,
-                sent: snapshot.sentBytes)
+        connections.values.map {
+            ConnectionBytes(
+                endpoints: $0.endpoints, vhost: $0.vhost, received: $0.receivedBytes, sent: $0.output.sentBytes)
         }
     }
 
@@ -253,7 +248,7 @@ extension BrokerLoop {
     /// All consumers of the connections here.
     package func consumerSnapshots() -> [ConsumerSnapshot] {
         channelsInOrder.flatMap { channel in
-            var consumers = channel.adapter?.consumerSnapshots ?? []
+            var consumers = channel.subscriptions.consumers.map(\.snapshot)
             if !consumers.isEmpty, case .string(let title)? = channel.connection.clientProperties["connection_name"] {
                 for place in consumers.indices { consumers[place].connectionTitle = title }
             }
@@ -269,8 +264,10 @@ extension GatewayConnection {
             host: endpoints.host, port: endpoints.port, user: user, vhost: vhost,
             state: isOpen ? (isAlarmed ? "blocked" : "running") : "starting", channels: isOpen ? 1 : 0, frameMax: 0,
             channelMax: 1, heartbeat: 0, clientProperties: clientProperties, isEncrypted: endpoints.isEncrypted,
-            mechanism: mechanism, connectedAt: connectedAt)
-        snapshot.protocolName = adapter?.protocolName ?? ""
+            mechanism: mechanism, connectedAt: connectedAt, receivedBytes: receivedBytes, sentBytes: output.sentBytes)
+        if phase == .closing { snapshot.state = "closing" }
+        snapshot.protocolName =
+            (endpoints.isWebSocket ? "Web " : "") + (adapter?.protocolName ?? clientProtocol.displayName)
         adapter?.describe(&snapshot)
         return snapshot
     }
@@ -281,9 +278,13 @@ extension GatewayChannel {
         var snapshot = ChannelSnapshot(
             connection: connection.id, connectionName: connection.endpoints.name, number: number, user: access.user,
             vhost: access.vhost, isConfirming: publisher.mode == .confirming, prefetch: 0,
-            consumers: adapter?.consumerCount ?? 0, unacknowledged: 0, unconfirmed: publisher.unconfirmed)
+            consumers: subscriptions.consumerCount, unacknowledged: subscriptions.unacked.count,
+            unconfirmed: publisher.unconfirmed)
         snapshot.traffic = traffic
-        if publisher.mode == .transactional { snapshot.uncommitted = (publisher.held.messages.count, 0) }
+        if let transaction {
+            let settlements = transaction.settlements.reduce(0) { $0 + $1.run.numbers.count }
+            snapshot.uncommitted = (publisher.held.messages.count, settlements)
+        }
         if publisher.isWaiting { snapshot.state = "flow" }
         snapshot.peerHost = connection.endpoints.peerHost
         snapshot.peerPort = connection.endpoints.peerPort

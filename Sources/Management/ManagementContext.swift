@@ -1,4 +1,5 @@
 import Foundation
+import Gateway
 import Hummingbird
 import NIOCore
 package import Topology
@@ -11,8 +12,8 @@ struct ManagementContext: RequestContext {
     /// Where the request came in.
     let local: SocketAddress?
     /// Set by `BasicAuthentication`.
-    var visitor = Visitor(name: "", tags: [])
-    /// Set by `BasicAuthentication`: throws 401 when the user is gone, or is not who he was.
+    var visitor = Principal.nobody
+    /// Set by `BasicAuthentication`: throws 401 if the user was deleted or changed since the login.
     var confirmVisitor: @Sendable () async throws -> Void = {}
 
     init(source: ApplicationRequestContextSource) {
@@ -48,24 +49,15 @@ struct ManagementContext: RequestContext {
     }
 }
 
-/// The user behind a request.
-package struct Visitor: Codable, Hashable, Sendable {
-    package var name: String
-    /// RabbitMQ's: `administrator`, `monitoring`, `policymaker`, `management`.
-    package var tags: [String]
-
-    package init(name: String, tags: [String]) {
-        self.name = name
-        self.tags = tags
-    }
-
+// What a principal's tags allow in the HTTP API.
+extension Principal {
     private static let entitled: Set<String> = ["administrator", "monitoring", "policymaker", "management"]
 
     /// Whether a name is this user's.
     func isNamed(_ user: String) -> Bool { name.hasSameBytes(as: user) }
 
     /// Whether the tags let the user in at all.
-    package var mayEnter: Bool { tags.contains { Visitor.entitled.contains($0) } }
+    package var mayEnter: Bool { tags.contains { Principal.entitled.contains($0) } }
 
     /// Whether the user sees every virtual host and everybody's connections.
     package var seesEverything: Bool { tags.contains { $0 == "administrator" || $0 == "monitoring" } }
@@ -78,11 +70,11 @@ package struct Visitor: Codable, Hashable, Sendable {
 
     /// Whether the user sees and sets the policies of a virtual host.
     package func makesPolicies(vhost: String, in topology: Topology) -> Bool {
-        isAdministrator || (isPolicymaker && topology.permissions(user: name, vhost: vhost) != nil)
+        isAdministrator || (isPolicymaker && permissions(in: vhost, topology) != nil)
     }
 
     /// Whether the user sees what is in a virtual host.
     package func sees(vhost: String, in topology: Topology) -> Bool {
-        seesEverything || topology.permissions(user: name, vhost: vhost) != nil
+        seesEverything || permissions(in: vhost, topology) != nil
     }
 }

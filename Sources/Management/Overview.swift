@@ -70,7 +70,7 @@ struct Overview {
     }
 
     /// What the user's virtual hosts hold, and the user's own clients.
-    private func totals(of visitor: Visitor, in vhosts: [String]) async throws -> Totals {
+    private func totals(of visitor: Principal, in vhosts: [String]) async throws -> Totals {
         let clients = Clients(view: view)
         let connections = try await clients.connections(visitor).count
         let channels = try await clients.channels(visitor).count
@@ -169,7 +169,7 @@ struct ListenerView: Codable, Sendable {
         self.protocol = `protocol`
         ip_address = address.host
         port = address.port
-        tls = `protocol` == "amqp/ssl" || `protocol` == "https"
+        tls = `protocol`.hasSuffix("/ssl") || `protocol`.hasPrefix("https")
     }
 }
 
@@ -230,8 +230,8 @@ struct TotalsQuestion: PeerQuestion {
                     count("queue_declared", \.churn.queuesDeclared), count("queue_created", \.churn.queuesCreated),
                     count("queue_deleted", \.churn.queuesDeleted),
                 ],
-                listeners: (broker.loop?.listenAddresses ?? []).map {
-                    ListenerView(node, $0.isEncrypted ? "amqp/ssl" : "amqp", $0.address)
+                listeners: (broker.loop?.listeners ?? []).map {
+                    ListenerView(node, $0.kind.protocolName, $0.address)
                 })
         }
     }

@@ -35,7 +35,7 @@ struct TracesQuestion: PeerQuestion {
 
     /// Nil for all.
     var trace: String?
-    var visitor: Visitor
+    var visitor: Principal
 
     func answer(_ view: NodeView) async throws -> Answer {
         try await view.look(at: { $0.tracing.journal.records }) { [trace, visitor] broker, records in

@@ -61,14 +61,14 @@ extension NodeView {
             guard broker.topology.virtualHost(vhost) != nil || !visitor.seesEverything else {
                 throw HTTPError(.notFound, message: "vhost '\(vhost)' not found")
             }
-            guard broker.topology.permissions(user: visitor.name, vhost: vhost) != nil, let loop = broker.loop else {
+            guard visitor.permissions(in: vhost, broker.topology) != nil, let loop = broker.loop else {
                 throw Refusals.accessRefused
             }
-            guard let connection = loop.accept(endpoints) else {
+            guard let connection = loop.accept(.http, endpoints: endpoints) else {
                 throw HTTPError(
                     .serviceUnavailable, message: "the node is shutting down or has reached its connection limit")
             }
-            let session = try HTTPSession(connection, user: visitor.name, vhost: vhost)
+            let session = try HTTPSession(connection, visitor, vhost: vhost)
             return NIOLoopBound(session, eventLoop: broker.replication.eventLoop)
         }
         let result: Result<Value, any Error>
@@ -92,9 +92,9 @@ final class HTTPSession: AdapterConnection, AdapterChannel {
     /// Why nothing can be asked any more.
     fileprivate private(set) var failure: (any Error)?
 
-    fileprivate init(_ connection: GatewayConnection, user: String, vhost: String) throws(Refusal) {
+    fileprivate init(_ connection: GatewayConnection, _ principal: Principal, vhost: String) throws(Refusal) {
         do {
-            try connection.open(vhost, as: user)
+            try connection.open(vhost, as: principal)
             channel = try connection.openChannel()
         } catch {
             connection.disconnected()
@@ -120,6 +120,8 @@ final class HTTPSession: AdapterConnection, AdapterChannel {
     }
 
     func shutDown(_ reason: String) { end(HTTPError(.serviceUnavailable, message: "CONNECTION_FORCED - \(reason)")) }
+    func alarmChanged(to reason: String?) {}
+    func describe(_ snapshot: inout ConnectionSnapshot) {}
     func fail(_ refusal: Refusal) { end(refusal) }
     func confirmsAreDue() { channel.connection.markDirty() }
 

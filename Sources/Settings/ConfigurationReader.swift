@@ -34,6 +34,10 @@ package struct ConfigurationReader {
             do throws(ConfigurationError) {
                 return try resolved(setting, values, beneath: [])
             } catch {
+                guard ServerConfiguration.optionalSection(of: setting.key) == nil else {
+                    // No key of an optional protocol accepts an empty value, so the protocol stays off with a warning.
+                    return Setting(key: setting.key, value: "", origin: error.description)
+                }
                 problems.append(error)
                 return setting
             }

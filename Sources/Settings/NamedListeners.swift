@@ -5,8 +5,8 @@ package struct NamedListeners: Hashable, Sendable {
     private(set) var names: [String] = []
     /// Where to listen, in the order in which they were given.
     package private(set) var addresses: [ListenAddress] = []
-    /// Something was given.
-    private var hasOwn = false
+    /// Whether the configuration names a listener, or `none`.
+    private(set) var isConfigured = false
 
     /// - Parameter address: where to listen when nothing is given.
     init(_ address: ListenAddress? = nil) {
@@ -16,7 +16,7 @@ package struct NamedListeners: Hashable, Sendable {
     }
 
     mutating func set(_ name: String, _ address: ListenAddress) {
-        if !hasOwn { close() }
+        if !isConfigured { close() }
         // Files that are read one after the other may name the same place differently.
         if let place = names.firstIndex(of: name) ?? addresses.firstIndex(of: address) {
             names.remove(at: place)
@@ -30,6 +30,6 @@ package struct NamedListeners: Hashable, Sendable {
     mutating func close() {
         names = []
         addresses = []
-        hasOwn = true
+        isConfigured = true
     }
 }

@@ -32,10 +32,6 @@ extension RabbitMQKeys {
             "config", "rabbit_peer_discovery_classic_config", keys: ["cluster_formation.peer_discovery_backend"]),
 
         // MARK: Clients
-        refused(
-            "the PROXY protocol is not supported, so clients behind a load balancer that sends it cannot connect",
-            unless: "false",
-            keys: ["proxy_protocol"]),
         refused("message interceptors are not supported", keys: ["message_interceptors.*"]),
 
         refused(

@@ -93,12 +93,13 @@ extension RabbitMQKeys {
                 "trust_store.*",
             ]),
         passedOver(
-            "Warren supports only AMQP 0-9-1",
+            "Warren supports only AMQP 0-9-1 and STOMP",
             keys: [
-                "amqp1_0.*", "link_max_per_session", "mqtt.*", "session_max_per_connection", "stomp.*", "stream.*",
-                "web_mqtt.*",
-                "web_stomp.*",
+                "amqp1_0.*", "link_max_per_session", "mqtt.*", "session_max_per_connection", "stream.*", "web_mqtt.*",
             ]),
+        passedOver(
+            "Warren's STOMP and WebSocket listeners have no such setting",
+            keys: ["stomp.*", "web_amqp.*", "web_stomp.*"]),
         passedOver(
             "Warren does not connect to other brokers",
             keys: ["amqp10_client.*", "amqp_client.*", "federation.*", "shovel.*"]),

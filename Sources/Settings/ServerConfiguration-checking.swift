@@ -19,15 +19,19 @@ extension ServerConfiguration {
             do throws(ConfigurationError) { try trial.apply(setting) } catch { problems.append(error) }
         }
         let counting = configuration.withoutContradictions(last(of: settings))
-        // What is said of the management API's TLS counts above what is said of all.
-        let special = managementTLSSection + "."
-        for setting in counting where !setting.key.hasPrefix(special) { try? configuration.apply(setting) }
+        // These sections inherit `ssl_options`, so their own keys are applied after it.
+        let inheriting = [managementTLSSection, "web_stomp.ssl", "web_amqp.ssl"]
+        let inherits = { (setting: Setting) in inheriting.contains { setting.key.hasPrefix($0 + ".") } }
+        for setting in counting where !inherits(setting) { try? configuration.apply(setting) }
         configuration.settleCiphers(\.tls, &problems)
         configuration.settleCiphers(\.peerTLS, &problems)
         configuration.managementTLS = configuration.tls.inherited(by: managementTLSSection)
-        for setting in counting where setting.key.hasPrefix(special) { try? configuration.apply(setting) }
+        configuration.listeners.webSTOMP.tls = configuration.tls.inherited(by: inheriting[1])
+        configuration.listeners.webAMQP.tls = configuration.tls.inherited(by: inheriting[2])
+        for setting in counting where inherits(setting) { try? configuration.apply(setting) }
         configuration.settleInheritedVerification(Set(counting.map(\.key)))
         configuration.settleCiphers(\.managementTLS, &problems)
+        configuration.settleOptionalTLS()
         configuration.broker.clusterName = configuration.clusterName
         configuration.settle(on: machine, &problems)
         return (configuration, problems)
@@ -73,7 +77,7 @@ extension ServerConfiguration {
     /// Looks at what holds between settings.
     private mutating func settle(on machine: Machine, _ problems: inout [ConfigurationError]) {
         do throws(ConfigurationError) { try settleNodes(on: machine) } catch { problems.append(error) }
-        var servers = amqps.names.prefix(1).map { (tls, "listeners.ssl.\($0)") }
+        var servers = listeners.amqp.encrypted.names.prefix(1).map { (tls, "listeners.ssl.\($0)") }
         if encryptsPeers { servers.append((peerTLS, "cluster.ssl_options")) }
         if secureManagement != nil { servers.append((managementTLS, "management.ssl.port")) }
         for (options, key) in servers {
@@ -107,6 +111,8 @@ extension ServerConfiguration {
     /// Keys of a file that count however its lines are ordered, and what has no effect then.
     private static let precedences: [(key: String, value: String?, over: KeyPattern)] = [
         ("listeners.tcp", "none", "listeners.tcp.*"), ("listeners.ssl", "none", "listeners.ssl.*"),
+        ("stomp.listeners.tcp", "none", "stomp.listeners.tcp.*"),
+        ("stomp.listeners.ssl", "none", "stomp.listeners.ssl.*"),
         ("loopback_users", "none", "loopback_users.*"),
         ("vm_memory_high_watermark.absolute", nil, "vm_memory_high_watermark.relative"),
         ("vm_memory_high_watermark.absolute", nil, "vm_memory_high_watermark"),

@@ -4,10 +4,11 @@ import Primitives
 /// The keys that are about AMQP clients.
 extension ServerConfiguration {
     static let clientKeys: [String: Parser] = [
-        "listeners.tcp": noListeners(\.amqp, "listeners.tcp"),
-        "listeners.tcp.default": listener(\.amqp, "default"),
-        "listeners.ssl": noListeners(\.amqps, "listeners.ssl"),
-        "listeners.ssl.default": listener(\.amqps, "default"),
+        "listeners.tcp": noListeners(\.listeners.amqp.plain, "listeners.tcp"),
+        "listeners.tcp.default": listener(\.listeners.amqp.plain, "default"),
+        "listeners.ssl": noListeners(\.listeners.amqp.encrypted, "listeners.ssl"),
+        "listeners.ssl.default": listener(\.listeners.amqp.encrypted, "default"),
+        "proxy_protocol": flag(\.listeners.amqp.expectsProxyHeader),
         "ssl_cert_login_from": { configuration, value in
             guard let name = CertificateLogin(rawValue: value) else { return "common_name or distinguished_name" }
             configuration.broker.certificateLogin = name
@@ -56,7 +57,7 @@ extension ServerConfiguration {
     private static let connections = number(
         \.broker.connectionLimit, 1...1_000_000, unlimited: (["infinity"], 1_000_000))
 
-    private static func noListeners(_ path: Path<NamedListeners>, _ key: String) -> Parser {
+    static func noListeners(_ path: Path<NamedListeners>, _ key: String) -> Parser {
         { configuration, value in
             guard value == "none" else { return "none, or \(key).default = a port, or host:port" }
             configuration[keyPath: path].close()
@@ -64,7 +65,7 @@ extension ServerConfiguration {
         }
     }
 
-    private static func listener(_ path: Path<NamedListeners>, _ name: String) -> Parser {
+    static func listener(_ path: Path<NamedListeners>, _ name: String) -> Parser {
         { configuration, value in
             guard let address = listenAddress(value) else { return "a port, or host:port" }
             configuration[keyPath: path].set(name, address)
@@ -73,7 +74,7 @@ extension ServerConfiguration {
     }
 
     /// `port`, `host:port`, `[v6]:port`, and as RabbitMQ has it also `v6:port`.
-    private static func listenAddress(_ text: String) -> ListenAddress? {
+    static func listenAddress(_ text: String) -> ListenAddress? {
         let colon = text.lastIndex(of: ":")
         let host = colon.map { text[..<$0].filter { $0 != "[" && $0 != "]" } } ?? ListenAddress.everywhere
         let digits = colon.map { text[text.index(after: $0)...] } ?? text[...]
@@ -85,13 +86,14 @@ extension ServerConfiguration {
     /// For the environment, which is asked for each.
     static var clientListKeys: [String] {
         ["loopback_users.guest", tagList + "administrator"]
-            + (["auth_mechanisms.", "listeners.tcp.", "listeners.ssl."] + tlsLists).flatMap { list in
+            + (["auth_mechanisms.", "listeners.tcp.", "listeners.ssl."] + tlsLists + protocolLists.keys.sorted())
+            .flatMap { list in
                 (1...4).map { "\(list)\($0)" }
             }
     }
 
     static func clientParser(_ key: String) -> Parser? {
-        clientKeys[key] ?? lists.first { key.hasPrefix($0.key) && key.count > $0.key.count }?.value(key)
+        [lists, protocolLists].joined().first { key.hasPrefix($0.key) && key.count > $0.key.count }?.value(key)
     }
 
     /// Keys that end in a name or number of the user's, by what stands before it.
@@ -107,8 +109,8 @@ extension ServerConfiguration {
                 return nil
             }
         },
-        "listeners.tcp.": { listener(\.amqp, String($0.dropFirst("listeners.tcp.".count))) },
-        "listeners.ssl.": { listener(\.amqps, String($0.dropFirst("listeners.ssl.".count))) },
+        "listeners.tcp.": { listener(\.listeners.amqp.plain, String($0.dropFirst("listeners.tcp.".count))) },
+        "listeners.ssl.": { listener(\.listeners.amqp.encrypted, String($0.dropFirst("listeners.ssl.".count))) },
         // The first of a list takes the place of what holds without one.
         "auth_mechanisms.": { key in
             { configuration, value in

@@ -12,7 +12,7 @@ extension ServerConfiguration {
             + clientListKeys + ["administrator", "monitoring", "policymaker", "management"].map { tagList + $0 }
     }
 
-    private static let tables = [table, clientKeys, userKeys, logKeys, managementKeys, peerKeys, tlsKeys]
+    private static let tables = [table, clientKeys, userKeys, logKeys, managementKeys, peerKeys, tlsKeys, protocolKeys]
 
     private static let singleKeys = tables.flatMap { Array($0.keys) }.sorted()
 
@@ -33,7 +33,8 @@ extension ServerConfiguration {
 
     /// Whether RabbitMQ has no such key, so that its files cannot say what a value means.
     private static func isOwn(_ key: String) -> Bool {
-        ["node.name", "data_dir", "event_loops", "log.level", "management.trusted_origins"].contains(key)
+        ["node.name", "data_dir", "enabled_plugins", "event_loops", "log.level", "management.trusted_origins"].contains(
+            key)
             || ["cluster.", "management.history_", "scrub_", "test."].contains { key.hasPrefix($0) }
     }
 
@@ -54,7 +55,9 @@ extension ServerConfiguration {
         warnings += [setting.remark].compactMap { $0 }
         let count = warnings.count
         if let allowed = parse(&self, setting.value) {
-            throw ConfigurationError("\(setting.origin): \(setting.shown): expected \(allowed)")
+            let problem = ConfigurationError("\(setting.origin): \(setting.shown): expected \(allowed)")
+            guard let section = ServerConfiguration.optionalSection(of: setting.key) else { throw problem }
+            return disable(section, because: problem)
         }
         // What a value's own parser has to say.
         for place in warnings.indices.dropFirst(count) { warnings[place] = "\(setting.origin): \(warnings[place])" }
@@ -70,7 +73,10 @@ extension ServerConfiguration {
     // MARK: Quotes
 
     /// Texts that may begin and end with double quotes; no path, number or pattern does.
-    private static let keepsQuotes: Set<String> = ["cluster_name", "default_pass", "default_user", "default_vhost"]
+    private static let keepsQuotes: Set<String> = [
+        "cluster_name", "default_pass", "default_user", "default_vhost", "stomp.default_pass", "stomp.default_user",
+        "stomp.default_vhost",
+    ]
 
     /// A setting with its value by the rules that hold for its key, and a remark where that is not what it seems.
     static func read(_ setting: Setting) -> Setting {

@@ -11,10 +11,8 @@ package struct ServerConfiguration: Sendable {
     package var dataDirectory = "/var/lib/warren"
     /// `cluster_name`: for people.
     package var clusterName = "warren"
-    /// `listeners.tcp`: where AMQP clients connect; none for `listeners.tcp = none`.
-    package var amqp = NamedListeners(ListenAddress(host: ListenAddress.everywhere, port: 5_672))
-    /// `listeners.ssl`: the same with TLS.
-    package var amqps = NamedListeners()
+    /// Where clients connect.
+    package var listeners = ClientListeners()
     /// `ssl_options`.
     package var tls = TLSOptions(section: "ssl_options")
     /// `management.tcp.ip` and `management.tcp.port`.
@@ -57,7 +55,7 @@ package struct ServerConfiguration: Sendable {
     package var skipsKnownDefinitions = true
     /// `definitions.skip_unsupported`: what cannot be taken of definitions is left out.
     package var skipsUnsupportedDefinitions = false
-    /// Limits of the AMQP front door.
+    /// The settings of the gateway and the protocol adapters.
     package var broker = BrokerConfiguration()
     /// `auth_mechanisms.N` were given.
     var hasMechanisms = false

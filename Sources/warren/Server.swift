@@ -1,4 +1,3 @@
-import AMQPServer
 import CPlatform
 import Foundation
 import Gateway
@@ -27,6 +26,7 @@ struct Server: Service {
         var configuration = configuration
         configuration.resolveLimits(memory: SystemMemory.available(readText) ?? Server.unknownMemory)
         configuration.broker.build = .current
+        configuration.broker.serverName += "/\(NodeBroker.version)"
         managementLimit = configuration.fitDescriptors(logger: logger)
         self.configuration = configuration
         self.logger = logger
@@ -39,6 +39,7 @@ struct Server: Service {
         warren_keep_free_memory(1)
         let own = try configuration.ownNode()
         let certificates = try ServerCertificates(configuration)
+        for warning in certificates.warnings { logger.warning("\(warning)") }
         let definitions = try configuration.definitions.isEmpty ? nil : BootDefinitions(configuration.definitions)
         var nodeConfiguration = try nodeConfiguration(own)
         nodeConfiguration.encryption = certificates.peers?.peerEncryption
@@ -53,7 +54,7 @@ struct Server: Service {
         let node = try await loop.submit {
             NIOLoopBound(
                 try RunningNode(
-                    configuration: configuration, own: own, store: store, certificates: certificates.clients,
+                    configuration: configuration, own: own, store: store, certificates: certificates,
                     definitions: definitions, loops: group, main: loop, logger: logger, onEnd: { end.yield($0) }
                 ), eventLoop: loop)
         }.get()
@@ -159,7 +160,7 @@ final class RunningNode {
 
     /// Called on the main event loop.
     init(
-        configuration: ServerConfiguration, own: ConfiguredNode, store: OpenedStore, certificates: TLSCertificates?,
+        configuration: ServerConfiguration, own: ConfiguredNode, store: OpenedStore, certificates: ServerCertificates,
         definitions: BootDefinitions?, loops: any EventLoopGroup, main: any EventLoop, logger: Logger,
         onEnd: @escaping @Sendable (NodeEnd) -> Void
     ) throws {
@@ -168,7 +169,7 @@ final class RunningNode {
         let record = NodeRecord(
             id: own.id, name: "\(own.name)@\(own.address.host)", store: replication.shard.store,
             peerAddress: "\(own.address)",
-            clientAddress: own.found((configuration.amqp.addresses + configuration.amqps.addresses).first),
+            clientAddress: own.found(configuration.clientListeners.first(where: \.isRequired)?.address),
             managementAddress: own.found(configuration.advertisedManagement))
         let first = configuration.firstUser
         let user = UserRecord(
@@ -181,12 +182,13 @@ final class RunningNode {
             defaults: definitions?.founder ?? defaults, loops: loops, logger: logger,
             onFailure: { onEnd(.failure($0)) }, onRestart: { onEnd(.restart($0)) })
         broker.awaitsDefinitions = definitions != nil
-        let listeners =
-            configuration.amqp.addresses.map { ($0, nil) } + configuration.amqps.addresses.map { ($0, certificates) }
+        let listeners = certificates.clientListeners(configuration)
         broker.onReady = { [unowned broker] in
-            for (address, certificates) in listeners {
-                broker.listen(for: ClientConnection.self, on: address, certificates: certificates).whenFailure {
-                    onEnd(.failure("cannot listen for AMQP clients on \(address): \($0)"))
+            for (listener, isRequired) in listeners {
+                broker.listen(listener).whenFailure {
+                    let name = isRequired ? "AMQP" : listener.kind.displayName
+                    let problem = "cannot listen for \(name) clients on \(listener.address): \($0)"
+                    if isRequired { onEnd(.failure(problem)) } else { logger.error("\(problem)") }
                 }
             }
         }

@@ -1,6 +1,7 @@
 import AMQP
 import AMQPServer
 import Gateway
+import Logging
 import NIOCore
 import NIOEmbedded
 import Primitives
@@ -15,8 +16,9 @@ import Testing
         var configuration = BrokerConfiguration()
         configuration.loopbackUsers = []
         cluster = FakeCluster(configuration: configuration)
-        channel = EmbeddedChannel(
-            handler: ClientHandler<ClientConnection>(broker: cluster[1].broker, outgoing: WriteBuffer()))
+        channel = EmbeddedChannel()
+        try ListenerDescription(ListenAddress(host: "127.0.0.1", port: 5_672), ClientConnection.self).addHandlers(
+            to: channel, broker: cluster[1].broker, outgoing: WriteBuffer(), logger: Logger(label: "test"))
         try channel.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 5_672)).wait()
     }
 

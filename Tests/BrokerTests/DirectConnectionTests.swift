@@ -8,14 +8,16 @@ import Topology
     private func connection(_ cluster: FakeCluster) throws -> GatewayConnection {
         try #require(
             cluster[1].broker.accept(
-                ConnectionEndpoints(peerHost: "10.0.0.9", peerPort: 1, host: "10.0.0.1", port: 2, isLoopback: false)))
+                .http,
+                endpoints: ConnectionEndpoints(
+                    peerHost: "10.0.0.9", peerPort: 1, host: "10.0.0.1", port: 2, isLoopback: false)))
     }
 
     @Test func opensAtOnceForAKnownUser() throws {
         let cluster = FakeCluster()
         let connection = try connection(cluster)
         #expect(throws: Refusal.notAllowed("the connection is not open")) { try connection.openChannel() }
-        try connection.open("/", as: "guest")
+        try connection.open("/", as: Principal(name: "guest", tags: []))
         #expect(
             cluster[1].broker.connectionSnapshots().map { [$0.user, $0.vhost, $0.state] } == [
                 ["guest", "/", "running"]
@@ -27,12 +29,14 @@ import Topology
     @Test func keepsOthersOut() throws {
         let cluster = FakeCluster()
         cluster.change(.putUser(UserRecord(name: "eve", passwordHash: nil, tags: [])))
-        #expect(throws: Refusal.forbidden("no such user")) { try connection(cluster).open("/", as: "nobody") }
+        #expect(throws: Refusal.forbidden("no such user")) {
+            try connection(cluster).open("/", as: Principal(name: "nobody", tags: []))
+        }
         #expect(throws: Refusal.notAllowed("access to vhost '/' refused for user 'eve'")) {
-            try connection(cluster).open("/", as: "eve")
+            try connection(cluster).open("/", as: Principal(name: "eve", tags: []))
         }
         #expect(throws: Refusal.notAllowed("vhost nowhere not found")) {
-            try connection(cluster).open("nowhere", as: "guest")
+            try connection(cluster).open("nowhere", as: Principal(name: "guest", tags: []))
         }
     }
 }

@@ -17,7 +17,7 @@ import Topology
     }
 
     private func operations(_ node: FakeNode, within patience: Interval = .seconds(8)) -> Operations {
-        Operations(Access(node.broker, user: "guest", vhost: "/"), within: patience)
+        Operations(Access(node.broker, Principal(name: "guest", tags: []), vhost: "/"), within: patience)
     }
 
     @Test func purgesFromAnyNode() throws {

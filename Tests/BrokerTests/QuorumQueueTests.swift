@@ -106,7 +106,7 @@ import Topology
         #expect(client.hear() == ["consume-ok c", "deliver c 1 [a]"])
         #expect(cluster.queue("q")?.machine.messagesUnacknowledged == 1)
         client.isWritable = true
-        client.connection.settleAutoAcks()
+        client.connection.becameWritable()
         _ = client.hear()
         #expect(cluster.queue("q")?.machine.messagesUnacknowledged == 0)
         client.send(.basicAck(BasicAck(deliveryTag: 1)))

@@ -1,4 +1,4 @@
-import AMQPServer
+import Gateway
 import Primitives
 import Testing
 

@@ -1,3 +1,4 @@
+import Gateway
 import Management
 import Primitives
 import Testing
@@ -5,7 +6,10 @@ import Topology
 
 @Suite struct CredentialsTests {
     private func parts(_ header: String?) -> [String]? {
-        BasicCredentials(header).map { [$0.name, String(decoding: $0.password, as: UTF8.self)] }
+        guard let header, case .password(let user, let password)? = Credentials(httpAuthorization: header) else {
+            return nil
+        }
+        return [user, String(decoding: password, as: UTF8.self)]
     }
 
     @Test func readsBasicHeaders() {
@@ -20,16 +24,16 @@ import Topology
         nil, "", "Basic", "Basic ", "Bearer Z3Vlc3Q6Z3Vlc3Q=", "BasicZ3Vlc3Q6Z3Vlc3Q=", "Basic !!!!",
         "Basic Z3Vlc3Q=", "Basic /zph",
     ])
-    func refusesEverythingElse(header: String?) { #expect(BasicCredentials(header) == nil) }
+    func refusesEverythingElse(header: String?) { #expect(parts(header) == nil) }
 
     @Test func letsTagsIn() {
-        #expect(!Visitor(name: "u", tags: []).mayEnter)
-        #expect(!Visitor(name: "u", tags: ["impersonator"]).mayEnter)
-        #expect(Visitor(name: "u", tags: ["management"]).mayEnter)
-        #expect(!Visitor(name: "u", tags: ["management"]).seesEverything)
-        #expect(!Visitor(name: "u", tags: ["policymaker"]).seesEverything)
-        #expect(Visitor(name: "u", tags: ["monitoring"]).seesEverything)
-        #expect(Visitor(name: "u", tags: ["management", "administrator"]).seesEverything)
+        #expect(!Principal(name: "u", tags: []).mayEnter)
+        #expect(!Principal(name: "u", tags: ["impersonator"]).mayEnter)
+        #expect(Principal(name: "u", tags: ["management"]).mayEnter)
+        #expect(!Principal(name: "u", tags: ["management"]).seesEverything)
+        #expect(!Principal(name: "u", tags: ["policymaker"]).seesEverything)
+        #expect(Principal(name: "u", tags: ["monitoring"]).seesEverything)
+        #expect(Principal(name: "u", tags: ["management", "administrator"]).seesEverything)
     }
 
     @Test func showsVirtualHostsToThoseWithPermissions() {
@@ -46,8 +50,8 @@ import Topology
                     kind: .commands, group: .topology, index: LogIndex(1), term: Term(1), timestamp: .zero,
                     headers: $0, bodies: UnsafeRawBufferPointer(start: nil, count: 0)))
         }
-        #expect(Visitor(name: "guest", tags: ["management"]).sees(vhost: "/", in: topology))
-        #expect(!Visitor(name: "other", tags: ["management"]).sees(vhost: "/", in: topology))
-        #expect(Visitor(name: "other", tags: ["monitoring"]).sees(vhost: "/", in: topology))
+        #expect(Principal(name: "guest", tags: ["management"]).sees(vhost: "/", in: topology))
+        #expect(!Principal(name: "other", tags: ["management"]).sees(vhost: "/", in: topology))
+        #expect(Principal(name: "other", tags: ["monitoring"]).sees(vhost: "/", in: topology))
     }
 }

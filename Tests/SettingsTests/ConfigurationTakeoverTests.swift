@@ -48,13 +48,13 @@ import Testing
         let text = "listeners.tcp = none\nlisteners.tcp.default = 5672"
         let file = try ConfigurationFile.parse(text, name: "w.conf")
         let configuration = try ServerConfiguration(file)
-        #expect(configuration.amqp.addresses.isEmpty)
+        #expect(configuration.listeners.amqp.plain.addresses.isEmpty)
         #expect(
             configuration.warnings == [
                 "w.conf:2: listeners.tcp.default has no effect: listeners.tcp = none takes precedence, as in RabbitMQ"
             ])
         let argument = try ConfigurationFile.argument("listeners.tcp.1=5673")
-        #expect(try ServerConfiguration(file + [argument]).amqp.addresses.map(\.port) == [5_673])
+        #expect(try ServerConfiguration(file + [argument]).listeners.amqp.plain.addresses.map(\.port) == [5_673])
     }
 
     @Test func servesManagementByItsOlderKeys() throws {
@@ -107,7 +107,7 @@ import Testing
 
     @Test func onePlaceIsListenedAtOnce() throws {
         let both = try load("listeners.tcp.default = 5672", "listeners.tcp.1 = 5672", "listeners.tcp.2 = 5673")
-        #expect(both.amqp.addresses.map(\.port) == [5_672, 5_673])
+        #expect(both.listeners.amqp.plain.addresses.map(\.port) == [5_672, 5_673])
     }
 
     @Test func keysOfCertificatesAreHidden() {

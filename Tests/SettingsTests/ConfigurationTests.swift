@@ -70,10 +70,10 @@ import Testing
             "listeners.tcp.1 = 5672", "listeners.tcp.local = 127.0.0.1:5673", "listeners.tcp.new = :::5674",
             "listeners.tcp.local6 = ::1:5675", "listeners.tcp.1 = [::1]:5676")
         #expect(
-            configuration.amqp.addresses.map(\.description) == [
+            configuration.listeners.amqp.plain.addresses.map(\.description) == [
                 "127.0.0.1:5673", "[::]:5674", "[::1]:5675", "[::1]:5676",
             ])
-        #expect(configuration.amqps.addresses.isEmpty)
+        #expect(configuration.listeners.amqp.encrypted.addresses.isEmpty)
         #expect(throws: ConfigurationError.self) { try load("listeners.tcp.1 = unix:/run/w.sock:0") }
     }
 
@@ -84,7 +84,9 @@ import Testing
             "ssl_options.fail_if_no_peer_cert = true", "ssl_options.versions.1 = tlsv1.3",
             "auth_mechanisms.1 = EXTERNAL", "auth_mechanisms.2 = PLAIN", "ssl_cert_login_from = common_name",
             "loopback_users.ann = true", "loopback_users.guest = false", "consumer_timeout = 5000")
-        #expect(configuration.amqp.addresses.isEmpty && configuration.amqps.addresses == [everywhere(5_671)])
+        #expect(
+            configuration.listeners.amqp.plain.addresses.isEmpty
+                && configuration.listeners.amqp.encrypted.addresses == [everywhere(5_671)])
         #expect(configuration.tls.verifiesPeer && configuration.tls.requiresCertificate)
         #expect(configuration.tls.versions == [.tls13])
         #expect(configuration.broker.authenticationMechanisms == [.external, .plain])
@@ -180,7 +182,7 @@ import Testing
         let configuration = try ServerConfiguration([])
         #expect(configuration.nodes.count == 1)
         #expect(try configuration.ownNode().id == NodeID(1))
-        #expect(configuration.amqp.addresses == [everywhere(5_672)])
+        #expect(configuration.listeners.amqp.plain.addresses == [everywhere(5_672)])
         #expect(configuration.management == everywhere(15_672))
         #expect(configuration.broker.loopbackUsers == ["guest"])
     }
@@ -224,7 +226,7 @@ import Testing
             "heartbeat = 10", "heartbeat = 20", "listeners.tcp.default = 7000", "cluster_name = east",
             "cluster_formation.classic_config.nodes.1 = old@h", "cluster_formation.classic_config.nodes.1 = warren@h")
         #expect(configuration.broker.heartbeatSeconds == 20)
-        #expect(configuration.amqp.addresses == [everywhere(7_000)])
+        #expect(configuration.listeners.amqp.plain.addresses == [everywhere(7_000)])
         #expect(configuration.broker.clusterName == "east")
         #expect(configuration.nodes.map(\.name) == ["warren"])
     }

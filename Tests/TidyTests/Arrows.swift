@@ -2,9 +2,11 @@
 enum Arrows {
     /// The targets from the bottom up: one may import those before it.
     static let order = [
-        "CCrypto", "CHeap", "CLZ4", "CPCRE2", "CPlatform", "CRelease", "Primitives", "AMQP", "Messages", "Raft",
+        "CCrypto", "CHeap", "CLZ4", "CPCRE2", "CPlatform", "CRelease", "Primitives", "AMQP", "Messages", "STOMP",
+        "Raft",
         "QuorumQueue", "QueueClient", "Topology", "LogStore", "PeerLink", "Replication", "Gateway", "AMQPServer",
-        "Settings", "History", "CConsoleFiles", "ManagementFormat", "Management", "ManagementClient", "AMQPClient",
+        "STOMPServer", "Settings", "History", "CConsoleFiles", "ManagementFormat", "Management", "ManagementClient",
+        "AMQPClient",
         "Bench", "FaultProbes", "SimulatorArguments", "warren", "Simulation", "Simulator",
     ]
 
@@ -18,8 +20,8 @@ enum Arrows {
 
     /// No clock, no randomness, no I/O, no threads, no event loop: time and entropy come in as arguments.
     static let pure: Set = [
-        "Primitives", "AMQP", "Messages", "Raft", "QuorumQueue", "QueueClient", "Topology", "AMQPServer", "Settings",
-        "History",
+        "Primitives", "AMQP", "Messages", "STOMP", "Raft", "QuorumQueue", "QueueClient", "Topology", "AMQPServer",
+        "STOMPServer", "Settings", "History",
     ]
     /// Pure but for the files in their `Shell` folder.
     static let pureCore: Set = ["LogStore", "PeerLink", "Replication", "Gateway"]
@@ -31,6 +33,7 @@ enum Arrows {
         "Replication": ["HeapModule"],
         "Gateway": ["Logging"],
         "AMQPServer": ["Logging"],
+        "STOMPServer": ["Logging"],
         "Management": [
             "Foundation", "HTTPTypes", "Hummingbird", "HummingbirdCore", "NIOCore", "NIOFoundationCompat", "NIOHTTP1",
             "NIOPosix",
@@ -56,7 +59,7 @@ enum Arrows {
         "LogStore": ["Glibc", "Musl", "Synchronization"],
         "PeerLink": ["Glibc", "Musl", "Logging", "NIOCore", "NIOPosix", "Synchronization"],
         "Replication": ["Glibc", "Musl", "Logging", "NIOCore", "NIOPosix", "Synchronization"],
-        "Gateway": ["NIOCore", "NIOPosix", "NIOSSL", "Synchronization"],
+        "Gateway": ["NIOCore", "NIOHTTP1", "NIOPosix", "NIOSSL", "NIOWebSocket", "Synchronization"],
     ]
 
     static func allows(_ imported: String, in file: SourceFile) -> Bool {

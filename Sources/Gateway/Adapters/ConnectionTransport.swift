@@ -1,24 +1,42 @@
 import Primitives
 
-/// Where a client's connection meets its socket: implemented over NIO, and by tests.
+/// The socket of a client connection. The server implements it with NIO; the simulator and the tests have their own.
 package protocol ConnectionTransport: AnyObject {
-    /// Hands bytes to the socket; they are copied.
+    /// Copies bytes to the socket.
     func write(_ bytes: UnsafeRawBufferPointer)
-    /// Whether the socket keeps up: false while more than `BrokerConfiguration.outputHighWater` bytes wait for it.
+    /// As `write`, with one WebSocket message for each part.
+    ///
+    /// - Parameter ends: the ascending offsets at which parts end. Bytes after the last one are a part too.
+    func write(_ bytes: UnsafeRawBufferPointer, partsEndingAt ends: [Int])
+    /// False while more than `BrokerConfiguration.outputHighWater` bytes wait for the socket.
     var isWritable: Bool { get }
-    /// Bytes written that the socket has not taken.
+    /// The bytes that were written and that the socket has not accepted yet.
     var waitingBytes: Int { get }
     /// Stops or resumes reading.
     func setReading(_ isOn: Bool)
     /// Closes the socket once everything written has left.
     func close()
-    /// Whom the client's certificate names, once it was verified; nil without one.
+    /// As `close`, but discards input until the client closes its side too. Closing a socket that has unread input
+    /// resets it, and the client may then lose the last frame.
+    func closeAfterClient()
+    /// The subject of the client's verified certificate, if it presented one.
     var certificateSubject: CertificateSubject? { get }
 }
 
 extension ConnectionTransport {
+    package func write(_ bytes: UnsafeRawBufferPointer, partsEndingAt ends: [Int]) { write(bytes) }
+    package func closeAfterClient() { close() }
     package var certificateSubject: CertificateSubject? { nil }
     package var waitingBytes: Int { 0 }
+}
+
+/// The transport of a connection that has no socket of its own, such as that of an HTTP request.
+final class NoTransport: ConnectionTransport {
+    var isWritable: Bool { true }
+
+    func write(_ bytes: UnsafeRawBufferPointer) { precondition(bytes.isEmpty, "the connection has no socket") }
+    func setReading(_ isOn: Bool) {}
+    func close() {}
 }
 
 /// The two ends of a client's socket, for limits, logs and management.
@@ -27,10 +45,11 @@ package struct ConnectionEndpoints: Sendable {
     package var peerPort: Int
     package var host: String
     package var port: Int
-    /// Whether the peer is on this machine.
+    /// Whether the client is on this machine.
     package var isLoopback: Bool
-    /// Whether they speak TLS.
+    /// Whether the connection uses TLS.
     package var isEncrypted: Bool
+    package var isWebSocket = false
 
     package init(
         peerHost: String, peerPort: Int, host: String, port: Int, isLoopback: Bool, isEncrypted: Bool = false
@@ -43,6 +62,6 @@ package struct ConnectionEndpoints: Sendable {
         self.isEncrypted = isEncrypted
     }
 
-    /// As RabbitMQ names a connection.
+    /// The connection's name, in RabbitMQ's format.
     package var name: String { "\(peerHost):\(peerPort) -> \(host):\(port)" }
 }

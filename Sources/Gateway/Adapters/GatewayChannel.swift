@@ -2,40 +2,43 @@ import Messages
 package import Primitives
 import QueueClient
 package import QuorumQueue
-package import Topology
+import Topology
 
-/// What a client says of messages that it was given.
+/// What a client decides about messages that were delivered to it.
 package enum Settlement: Sendable {
     case settle
     case requeue(ReturnReason)
-    /// Given back; the queue's `x-nack-mode` says whether that is a failure.
+    /// Requeues the message. The queue's `x-nack-mode` decides whether that counts as a failed delivery.
     case nack
     case discard
 }
 
-/// A line of work within a connection: one session at each queue that it uses, so that what it publishes, takes and
-/// acknowledges there happens in order.
+/// An ordered stream of work within a connection. It has one session with each queue that it uses, so what it
+/// publishes, takes and acknowledges there happens in order.
 ///
 /// The adapter, the channel and its sessions hold strong references to each other, because weak and unowned ones are
 /// too slow for the message path. `end` breaks the cycles.
 package final class GatewayChannel {
     package let number: UInt16
-    /// Unique on this node in this incarnation; names the channel to other nodes.
+    /// Unique on this node in this incarnation. Other nodes address the channel by it.
     let serial: UInt64
     package let connection: GatewayConnection
     let broker: BrokerLoop
     package let access: Access
     package var adapter: (any AdapterChannel)?
     package private(set) lazy var publisher = Publisher(self)
+    package private(set) lazy var subscriptions = SubscriptionTable(self)
+    /// Set while the channel is in transaction mode.
+    package internal(set) var transaction: Transaction?
+    package internal(set) lazy var namedTransactions = NamedTransactions(self)
 
-    /// By group.
     var sessions: [GroupID: QueueSession] = [:]
-    /// What `Operations.take` has taken, oldest first.
+    /// The messages that `Operations.take` has taken, oldest first.
     private var held: [(queue: QueueRecord, session: QueueSession, number: UInt64)] = []
-    /// What stands in the `reply-to` of the channel's requests, while it takes direct replies.
+    /// The `reply-to` value of the channel's requests, while it takes direct replies.
     package var replyName: String?
     var traced = TracedMessages()
-    /// What neither the publisher nor the adapter counts any more.
+    /// The traffic that neither the publisher nor a subscription counts any more.
     package var earlierTraffic = MessageTraffic()
     private(set) var hasEnded = false
 
@@ -44,16 +47,33 @@ package final class GatewayChannel {
         self.connection = connection
         broker = connection.broker
         serial = broker.nextSerial()
-        access = Access(broker, user: connection.user, vhost: connection.vhost, connection: connection)
+        access = Access(connection)
     }
 
-    /// The channel's session at a queue, opened when it is first needed.
-    package func session(for group: GroupID) -> QueueSession {
+    /// Returns the channel's session with a queue, and opens it on first use.
+    func session(for group: GroupID) -> QueueSession {
         if let known = sessions[group] { return known }
         let handle = broker.handle(for: group)
         let session = handle.open { QueueSession(handle: handle, channel: self, id: $0) }
         sessions[group] = session
         return session
+    }
+
+    func confirmsAreDue() {
+        if let transaction { transaction.continueCommit() } else { adapter?.confirmsAreDue() }
+    }
+
+    /// Calls `done` when the queues have committed everything that the channel has sent them, unless it ends first.
+    package func whenCommitted(_ done: @escaping () -> Void) {
+        QueueSession.whenCommitted(sessions.values.sorted { $0.id < $1.id }, done)
+    }
+
+    /// Returns the reason to give up on an operation that began at `since`, if it has taken too long. Back-pressure on
+    /// a publish has no time limit, and a commit fails only when it makes no progress.
+    package func stall(since: Instant, now: Instant) -> Refusal? {
+        if publisher.isWaiting && transaction == nil { return nil }
+        guard now - max(since, publisher.lastProgress) > broker.configuration.operationTimeout else { return nil }
+        return .unavailable("the queue has no leader, or the leader did not respond in time")
     }
 
     // MARK: Messages taken one by one
@@ -63,7 +83,7 @@ package final class GatewayChannel {
         noteDelivery(envelope, from: got.queue.name, tag: UInt64(held.count), redelivered: got.redelivered)
     }
 
-    /// Says what becomes of all that `Operations.take` has taken.
+    /// Settles all messages that `Operations.take` has taken.
     package func settleHeld(_ settlement: Settlement) {
         guard !held.isEmpty else { return }
         noteSettlement(tag: 0, multiple: true, settlement)
@@ -80,23 +100,28 @@ package final class GatewayChannel {
         held.removeAll()
     }
 
+    /// Whether the client has consumers in the session, or deliveries from it that it must acknowledge.
     func holdsMessages(of session: QueueSession) -> Bool {
-        held.contains { $0.session === session } || adapter?.holdsMessages(of: session) ?? false
+        held.contains { $0.session === session } || subscriptions.holdsMessages(of: session)
     }
 
     // MARK: Ending
 
-    /// Gives everything back that the channel has, and lets go of the adapter. Idempotent.
-    package func end() {
+    /// Requeues the channel's unacknowledged deliveries and releases the adapter. It may be called more than once.
+    ///
+    /// - Parameter isOrderly: the client or an operator closed the channel, as opposed to an error or a lost socket.
+    package func end(isOrderly: Bool = false) {
         guard !hasEnded else { return }
+        subscriptions.requeueAll(isOrderly: isOrderly)
         // The client was working on these.
         settleHeld(.requeue(.failed))
         hasEnded = true
         let traffic = traffic
         broker.statistics.endedTraffic += traffic
         broker.noteEnded(in: access.vhost) { $0.messages += traffic }
-        adapter = nil
-        replyName = nil
+        subscriptions.end()
+        namedTransactions.end()
+        (adapter, replyName, transaction) = (nil, nil, nil)
         publisher.end()
         let open = sessions.values.sorted { $0.id < $1.id }
         sessions.removeAll()
@@ -105,7 +130,7 @@ package final class GatewayChannel {
         broker.unregister(self)
     }
 
-    /// Messages since the channel was opened.
+    /// The messages since the channel was opened.
     var traffic: MessageTraffic {
         var traffic = earlierTraffic
         traffic.received = publisher.publishedCount
@@ -113,15 +138,15 @@ package final class GatewayChannel {
             traffic.receivedToConfirm = publisher.ledger.next - 1
             traffic.confirmed = publisher.ledger.confirmedCount
         }
-        adapter?.count(into: &traffic)
+        subscriptions.count(into: &traffic)
         return traffic
     }
 }
 
 extension BrokerLoop {
-    /// RabbitMQ 4.3 does not count a `basic.nack` towards the delivery limit, so that a message which nobody can handle
-    /// goes round for ever; here a queue has to ask for that.
-    package func nackReason(at queue: QueueRecord) -> ReturnReason {
+    /// RabbitMQ 4.3 does not count a `basic.nack` towards the delivery limit, so a message that no consumer can handle
+    /// is redelivered for ever. In Warren a queue has to ask for that behaviour.
+    func nackReason(at queue: QueueRecord) -> ReturnReason {
         node.topology.effectiveArguments(of: queue)["nack-mode"] == .string("returned") ? .unused : .refused
     }
 }

@@ -2,40 +2,64 @@ import Logging
 import Primitives
 import Topology
 
-// From a socket to a user in a virtual host.
+// The steps from an accepted socket to a user with channels in a virtual host.
 extension GatewayConnection {
-    /// - Throws: with the reason, which is in the log and not for the client.
-    package func logIn(_ name: String, password: [UInt8]) throws(Refusal) {
-        let record: UserRecord
-        do {
-            record = try broker.login(user: name, password: password, from: endpoints.peerHost)
-        } catch {
-            throw refusal(name, error.description)
+    /// The credentials in the HTTP request that opened the connection's WebSocket.
+    package var httpCredentials: Credentials? { httpAuthorization.flatMap { Credentials(httpAuthorization: $0) } }
+
+    /// Authenticates the client.
+    ///
+    /// - Parameter done: called once, immediately or later, unless the connection closes first. The text of a refusal
+    ///   is in the log, and is not for the client.
+    package func logIn(_ credentials: Credentials, _ done: @escaping (Refusal?) -> Void) {
+        broker.authenticate(credentials, from: endpoints.peerHost, isLoopback: endpoints.isLoopback) { [self] result in
+            guard phase == .handshake else { return }
+            switch result {
+            case .success(let principal):
+                self.principal = principal
+                announceLogin(of: user)
+                done(nil)
+            case .failure(let error): done(refusal(credentials.user, error.description))
+            }
         }
-        try welcome(record)
     }
 
-    /// The certificate was verified with the handshake of TLS: what is left to find is its user.
-    ///
-    /// - Throws: as for a password.
-    package func logIn(by subject: CertificateSubject?) throws(Refusal) {
-        guard let subject else { throw refusal("", "connection peer presented no TLS (x.509) certificate") }
-        let found: String? =
+    /// Authenticates the client as the user that its TLS certificate names. `done` is called as for `logIn`.
+    package func logInByCertificate(_ done: @escaping (Refusal?) -> Void) {
+        guard let subject = certificateSubject else {
+            return done(refusal("", "connection peer presented no TLS (x.509) certificate"))
+        }
+        let name: String? =
             switch broker.configuration.certificateLogin {
             case .commonName: subject.commonName
             case .distinguishedName: subject.distinguishedName
             }
-        guard let name = found else { throw refusal("", "the certificate's subject does not contain a user name") }
-        guard let record = broker.node.topology.user(name) else { throw refusal(name, "no such user") }
-        try welcome(record)
+        guard let name else { return done(refusal("", "the certificate's subject does not contain a user name")) }
+        logIn(.certificate(user: name), done)
     }
 
-    private func welcome(_ record: UserRecord) throws(Refusal) {
-        guard endpoints.isLoopback || !broker.configuration.loopbackUsers.contains(record.name) else {
-            throw refusal(record.name, "user may only connect via loopback")
+    /// Replaces the principal of an open connection by the one that a new secret proves, which must have the same name.
+    /// A stored user has nothing to renew, so its secret is ignored, as in RabbitMQ.
+    package func renewCredentials(secret: [UInt8], _ done: @escaping (Refusal?) -> Void) {
+        let renew = { [self] (renewed: Principal) in
+            do throws(Refusal) { try checkAccess(of: renewed, to: vhost) } catch { return done(error) }
+            principal = renewed
+            for channel in channelsInOrder { channel.publisher.routes.removeAll() }
+            permissionsChanged()
+            wake()
+            if isOpen { done(nil) }
         }
-        user = record.name
-        announceLogin(of: user)
+        guard principal.grants != .stored || principal.expiry != nil else { return renew(principal) }
+        let credentials = Credentials.password(user: user, secret)
+        broker.authenticate(credentials, from: endpoints.peerHost, isLoopback: endpoints.isLoopback) { [self] result in
+            guard isOpen else { return }
+            switch result {
+            case .success(let renewed) where renewed.name.hasSameBytes(as: user): return renew(renewed)
+            case .success: _ = refusal(user, "the new secret belongs to another user")
+            case .failure(let error): _ = refusal(user, error.description)
+            }
+            done(.notAllowed("the new secret was refused for user '\(user)'"))
+        }
     }
 
     private func refusal(_ user: String, _ reason: String) -> Refusal {
@@ -45,39 +69,40 @@ extension GatewayConnection {
         return .forbidden(reason)
     }
 
-    /// Opens the connection for an operator who has proved himself over HTTP.
-    package func open(_ vhost: String, as name: String) throws(Refusal) {
-        guard let record = broker.node.topology.user(name) else { throw refusal(name, "no such user") }
-        user = record.name
-        isOperators = true
+    /// Opens the connection for a principal that the HTTP API has authenticated.
+    package func open(_ vhost: String, as principal: Principal) throws(Refusal) {
+        if principal.grants == .stored && broker.node.topology.user(principal.name) == nil {
+            throw refusal(principal.name, "no such user")
+        }
+        self.principal = principal
         try open(vhost)
     }
 
-    /// Lets the user who has logged in into a virtual host.
+    /// Lets the authenticated user enter a virtual host.
     ///
-    /// - Throws: when there is none, he may not enter, or node, user or virtual host have all their connections.
+    /// - Throws: if the virtual host does not exist, the user may not enter it, or a connection limit is reached.
     package func open(_ name: String) throws(Refusal) {
-        guard !isOpen else { throw .notAllowed("the connection is already open") }
+        guard phase == .handshake else { throw .notAllowed("the connection is already open") }
         guard !broker.isOverConnectionLimit else {
             throw .notAllowed(
                 "connection refused: node connection limit (\(broker.configuration.connectionLimit)) is reached")
         }
         guard broker.node.topology.virtualHost(name) != nil else { throw .notAllowed("vhost \(name) not found") }
-        try checkAccess(to: name)
+        try checkAccess(of: principal, to: name)
         try broker.admit(user, to: name)
         vhost = name
-        isOpen = true
+        phase = .open
         announce("connection.created")
         log("connection open")
     }
 
-    package func checkAccess(to name: String) throws(Refusal) {
-        guard broker.node.topology.permissions(user: user, vhost: name) == nil else { return }
-        throw .notAllowed("access to vhost '\(name)' refused for user '\(user)'")
+    private func checkAccess(of principal: Principal, to name: String) throws(Refusal) {
+        guard principal.permissions(in: name, broker.node.topology) == nil else { return }
+        throw .notAllowed("access to vhost '\(name)' refused for user '\(principal.name)'")
     }
 
-    /// - Parameter number: as the client knows it.
-    /// - Throws: when the connection is not open, or the user has as many channels as may be.
+    /// - Parameter number: the channel's number, as the client knows it.
+    /// - Throws: if the connection is not open, or the user's channel limit is reached.
     package func openChannel(number: UInt16 = 1) throws(Refusal) -> GatewayChannel {
         guard isOpen else { throw .notAllowed("the connection is not open") }
         try broker.admitChannel(of: user)

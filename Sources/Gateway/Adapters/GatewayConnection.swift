@@ -3,89 +3,150 @@ package import Logging
 package import Primitives
 import Topology
 
-/// One client's connection, whatever it speaks: who it is, its place within the limits, and when it is read.
+/// One client connection of any protocol: its user, its output, its deadlines and whether it is read.
 ///
-/// It and its adapter hold each other until `disconnected`.
+/// The connection and its adapter hold each other until `disconnected`.
 package final class GatewayConnection {
+    enum Phase {
+        /// The client has not opened a virtual host yet.
+        case handshake
+        case open
+        /// The connection has left its virtual host, but the socket may still be open.
+        case closing
+        case disconnected
+    }
+
     /// Unique on this node in this incarnation.
     package let id: UInt64
     package let broker: BrokerLoop
-    package let endpoints: ConnectionEndpoints
+    package internal(set) var endpoints: ConnectionEndpoints
     package let connectedAt: Instant
+    package internal(set) var clientProtocol: ClientProtocol
     package var adapter: (any AdapterConnection)?
+    /// The adapter again, if the connection has a socket.
+    private(set) var socketAdapter: (any ProtocolAdapter)?
+    package private(set) var output: ConnectionOutput!
 
-    package internal(set) var user = ""
+    package internal(set) var principal = Principal.nobody
     package internal(set) var vhost = ""
-    /// From `open` to `close`.
-    package internal(set) var isOpen = false
+    var phase = Phase.handshake
     /// How the user logs in, such as `PLAIN`.
     package var mechanism = ""
-    /// What the client said of itself.
+    /// The properties that the client sent about itself.
     package var clientProperties = FieldTable()
-    /// Somebody uses it over HTTP: he may take messages past a single active consumer.
-    var isOperators = false
-    /// Most bytes of a message's properties that the client can read.
+    /// The `Authorization` header of the request that opened a WebSocket.
+    var httpAuthorization: String?
+    /// The largest encoded message properties that the client can receive, in bytes.
     package var propertiesRoom = Int.max
-    /// When the client was last heard, or its silence said nothing.
-    package var lastReceived: Instant
-    /// The metadata must hear of the end.
+    package var deadlines: ConnectionDeadlines
+    /// Whether the metadata must be told when the connection ends.
     package internal(set) var ownsExclusiveQueues = false
+    /// The open channels, by serial number.
+    var channels: [UInt64: GatewayChannel] = [:]
+    private(set) var receivedBytes: UInt64 = 0
 
-    /// The next flush calls the adapter.
+    /// Whether the next flush includes this connection.
     package internal(set) var isDirty = false
-    /// Reasons not to read.
-    package private(set) var readingHolds = 0
-    /// Not read because of an alarm.
+    /// See `ConnectionSchedule`.
+    var tickSlot = ConnectionSchedule.never
+    /// The number of reasons not to read from the socket.
+    private(set) var readingHolds = 0
+    /// The connection is not read because of an alarm.
     package private(set) var isAlarmed = false
-    /// Not read because of direct replies that a link cannot take yet.
+    /// The connection is not read because a peer link cannot take its direct replies yet.
     private var waitsForLink = false
-    /// Channels that receive a large body which has room.
+    /// The number of channels that are receiving a large body for which memory is reserved.
     var bodiesWithRoom = 0
-    /// The bytes of answers that the client has not read, as they are counted in `ClientMemory`.
-    package private(set) var unreadAnswerBytes = 0
-    /// The connection is not read until the client has read its answers.
-    package private(set) var isBehindOnAnswers = false
 
-    init(_ broker: BrokerLoop, endpoints: ConnectionEndpoints) {
+    init(
+        _ broker: BrokerLoop, _ clientProtocol: ClientProtocol, transport: any ConnectionTransport,
+        endpoints: ConnectionEndpoints
+    ) {
         id = broker.nextSerial()
         self.broker = broker
+        self.clientProtocol = clientProtocol
         self.endpoints = endpoints
         connectedAt = broker.now
-        lastReceived = broker.now
+        deadlines = ConnectionDeadlines(handshake: broker.configuration.handshakeTimeout, lastReceived: broker.now)
+        output = ConnectionOutput(self, transport: transport)
     }
 
-    /// As the owner of exclusive queues.
+    /// Creates the adapter that serves the connection's socket.
+    package func attach<Adapter: ProtocolAdapter>(_ kind: Adapter.Type) -> Adapter {
+        precondition(adapter == nil, "a connection has one adapter")
+        clientProtocol = Adapter.clientProtocol
+        let adapter = Adapter(self)
+        (self.adapter, socketAdapter) = (adapter, adapter)
+        return adapter
+    }
+
+    package var user: String { principal.name }
+    /// True from `open` to `close`.
+    package var isOpen: Bool { phase == .open }
+    /// An operator who works over HTTP may take messages past a single active consumer.
+    var isOperators: Bool { clientProtocol == .http }
+    package var certificateSubject: CertificateSubject? { output.transport.certificateSubject }
+
+    /// The connection as the owner of exclusive queues.
     var owner: ConnectionOwner {
         ConnectionOwner(node: broker.node.nodeID, incarnation: broker.node.incarnation, connection: id)
     }
 
-    /// Something that happens all the time. Requests over HTTP have lines of their own.
+    var channelsInOrder: [GatewayChannel] { channels.values.sorted { $0.number < $1.number } }
+
+    /// Logs a routine event. HTTP requests have log lines of their own, so theirs are at the debug level.
     package func log(_ message: Logger.Message, level: Logger.Level = .info) {
         broker.logger.log(
             level: isOperators ? .debug : level, message,
             metadata: ["connection": "\(endpoints.name)", "user": "\(user)", "vhost": "\(vhost)"])
     }
 
-    /// Has the next flush call the adapter.
+    /// Logs that the client's first bytes are not those of `expected`, and what they look like instead.
+    package func logForeignProtocol(expected: String, _ firstBytes: some Collection<UInt8>) {
+        let guess = ForeignProtocol.name(of: firstBytes).map { "; the client seems to speak \($0)" } ?? ""
+        broker.logger.warning(
+            "connection refused: not \(expected)\(guess)",
+            metadata: ["connection": "\(endpoints.name)", "octets": "\(Array(firstBytes.prefix(8)))"])
+    }
+
+    // MARK: Flushing
+
+    /// Includes the connection in the next flush.
     package func markDirty() {
         if !isDirty { broker.enlist(self) }
     }
 
+    func flush() {
+        guard phase != .disconnected else { return }
+        adapter?.flush()
+        output.flush()
+        wake()
+    }
+
     // MARK: Reading
 
-    /// Stops reading until as many `releaseReading` have come.
+    func noteReceived(_ count: Int) {
+        receivedBytes &+= UInt64(count)
+        deadlines.lastReceived = broker.now
+        wake()
+    }
+
+    /// Stops reading until `releaseReading` has been called as many times.
     package func holdReading() {
         readingHolds += 1
-        if readingHolds == 1 { adapter?.setReading(false) }
+        if readingHolds == 1 { output.transport.setReading(false) }
     }
 
     package func releaseReading() {
         precondition(readingHolds > 0)
         readingHolds -= 1
-        if readingHolds == 0 { adapter?.setReading(true) }
+        guard readingHolds == 0 else { return }
+        // The client's heartbeats were not read in the meantime.
+        deadlines.lastReceived = broker.now
+        if !output.isFinished { output.transport.setReading(true) }
     }
 
-    /// The connection published under an alarm.
+    /// Stops reading from a connection that has published during an alarm.
     func blockForAlarm(_ reason: String) {
         guard !isAlarmed else { return }
         isAlarmed = true
@@ -93,7 +154,7 @@ package final class GatewayConnection {
         adapter?.alarmChanged(to: reason)
     }
 
-    /// The alarm is over, or the connection publishes no more.
+    /// Resumes reading, because the alarm has ended or the connection will publish nothing more.
     package func alarmCleared() {
         guard isAlarmed else { return }
         isAlarmed = false
@@ -101,7 +162,7 @@ package final class GatewayConnection {
         adapter?.alarmChanged(to: nil)
     }
 
-    /// The connection sent a direct reply elsewhere, and the way there has more than it can take.
+    /// Stops reading from a connection that has sent a direct reply over a congested peer link.
     func waitForLink() {
         guard !waitsForLink else { return }
         waitsForLink = true
@@ -114,37 +175,31 @@ package final class GatewayConnection {
         releaseReading()
     }
 
-    /// Counts the answers that the client has not read. While the node's clients together exceed their share, a
-    /// connection that has such answers is not read until its socket keeps up again.
-    package func noteUnreadAnswers(_ bytes: Int, socketKeepsUp: Bool) {
-        precondition(bytes >= 0)
-        if bytes != unreadAnswerBytes { broker.clientMemory.addAnswerBytes(bytes - unreadAnswerBytes) }
-        unreadAnswerBytes = bytes
-        let isBehind =
-            bytes > 0 && !socketKeepsUp
-            && (isBehindOnAnswers
-                || broker.clientMemory.answerBytes > broker.configuration.resourceLimits.unreadAnswers)
-        guard isBehind != isBehindOnAnswers else { return }
-        isBehindOnAnswers = isBehind
-        if isBehind { holdReading() } else { releaseReading() }
-        // A commit may be waiting for this.
-        broker.askForFlush()
-    }
-
-    /// Whether the node needs the memory of the answers that the client has not read.
-    package var areUnreadAnswersInTheWay: Bool {
-        isBehindOnAnswers || (unreadAnswerBytes > 0 && broker.clientMemory.isShort)
+    /// Ends the subscriptions to queues that the user may no longer read.
+    func permissionsChanged() {
+        for channel in channelsInOrder { channel.subscriptions.cancelForbidden() }
     }
 
     // MARK: Ending
 
-    /// Leaves the virtual host, once the adapter has ended its channels. Idempotent.
+    /// Closes the connection on the broker's behalf.
+    func shutDown(_ reason: String) {
+        if let adapter { adapter.shutDown(reason) } else { output.finish() }
+    }
+
+    func noteSocketClosed() {
+        output.hasLostSocket = true
+        wake()
+    }
+
+    /// Leaves the virtual host, after the adapter has ended its channels. It may be called more than once.
     ///
-    /// - Parameter done: called when its exclusive queues are gone, or will be in a while.
+    /// - Parameter done: called when the connection's exclusive queues are deleted, or will be deleted later.
     package func close(done: @escaping () -> Void = {}) {
-        noteUnreadAnswers(0, socketKeepsUp: true)
-        guard isOpen else { return done() }
-        isOpen = false
+        output.close()
+        let wasOpen = isOpen
+        if phase != .disconnected { phase = .closing }
+        guard wasOpen else { return done() }
         broker.usage.leave(Usage(.connections, of: .virtualHost(vhost)))
         broker.usage.leave(Usage(.connections, of: .user(user)))
         announce("connection.closed")
@@ -153,17 +208,17 @@ package final class GatewayConnection {
         broker.connectionGone(owner, completion: done)
     }
 
-    /// The client is gone: closes, and lets go of the adapter. Idempotent.
+    /// Closes the connection of a client that is gone, and releases the adapter. It may be called more than once.
     package func disconnected() {
         close()
         if adapter != nil {
-            let last = snapshot
             broker.noteEnded(in: vhost) { traffic in
-                traffic.receivedBytes += last.receivedBytes
-                traffic.sentBytes += last.sentBytes
+                traffic.receivedBytes += receivedBytes
+                traffic.sentBytes += output.sentBytes
             }
         }
-        adapter = nil
+        (adapter, socketAdapter, phase) = (nil, nil, .disconnected)
+        output.bytes = ByteWriter()
         broker.forget(self)
     }
 }

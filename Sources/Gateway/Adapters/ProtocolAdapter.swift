@@ -1,86 +1,104 @@
 package import Messages
 package import Primitives
 
-/// What an adapter knows of one connection, as the gateway calls it. A call never stands for one message alone.
+/// The calls that the gateway makes to the adapter of one connection. No call is made per message.
+///
+/// The protocol has no default implementations, so the compiler shows a new adapter everything that it must handle.
 package protocol AdapterConnection: AnyObject {
-    /// For management, with the version that the client speaks; a ``ProtocolAdapter``'s name unless it says more.
+    /// The protocol and its negotiated version, as management shows them: `AMQP 0-9-1`.
     var protocolName: String { get }
 
-    /// Ends the connection for a reason of the broker's: the node stops, the user is deleted.
+    /// Closes the connection on the broker's behalf, for example because the node stops or the user was deleted.
     func shutDown(_ reason: String)
-    /// Stops or resumes taking what the client says.
-    func setReading(_ isOn: Bool)
-    /// The end of a tick in which ``GatewayConnection/markDirty()`` was called.
+    /// Writes the confirms that are due. It is called at the end of a tick in which the connection was marked dirty,
+    /// just before the output goes to the socket.
     func flush()
-    /// About twice a second.
-    func tick(now: Instant)
-    /// The connection is not read because of an alarm; nil when that is over.
+    /// Tells the client, if the protocol can, that an alarm blocks the connection. `reason` is nil when it has ended.
     func alarmChanged(to reason: String?)
-    /// The user may have lost rights.
-    func permissionsChanged()
-    /// Adds what only the adapter knows.
+    /// Adds the fields that only the adapter knows.
     func describe(_ snapshot: inout ConnectionSnapshot)
 }
 
-extension AdapterConnection {
-    package func setReading(_ isOn: Bool) {}
-    package func flush() {}
-    package func tick(now: Instant) {}
-    package func alarmChanged(to reason: String?) {}
-    package func permissionsChanged() {}
-    package func describe(_ snapshot: inout ConnectionSnapshot) {}
+/// A deadline of a connection that has passed. The gateway has logged it.
+package enum ConnectionTimeout: Sendable {
+    /// The client did not log in and open a virtual host in time.
+    case handshake
+    /// The client missed its heartbeats.
+    case heartbeat
+    /// The client has not read its replies for a long time, and the node needs their memory.
+    case unreadReplies
 }
 
-/// A protocol that clients speak over a socket: one of these is made for each that connects.
+/// Implements one client protocol for one socket: its framing, its error texts and the numbers that its clients see.
 package protocol ProtocolAdapter: AdapterConnection, SendableMetatype {
-    /// For the log, such as `AMQP`.
-    static var name: String { get }
+    static var clientProtocol: ClientProtocol { get }
 
-    init(_ gateway: GatewayConnection, transport: any ConnectionTransport)
-
-    /// Takes what the socket brought, from the first unconsumed byte on.
+    /// Decides from a client's first bytes whether it speaks this protocol. It is asked only on a shared port.
     ///
-    /// - Returns: how many bytes are done with; the rest must come again with more.
-    func receive(_ buffer: UnsafeRawBufferPointer) -> Int
-    /// How many bytes must follow `rest` before `receive` can do anything with it; at least 1.
+    /// - Returns: nil if more bytes are needed. Eight bytes must be enough.
+    static func recognizes(_ firstBytes: UnsafeRawBufferPointer) -> Bool?
+
+    init(_ gateway: GatewayConnection)
+
+    var gateway: GatewayConnection { get }
+
+    /// Parses and executes input, beginning at the first byte that is not consumed yet.
+    ///
+    /// - Returns: the number of bytes consumed. The rest is offered again when more has arrived.
+    func consume(_ buffer: UnsafeRawBufferPointer) -> Int
+    /// Returns how many bytes must follow `rest` before `consume` can make progress; at least 1.
     func wanted(after rest: UnsafeRawBufferPointer) -> Int
-    /// The socket keeps up again. Often called in the middle of a write.
-    func becameWritable()
-    /// The socket is gone: the adapter ends its channels and calls ``GatewayConnection/disconnected()``.
-    func disconnected()
+    /// Continues with input that was held back while ``ConnectionOutput/isBehindOnReplies`` was true.
+    func resume()
+    /// Writes one heartbeat to the output.
+    func writeHeartbeat()
+    /// Closes the connection, with a last error frame if the protocol has one for the case.
+    func timedOut(_ timeout: ConnectionTimeout)
+    /// Checks the adapter's own time limits. It is called twice a second while the connection is active.
+    ///
+    /// - Returns: whether a time limit is still running. Otherwise the next call follows the next input or output.
+    func tick(now: Instant) -> Bool
+    /// The socket is gone. The adapter finishes what it has read, and then calls ``GatewayConnection/disconnected()``.
+    func socketClosed()
 }
 
+// The calls that a transport makes.
 extension ProtocolAdapter {
-    package var protocolName: String { Self.name }
+    /// Takes input from the socket, and returns the number of bytes consumed.
+    package func receive(_ buffer: UnsafeRawBufferPointer) -> Int {
+        let gateway = gateway
+        let consumed = gateway.output.isFinished ? buffer.count : consume(buffer)
+        gateway.noteReceived(consumed)
+        return consumed
+    }
+
+    /// The socket accepts output again. This is often called in the middle of a write.
+    package func becameWritable() { gateway.output.becameWritable() }
+
+    /// The socket is gone.
+    package func disconnected() {
+        gateway.noteSocketClosed()
+        socketClosed()
+    }
 }
 
-/// What an adapter knows of one channel, as the gateway calls it.
+/// The calls that the gateway makes to the adapter of one channel.
 package protocol AdapterChannel: AnyObject {
-    /// The channel cannot go on: the adapter ends it.
+    /// The channel cannot continue. The adapter reports the reason and ends it.
     func fail(_ refusal: Refusal)
-    /// ``Publisher/takeConfirms(_:)`` has something to give. Said once until that is called, but in transactions.
+    /// ``Publisher/takeConfirms(_:)`` has confirms. The call is not repeated until they are taken.
     func confirmsAreDue()
-    /// A mandatory message went nowhere; its confirm follows.
+    /// A mandatory message had no route. Its confirm follows.
     func returned(_ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer)
-    /// A direct reply with the right name.
+    /// Delivers a direct reply.
     func takeReply(_ reply: MessageView)
-    /// Whether the client has consumers at the session, or deliveries of it that it has to acknowledge.
-    func holdsMessages(of session: QueueSession) -> Bool
-    /// Adds what only the adapter knows.
+    /// Adds the fields that only the adapter knows.
     func describe(_ snapshot: inout ChannelSnapshot)
-    /// Adds what the adapter has counted and not given to ``GatewayChannel/earlierTraffic`` yet.
-    func count(into traffic: inout MessageTraffic)
-    var consumerCount: Int { get }
-    var consumerSnapshots: [ConsumerSnapshot] { get }
 }
 
-// For adapters without returns, direct replies or consumers.
+// These calls reach only an adapter that has asked for the feature: mandatory messages, or direct replies.
 extension AdapterChannel {
     package func returned(_ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer) {}
     package func takeReply(_ reply: MessageView) {}
-    package func holdsMessages(of session: QueueSession) -> Bool { false }
     package func describe(_ snapshot: inout ChannelSnapshot) {}
-    package func count(into traffic: inout MessageTraffic) {}
-    package var consumerCount: Int { 0 }
-    package var consumerSnapshots: [ConsumerSnapshot] { [] }
 }

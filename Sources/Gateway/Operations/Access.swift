@@ -1,21 +1,26 @@
 import Primitives
 package import Topology
 
-/// A user in a virtual host: what he finds there, and may do. The only place that looks at permissions of resources.
+/// What a principal can find and do in a virtual host. This is the only place that checks permissions for resources.
 package struct Access {
     let broker: BrokerLoop
-    package let user: String
     package let vhost: String
-    /// Whose exclusive queues are open to him; nil for somebody without a connection.
+    /// The connection whose exclusive queues are accessible; nil for a request without a connection.
     let connection: GatewayConnection?
+    private let requester: Principal?
 
-    package init(_ broker: BrokerLoop, user: String, vhost: String, connection: GatewayConnection? = nil) {
-        self.broker = broker
-        self.user = user
-        self.vhost = vhost
-        self.connection = connection
+    /// For a request without a connection.
+    package init(_ broker: BrokerLoop, _ principal: Principal, vhost: String) {
+        (self.broker, self.vhost, connection, requester) = (broker, vhost, nil, principal)
     }
 
+    init(_ connection: GatewayConnection) {
+        (broker, vhost, self.connection, requester) = (connection.broker, connection.vhost, connection, nil)
+    }
+
+    /// A connection's principal is not copied, because the client can renew it.
+    private var principal: Principal { connection?.principal ?? requester ?? .nobody }
+    package var user: String { principal.name }
     var topology: Topology { broker.node.topology }
 
     // MARK: Finding
@@ -46,7 +51,7 @@ package struct Access {
     // MARK: Permissions
 
     package func allows(_ kind: PermissionKind, _ name: String) -> Bool {
-        topology.allows(user: user, vhost: vhost, kind, name)
+        principal.permissions(in: vhost, topology)?.allows(kind, name) ?? false
     }
 
     package func check(_ kind: PermissionKind, queue name: String) throws(Refusal) {
@@ -67,7 +72,7 @@ package struct Access {
     /// Asks whether the user may publish to a topic exchange with this key, or bind from it; other exchanges take all.
     func check(_ kind: PermissionKind, key: String, of exchange: ExchangeRecord?) throws(Refusal) {
         guard let exchange, exchange.routingType == .topic,
-            !topology.allows(user: user, vhost: vhost, kind, exchange: exchange.name, key: key)
+            !principal.allows(kind, key: key, exchange: exchange.name, in: vhost, topology)
         else { return }
         throw .forbidden(
             "\(kind) access to topic '\(key)' in exchange '\(exchange.name)' in vhost '\(vhost)' refused for user "

@@ -6,9 +6,9 @@ package import Topology
 /// A message that was taken from its queue for a client, who has to say what becomes of it.
 package struct GotMessage {
     package let queue: QueueRecord
-    package let session: QueueSession
+    let session: QueueSession
     /// Of the delivery to consumer 0 of the session.
-    package let number: UInt64
+    let number: UInt64
     package let redelivered: Bool
     /// Messages that wait behind it.
     package let remaining: UInt64
@@ -38,8 +38,8 @@ extension Operations {
     /// Messages that the client cannot read and that a get passes over.
     private static let passLimit = 100
 
-    /// Takes the next message of a queue; nil when there is none. The adapter keeps track of it and settles it at its
-    /// session, also with `autoAck`.
+    /// Takes the next message of a queue; nil if there is none. The adapter must pass it to
+    /// ``SubscriptionTable/track(_:isAutoAck:)``.
     package func get(from name: String, autoAck: Bool, _ answer: @escaping Answer<GotMessage?>) {
         guard !access.plain(queue: name).hasPrefix(ReplyAddress.queue) else {
             let queue = TopologyResource.queue(name, vhost: vhost)

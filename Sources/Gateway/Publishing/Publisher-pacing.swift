@@ -62,7 +62,7 @@ extension Publisher {
     /// Returns whether memory allows the publisher to go on, and clears its overdraft if that is repaid.
     func mayContinue() -> Bool {
         // A commit may have returns to write.
-        if pace.distribution != nil && connection.isBehindOnAnswers { return false }
+        if pace.distribution != nil && connection.output.isBehindOnReplies { return false }
         guard pace.overdraft >= LargeBodies.least else { return true }
         if broker.largeBodies.isFull {
             while let last = pace.overdrawn.last, !last.handle.client.hasUnansweredPublishes(last.id) {

@@ -14,8 +14,17 @@ extension Publisher {
     /// - Throws: when this transaction, or all of the node together, would be too large.
     func hold(_ targets: [RouteTarget], _ body: UnsafeRawBufferPointer) throws(Refusal) {
         precondition(pace.distribution == nil, "nothing is published during a commit")
-        let size = head.count + body.count
-        guard held.byteCount + size <= Publisher.byteLimit, held.messages.count < Publisher.countLimit else {
+        try checkTransaction(messages: held.messages.count, bytes: held.byteCount, adding: head.count + body.count)
+        let bytes = held.append(publish, head, body, to: targets)
+        held.countedBytes += bytes
+        broker.clientMemory.addTransactionBytes(bytes)
+        // Noting a queue is several times cheaper than copying a message for it.
+        broker.flushing.turn.charge(targets.count / 8)
+    }
+
+    /// Checks that a transaction of the given size, and all transactions of the node, have room for one more message.
+    func checkTransaction(messages: Int, bytes: Int, adding size: Int) throws(Refusal) {
+        guard bytes + size <= Publisher.byteLimit, messages < Publisher.countLimit else {
             throw .invalid(
                 "the transaction is larger than \(Publisher.byteLimit) bytes or \(Publisher.countLimit) messages")
         }
@@ -24,11 +33,6 @@ extension Publisher {
             throw .invalid(
                 "the open transactions on this node exceed \(share) bytes, their share of the memory limit")
         }
-        let bytes = held.append(publish, head, body, to: targets)
-        held.countedBytes += bytes
-        broker.clientMemory.addTransactionBytes(bytes)
-        // Noting a queue is several times cheaper than copying a message for it.
-        broker.flushing.turn.charge(targets.count / 8)
     }
 
     func releaseHeld() {
@@ -36,7 +40,7 @@ extension Publisher {
         held = HeldPublishes()
     }
 
-    package func rollBack() {
+    func rollBack() {
         precondition(pace.distribution == nil, "nothing is rolled back during a commit")
         releaseHeld()
         channel.traced.forgetSettlements()
@@ -51,7 +55,7 @@ extension Publisher {
     ///   - settlements: the session of each command that `settle` gives.
     ///   - settle: settles what the transaction has acknowledged; called only where that can happen at once.
     ///   - done: called when all is on its way, unless the channel has ended.
-    package func commit(settlements: [QueueSession], settle: @escaping () -> Void, done: @escaping () -> Void) {
+    func commit(settlements: [QueueSession], settle: @escaping () -> Void, done: @escaping () -> Void) {
         precondition(pace.distribution == nil, "one commit at a time")
         for session in settlements { held.addSettlement(at: session) }
         let shares = held.shares

@@ -96,12 +96,7 @@ package final class Publisher {
                 }
             }
             try checkSize(UInt64(body.count))
-            // What fills the largest frame that the node offers, but for class, weight and the body's size.
-            let room = Int(broker.configuration.frameMax) - 12
-            guard properties.count <= room else {
-                throw .invalid(
-                    "message properties of \(properties.count) bytes exceed what frame_max allows (\(room))")
-            }
+            try checkSize(ofProperties: properties.count)
             try properties.withUnsafeBytes { raw throws(Refusal) in
                 try describe(try PropertyScan(checking: raw), raw, bodySize: body.count)
             }
@@ -188,7 +183,7 @@ package final class Publisher {
 
     private func checkUserID(_ claimed: UnsafeRawBufferPointer) throws(Refusal) {
         let user = connection.user
-        guard !claimed.elementsEqual(user.utf8), broker.node.topology.user(user)?.tags.contains("impersonator") != true
+        guard !claimed.elementsEqual(user.utf8), !connection.principal.hasTag("impersonator", broker.node.topology)
         else { return }
         throw .invalid(
             "user_id property set to '\(String(decoding: claimed, as: UTF8.self))' but authenticated user was '\(user)'"
@@ -299,7 +294,7 @@ package final class Publisher {
     private func notifyAdapter() {
         guard !isAdapterNotified else { return }
         isAdapterNotified = mode == .confirming
-        channel.adapter?.confirmsAreDue()
+        channel.confirmsAreDue()
     }
 
     /// Publishes without an answer.

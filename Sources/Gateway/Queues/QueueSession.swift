@@ -1,12 +1,12 @@
 import Logging
-package import Messages
+import Messages
 import Primitives
-package import QueueClient
-package import QuorumQueue
+import QueueClient
+import QuorumQueue
 import Topology
 
-/// An adapter's consumer, as its queue's session knows it.
-package protocol QueueConsumer: AnyObject {
+/// A consumer, as its queue's session knows it.
+protocol QueueConsumer: AnyObject {
     /// Envelopes, numbered from `firstNumber` on.
     func deliver(firstNumber: UInt64, _ history: MessageHistory, _ bodies: MessageBodies)
     /// The queue was deleted, or has given the consumer up.
@@ -14,9 +14,9 @@ package protocol QueueConsumer: AnyObject {
 }
 
 /// One channel's use of one queue.
-package final class QueueSession: QueueUser {
+final class QueueSession: QueueUser {
     /// What a numbered command other than a publish came to.
-    package enum Result {
+    enum Result {
         case done
         case outcome(Outcome)
         case queueGone
@@ -69,7 +69,7 @@ package final class QueueSession: QueueUser {
     private var publisher: Publisher { channel.publisher }
 
     /// Whether the queue has a leader, as far as is known.
-    package var hasLeader: Bool { handle.client.leader != nil }
+    var hasLeader: Bool { handle.client.leader != nil }
 
     // MARK: Commands
 
@@ -96,7 +96,7 @@ package final class QueueSession: QueueUser {
     func endGroup() { handle.client.endGroup(id) }
 
     /// - Returns: the consumer's number.
-    package func attach(_ source: any QueueConsumer, _ options: ConsumerOptions, _ answer: @escaping (Result) -> Void)
+    func attach(_ source: any QueueConsumer, _ options: ConsumerOptions, _ answer: @escaping (Result) -> Void)
         -> UInt32
     {
         let consumer = nextConsumer
@@ -107,7 +107,7 @@ package final class QueueSession: QueueUser {
     }
 
     /// Deliveries may come until the queue has heard of it. A second call does nothing.
-    package func detach(_ consumer: UInt32, _ done: @escaping () -> Void) {
+    func detach(_ consumer: UInt32, _ done: @escaping () -> Void) {
         let isInTurn = channel.access.topology.isEnabled(.orderedQueueCommands)
         let sequence = handle.client.detach(id, consumer: consumer, isInTurn: isInTurn)
         guard sequence != 0 else { return }
@@ -118,34 +118,46 @@ package final class QueueSession: QueueUser {
     }
 
     /// - Parameter heard: called when the queue has heard of it: all that was sent before has come by then.
-    package func setPrefetch(_ consumer: UInt32, _ prefetch: UInt32, _ heard: @escaping () -> Void) {
+    func setPrefetch(_ consumer: UInt32, _ prefetch: UInt32, _ heard: @escaping () -> Void) {
         wait(for: handle.client.setPrefetch(id, consumer: consumer, prefetch)) { _ in heard() }
     }
 
     /// How the queue knows a consumer of this session.
-    package func name(of consumer: UInt32) -> ConsumerID { ConsumerID(session: id, number: consumer) }
+    func name(of consumer: UInt32) -> ConsumerID { ConsumerID(session: id, number: consumer) }
 
     /// Whether every node understands `setPaused`.
-    package var canPause: Bool { channel.access.topology.isEnabled(.pausedDeliveries) }
+    var canPause: Bool { channel.access.topology.isEnabled(.pausedDeliveries) }
 
     /// Asks the queue's leader to hold a consumer's deliveries back, or to send them again.
-    package func setPaused(_ consumer: UInt32, _ isPaused: Bool) {
+    func setPaused(_ consumer: UInt32, _ isPaused: Bool) {
         precondition(canPause || !isPaused, "a node of the previous release would reset the link")
         handle.client.setPaused(id, consumer: consumer, isPaused)
         handle.markDirty()
     }
 
     /// Returns the messages that the queue's leader holds back for a paused consumer.
-    package func returnHeld(_ consumer: UInt32) {
+    func returnHeld(_ consumer: UInt32) {
         handle.client.returnHeld(id, consumer: consumer)
         handle.markDirty()
     }
 
     /// Calls `done` when everything that the session has said so far is committed, or the queue is deleted. If the
     /// session is lost instead, its channel is closed and `done` is not called.
-    package func whenCommitted(_ done: @escaping () -> Void) {
+    func whenCommitted(_ done: @escaping () -> Void) {
         guard let sequence = handle.client.lastUnanswered(id) else { return done() }
         wait(for: sequence) { _ in done() }
+    }
+
+    /// Calls `done` when `whenCommitted` has completed for all of the sessions.
+    static func whenCommitted(_ sessions: [QueueSession], _ done: @escaping () -> Void) {
+        // One more than the sessions, so that `done` is also called when there are none.
+        var awaited = sessions.count + 1
+        let committed = {
+            awaited -= 1
+            if awaited == 0 { done() }
+        }
+        for session in sessions { session.whenCommitted(committed) }
+        committed()
     }
 
     func get(autoAck: Bool, _ answer: @escaping (Got) -> Void) {
@@ -166,17 +178,17 @@ package final class QueueSession: QueueUser {
         wait(for: sequence) { if case .outcome(let outcome) = $0 { answer(outcome) } else { answer(nil) } }
     }
 
-    package func settle(_ consumer: UInt32, _ numbers: ClosedRange<UInt64>) {
+    func settle(_ consumer: UInt32, _ numbers: ClosedRange<UInt64>) {
         handle.client.settle(id, consumer: consumer, numbers)
         handle.markDirty()
     }
 
-    package func requeue(_ consumer: UInt32, _ numbers: ClosedRange<UInt64>, _ reason: ReturnReason) {
+    func requeue(_ consumer: UInt32, _ numbers: ClosedRange<UInt64>, _ reason: ReturnReason) {
         handle.client.return(id, consumer: consumer, numbers, reason)
         handle.markDirty()
     }
 
-    package func discard(_ consumer: UInt32, _ numbers: ClosedRange<UInt64>) {
+    func discard(_ consumer: UInt32, _ numbers: ClosedRange<UInt64>) {
         handle.client.discard(id, consumer: consumer, numbers)
         handle.markDirty()
     }
@@ -296,7 +308,7 @@ package final class QueueSession: QueueUser {
     // MARK: Messages that the client cannot read
 
     /// Why a client cannot read a message.
-    package enum Obstacle {
+    enum Obstacle {
         /// It has so many bytes of properties, which is more than `GatewayConnection.propertiesRoom`.
         case tooLarge(Int)
         /// It was stored by a newer release, or is damaged.
@@ -304,7 +316,7 @@ package final class QueueSession: QueueUser {
     }
 
     /// Says in the log that a message stays in its queue, once a minute at most.
-    package func tell(_ obstacle: Obstacle, in queue: String) {
+    func tell(_ obstacle: Obstacle, in queue: String) {
         let (broker, connection) = (channel.broker, channel.connection)
         guard broker.now >= silentUntil else { return }
         silentUntil = broker.now + .seconds(60)

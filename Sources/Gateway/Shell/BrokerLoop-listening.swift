@@ -3,19 +3,15 @@ import NIOCore
 import NIOPosix
 
 extension BrokerLoop {
-    /// Listens for clients on `address`, on the broker's own event loop.
+    /// Binds one socket of a listener, on the broker's own event loop.
     ///
     /// - Parameters:
-    ///   - name: of their protocol.
-    ///   - asked: the address that this one is a part of; the same, where it is not.
-    ///   - eventLoop: the broker's own.
-    ///   - isEncrypted: whether `serve` adds a handler for TLS.
-    ///   - loops: where the clients are served.
-    ///   - serve: takes a client, on the client's event loop.
-    /// - Returns: the listening channel; the future fails when the address cannot be bound.
-    func listen(
-        for name: String, at address: ListenAddress, of asked: ListenAddress, on eventLoop: any EventLoop,
-        isEncrypted: Bool,
+    ///   - address: the listener's address, or one address family of it.
+    ///   - loops: the event loops that serve the clients.
+    ///   - serve: sets up an accepted socket, on that socket's event loop.
+    /// - Returns: the listening channel. The future fails if the address cannot be bound.
+    func bind(
+        _ listener: ListenerDescription, to address: ListenAddress, on eventLoop: any EventLoop,
         loops: any EventLoopGroup,
         serve: @escaping @Sendable (any Channel) throws -> Void
     ) -> EventLoopFuture<any Channel> {
@@ -45,9 +41,11 @@ extension BrokerLoop {
                     host: channel.localAddress?.ipAddress ?? address.host,
                     port: channel.localAddress?.port ?? address.port)
                 broker.value.listeners.append(
-                    Listener(address: local, asked: asked, isEncrypted: isEncrypted) { channel.close(promise: nil) })
+                    Listener(address: local, configured: listener.address, kind: listener.kind) {
+                        channel.close(promise: nil)
+                    })
                 broker.value.logger.info(
-                    "listening for \(name)\(isEncrypted ? "S" : "") clients", metadata: ["address": "\(address)"])
+                    "listening for \(listener.kind.displayName) clients", metadata: ["address": "\(address)"])
                 return channel
             }
     }
@@ -61,13 +59,13 @@ extension BrokerLoop {
     /// Takes clients again after `shutDown`.
     package func reopen() { isShuttingDown = false }
 
-    /// Tells all clients that the node stops (320) and stops taking new ones. The sockets close once the clients have
+    /// Tells all clients that the node stops, and accepts no new ones. The sockets close once the clients have
     /// answered, or after `closeTimeout`.
     package func shutDown(reason: String = "broker forced connection closure with reason 'shutdown'") {
         isShuttingDown = true
         stopListening()
         for connection in connections.values.sorted(by: { $0.id < $1.id }) {
-            connection.adapter?.shutDown(reason)
+            connection.shutDown(reason)
         }
     }
 }

@@ -1,47 +1,54 @@
-package import Primitives
+import Primitives
 import Synchronization
-package import Topology
-
-/// Why a password does not let anybody in.
-package enum LoginRefusal: Error, Hashable, CustomStringConvertible {
-    case wrongPassword
-    /// The node has no metadata yet, and so no users.
-    case noUsers
-    /// Nothing was looked at: too many wrong passwords came before.
-    case tooManyGuesses(Interval)
-
-    package var description: String {
-        switch self {
-        case .wrongPassword: "wrong user or password"
-        case .noUsers:
-            "the node has not received the cluster's metadata yet, so it has no users; see 'warren check ready'"
-        case .tooManyGuesses(let pause): "too many wrong passwords; try again in \(pause.seconds) s"
-        }
-    }
-}
-
-extension Interval {
-    /// Rounded up.
-    package var seconds: UInt64 { (nanoseconds + 999_999_999) / 1_000_000_000 }
-}
+import Topology
 
 extension BrokerLoop {
-    /// The user whose password this is, for AMQP and HTTP alike.
+    package typealias LoginAnswer = (Result<Principal, LoginRefusal>) -> Void
+
+    /// Authenticates a client of any protocol, including HTTP. The backends are asked in order until one accepts it.
     ///
-    /// - Parameter host: the address that the attempt comes from.
-    package func login(user: String, password: [UInt8], from host: String) throws(LoginRefusal) -> UserRecord {
-        guard node.topology.isBootstrapped else { throw .noUsers }
+    /// - Parameters:
+    ///   - host: the client's address, by which wrong passwords are throttled.
+    ///   - answer: called once on this event loop, either immediately or later.
+    package func authenticate(
+        _ credentials: Credentials, from host: String, isLoopback: Bool, _ answer: @escaping LoginAnswer
+    ) {
+        let conclude: LoginAnswer = { [self] result in
+            answer(
+                result.flatMap {
+                    isLoopback || !configuration.loopbackUsers.contains($0.name) ? .success($0) : .failure(.notLoopback)
+                })
+        }
+        let backends = configuration.authenticators[...]
+        guard case .password(let user, let password) = credentials else { return ask(backends, credentials, conclude) }
+        guard node.topology.isBootstrapped else { return answer(.failure(.noUsers)) }
         if let pause = connectionCount.logins.withLock({ $0.pause(user: user, host: host, now: now) }) {
             statistics.churn.loginsFailed += 1
-            throw .tooManyGuesses(pause)
+            return answer(.failure(.tooManyGuesses(pause)))
         }
-        guard let record = node.topology.authenticate(user: user, password: password) else {
-            connectionCount.logins.withLock { $0.failed(user: user, host: host, password: password, now: now) }
-            statistics.churn.loginsFailed += 1
-            throw .wrongPassword
+        ask(backends, credentials) { [self] result in
+            switch result {
+            case .success:
+                connectionCount.logins.withLock { $0.succeeded(user: user, host: host) }
+                statistics.churn.loginsSucceeded += 1
+            case .failure(let refusal):
+                if refusal == .wrongPassword {
+                    connectionCount.logins.withLock { $0.failed(user: user, host: host, password: password, now: now) }
+                }
+                statistics.churn.loginsFailed += 1
+            }
+            conclude(result)
         }
-        connectionCount.logins.withLock { $0.succeeded(user: user, host: host) }
-        statistics.churn.loginsSucceeded += 1
-        return record
+    }
+
+    /// If all backends refuse, a wrong password is reported in preference to other reasons, so that it is throttled.
+    private func ask(
+        _ backends: ArraySlice<any Authenticator>, _ credentials: Credentials, _ answer: @escaping LoginAnswer
+    ) {
+        guard let first = backends.first else { return answer(.failure(.unknownUser)) }
+        first.authenticate(credentials, on: self) { [self] result in
+            guard case .failure(let refusal) = result, backends.count > 1 else { return answer(result) }
+            ask(backends.dropFirst(), credentials) { answer($0.mapError { refusal == .wrongPassword ? refusal : $0 }) }
+        }
     }
 }

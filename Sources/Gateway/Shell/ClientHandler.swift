@@ -1,161 +1,194 @@
 import Logging
-package import NIOCore
+import NIOCore
 import NIOSSL
 import Primitives
 
-/// The socket of one client's connection: parses in place, keeps the beginning of an unfinished frame, holds reading.
-package final class ClientHandler<Kind: ProtocolAdapter>: ChannelDuplexHandler, ConnectionTransport {
-    package typealias InboundIn = ByteBuffer
-    package typealias OutboundIn = ByteBuffer
-    package typealias OutboundOut = ByteBuffer
+/// The last handler of a client's socket. It passes input to the connection's adapter without copying it, keeps the
+/// beginning of an incomplete frame, and stops reading when the gateway asks it to.
+final class ClientHandler: ChannelDuplexHandler, ConnectionTransport {
+    typealias InboundIn = ByteBuffer
+    typealias OutboundIn = ByteBuffer
+    typealias OutboundOut = ByteBuffer
 
-    /// Bytes of write buffer that are kept.
-    private static var keptBuffer: Int { 1 << 20 }
+    /// The largest write buffer that is kept, in bytes.
+    private static let keptBuffer = 1 << 20
 
     private let broker: BrokerLoop
     private let outgoing: WriteBuffer
-    private let isEncrypted: Bool
-    private var connection: Kind?
-    /// For the log.
-    private var name = ""
+    private let adapters: [any ProtocolAdapter.Type]
+    private let kind: ListenerKind
+    private var connection: GatewayConnection?
+    /// Nil on a shared port until the client's first bytes have selected a protocol.
+    private var adapter: (any ProtocolAdapter)?
     private var context: ChannelHandlerContext?
-    /// What `ProtocolAdapter.receive` left over: less than one frame.
+    /// The input that the adapter has not consumed: less than one frame.
     private var rest: ByteBuffer?
     private var isReading = true
-    /// NIO asked to read while reading was held.
+    /// NIO asked to read while reading was stopped.
     private var owesRead = false
     private var isClosing = false
 
-    /// - Parameters:
-    ///   - outgoing: the event loop's.
-    ///   - isEncrypted: a handler for TLS stands before this one.
-    package init(broker: BrokerLoop, outgoing: WriteBuffer, isEncrypted: Bool = false) {
+    init(_ listener: ListenerDescription, broker: BrokerLoop, outgoing: WriteBuffer) {
         self.broker = broker
         self.outgoing = outgoing
-        self.isEncrypted = isEncrypted
+        adapters = listener.adapters
+        kind = listener.kind
     }
 
     // MARK: Channel events
 
-    package func handlerAdded(context: ChannelHandlerContext) { self.context = context }
+    func handlerAdded(context: ChannelHandlerContext) { self.context = context }
 
-    package func channelActive(context: ChannelHandlerContext) {
-        let peer = context.channel.remoteAddress
-        let local = context.channel.localAddress
-        let endpoints = ConnectionEndpoints(
-            peerHost: peer?.ipAddress ?? "unknown", peerPort: peer?.port ?? 0, host: local?.ipAddress ?? "unknown",
-            port: local?.port ?? 0, isLoopback: ClientHandler.isLoopback(peer), isEncrypted: isEncrypted)
-        name = endpoints.name
-        connection = broker.accept(Kind.self, transport: self, endpoints: endpoints)
-        if connection == nil { context.close(promise: nil) }
+    /// The connection is accepted before any PROXY, TLS or WebSocket handshake, so that those count towards the
+    /// connection limit and the handshake timeout.
+    func channelActive(context: ChannelHandlerContext) {
+        let ends = endpoints(peer: context.channel.remoteAddress, local: context.channel.localAddress)
+        connection = broker.accept(kind.clientProtocol, transport: self, endpoints: ends)
+        if connection == nil { context.close(promise: nil) } else if adapters.count == 1 { attach(adapters[0]) }
         context.fireChannelActive()
     }
 
-    private static func isLoopback(_ address: SocketAddress?) -> Bool {
-        guard let host = address?.ipAddress else { return false }
-        return host == "::1" || host.hasPrefix("127.") || host.hasPrefix("::ffff:127.")
+    private func attach(_ kind: (some ProtocolAdapter).Type) { adapter = connection?.attach(kind) }
+
+    private func endpoints(peer: SocketAddress?, local: SocketAddress?) -> ConnectionEndpoints {
+        let host = peer?.ipAddress ?? "unknown"
+        var endpoints = ConnectionEndpoints(
+            peerHost: host, peerPort: peer?.port ?? 0, host: local?.ipAddress ?? "unknown", port: local?.port ?? 0,
+            isLoopback: host == "::1" || host.hasPrefix("127.") || host.hasPrefix("::ffff:127."),
+            isEncrypted: kind.isEncrypted)
+        endpoints.isWebSocket = kind.isWebSocket
+        return endpoints
     }
 
-    package func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+    func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
+        if let proxied = event as? ProxyHandler.Addresses, let connection {
+            var ends = endpoints(peer: proxied.source, local: proxied.destination)
+            // Any remote client could claim a loopback address, and would then be allowed to log in as guest.
+            ends.isLoopback = ends.isLoopback && connection.endpoints.isLoopback
+            connection.endpoints = ends
+        } else if let opened = event as? WebSocketHandler.Opened {
+            connection?.httpAuthorization = opened.authorization
+        }
+        context.fireUserInboundEventTriggered(event)
+    }
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         var buffer = unwrapInboundIn(data)
-        guard let connection, !isClosing else { return }
+        guard connection != nil, !isClosing else { return }
+        if adapter == nil { selectAdapter(&buffer) }
+        guard let adapter else { return }
         while var whole = rest {
-            // The unfinished frame is completed and nothing more, so that all others are parsed where they are.
+            // Only the incomplete frame is copied, so that all others are parsed where they are.
             rest = nil
-            let count = min(whole.withUnsafeReadableBytes { connection.wanted(after: $0) }, buffer.readableBytes)
+            let count = min(whole.withUnsafeReadableBytes { adapter.wanted(after: $0) }, buffer.readableBytes)
             buffer.readWithUnsafeReadableBytes { bytes in
                 whole.writeBytes(UnsafeRawBufferPointer(rebasing: bytes[..<count]))
                 return count
             }
-            let consumed = whole.withUnsafeReadableBytes { connection.receive($0) }
+            let consumed = whole.withUnsafeReadableBytes { adapter.receive($0) }
             whole.moveReaderIndex(forwardBy: consumed)
             if whole.readableBytes > 0 { rest = whole }
             if buffer.readableBytes == 0 { return }
         }
-        let consumed = buffer.withUnsafeReadableBytes { connection.receive($0) }
+        let consumed = buffer.withUnsafeReadableBytes { adapter.receive($0) }
         buffer.moveReaderIndex(forwardBy: consumed)
         guard buffer.readableBytes > 0 else { return }
-        // Copied out, so that a few bytes do not keep a whole read buffer.
+        // The rest is copied, so that a few bytes do not retain a whole read buffer.
         var left = context.channel.allocator.buffer(capacity: max(buffer.readableBytes * 2, 2_048))
         left.writeBuffer(&buffer)
         rest = left
     }
 
-    package func channelWritabilityChanged(context: ChannelHandlerContext) {
-        // Often in the middle of a write of ours: what follows has to wait for the next flush.
-        if context.channel.isWritable { connection?.becameWritable() }
+    /// Attaches an adapter once the first bytes suffice to choose one, and leaves all input so far in `buffer`.
+    private func selectAdapter(_ buffer: inout ByteBuffer) {
+        if var earlier = rest.take() {
+            earlier.writeBuffer(&buffer)
+            buffer = earlier
+        }
+        let answers = buffer.withUnsafeReadableBytes { bytes in adapters.map { $0.recognizes(bytes) } }
+        if let index = answers.firstIndex(of: true) { return attach(adapters[index]) }
+        if answers.contains(nil) { rest = buffer } else { attach(adapters[0]) }
+    }
+
+    func channelWritabilityChanged(context: ChannelHandlerContext) {
+        if context.channel.isWritable { adapter?.becameWritable() }
         context.fireChannelWritabilityChanged()
     }
 
-    package func channelInactive(context: ChannelHandlerContext) {
-        // Often in the middle of a write of ours: a socket that was reset is closed by the write that finds it out.
-        if let connection {
-            let bound = NIOLoopBound(connection, eventLoop: context.eventLoop)
-            context.eventLoop.execute { bound.value.disconnected() }
+    func channelInactive(context: ChannelHandlerContext) {
+        // A socket that was reset is closed by the write that discovers it, so this may be in the middle of a flush.
+        if let connection = connection.take() {
+            context.eventLoop.assumeIsolated().execute { [adapter] in
+                if let adapter { adapter.disconnected() } else { connection.disconnected() }
+            }
         }
-        connection = nil
+        adapter = nil
         context.fireChannelInactive()
     }
 
-    package func handlerRemoved(context: ChannelHandlerContext) { self.context = nil }
+    func handlerRemoved(context: ChannelHandlerContext) { self.context = nil }
 
-    package func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        broker.logger.debug("socket error: \(error)", metadata: ["connection": "\(name)"])
+    func errorCaught(context: ChannelHandlerContext, error: any Error) {
+        broker.logger.debug("socket error: \(error)", metadata: ["connection": "\(connection?.endpoints.name ?? "")"])
         context.close(promise: nil)
     }
 
-    package func read(context: ChannelHandlerContext) {
-        if isReading {
-            context.read()
-        } else {
-            owesRead = true
-        }
+    func read(context: ChannelHandlerContext) {
+        if isReading { context.read() } else { owesRead = true }
     }
 
     // MARK: ConnectionTransport
 
-    package func write(_ bytes: UnsafeRawBufferPointer) {
+    func write(_ bytes: UnsafeRawBufferPointer) { write(bytes, partsEndingAt: []) }
+
+    func write(_ bytes: UnsafeRawBufferPointer, partsEndingAt ends: [Int]) {
         guard let context, !isClosing else { return }
         outgoing.bytes.clear(minimumCapacity: bytes.count)
         outgoing.bytes.writeBytes(bytes)
-        context.writeAndFlush(wrapOutboundOut(outgoing.bytes), promise: nil)
+        for end in ends {
+            guard let part = outgoing.bytes.readSlice(length: end - outgoing.bytes.readerIndex) else { break }
+            context.write(wrapOutboundOut(part), promise: nil)
+        }
+        if outgoing.bytes.readableBytes > 0 { context.write(wrapOutboundOut(outgoing.bytes), promise: nil) }
+        context.flush()
         if bytes.count > ClientHandler.keptBuffer { outgoing.bytes = ByteBuffer() }
     }
 
-    package var isWritable: Bool { context?.channel.isWritable ?? false }
+    var isWritable: Bool { context?.channel.isWritable ?? false }
 
-    package var waitingBytes: Int {
-        (try? context?.channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0
-    }
+    var waitingBytes: Int { (try? context?.channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0 }
 
-    package var certificateSubject: CertificateSubject? {
-        guard isEncrypted, let context,
+    var certificateSubject: CertificateSubject? {
+        guard kind.isEncrypted, let context,
             let certificate = try? context.pipeline.syncOperations.nioSSL_peerCertificate(),
             let encoded = try? certificate.toDERBytes()
         else { return nil }
         return CertificateSubject(certificate: encoded)
     }
 
-    package func setReading(_ isOn: Bool) {
-        isReading = isOn
-        guard isOn, owesRead, let context else { return }
+    func setReading(_ isOn: Bool) {
+        isReading = isOn || isClosing
+        guard isReading, owesRead, let context else { return }
         owesRead = false
         context.read()
     }
 
-    package func close() {
+    func close() { close(mode: .all) }
+
+    func closeAfterClient() { close(mode: .output) }
+
+    private func close(mode: CloseMode) {
         guard let context, !isClosing else { return }
         isClosing = true
-        // Behind everything written: an empty write completes when all before it has.
-        let promise = context.eventLoop.makePromise(of: Void.self)
-        context.writeAndFlush(wrapOutboundOut(context.channel.allocator.buffer(capacity: 0)), promise: promise)
-        let bound = NIOLoopBound(context, eventLoop: context.eventLoop)
-        // A client that does not read would never let go of what is written to it.
+        setReading(true)
+        let channel = context.channel
+        // A client that neither reads nor closes must not keep the socket.
         let timeout = TimeAmount.nanoseconds(Int64(clamping: broker.configuration.closeTimeout.nanoseconds))
-        let limit = context.eventLoop.scheduleTask(in: timeout) { bound.value.close(promise: nil) }
-        promise.futureResult.whenComplete { _ in
-            limit.cancel()
-            bound.value.close(promise: nil)
-        }
+        let limit = context.eventLoop.scheduleTask(in: timeout) { channel.close(promise: nil) }
+        channel.closeFuture.whenComplete { _ in limit.cancel() }
+        // An empty write completes when everything before it has been written.
+        context.writeAndFlush(wrapOutboundOut(channel.allocator.buffer(capacity: 0))).flatMap {
+            channel.close(mode: mode)
+        }.whenFailure { _ in channel.close(promise: nil) }
     }
 }

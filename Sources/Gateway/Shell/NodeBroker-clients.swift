@@ -8,103 +8,86 @@ extension NodeBroker {
     /// A listener that cannot be opened again is tried once more after this.
     private static let listeningRetry = TimeAmount.milliseconds(100)
 
-    /// Listens for the clients of an adapter on `address`, unless the node is out of service or does so already.
+    /// Opens a listener, unless the node is drained or the listener is open already.
     ///
-    /// - Parameter certificates: for TLS; nil for plain text.
-    /// - Returns: done when the address is bound, failed when it cannot be. Of a node that comes back from `drain` it
-    ///   was the own address a moment ago: there it is tried until it can be bound, and that is not waited for.
-    package func listen(
-        for adapter: (some ProtocolAdapter).Type, on address: ListenAddress, certificates: TLSCertificates? = nil
-    )
-        -> EventLoopFuture<Void>
-    {
+    /// - Returns: a future that fails if the address cannot be bound. A node that returns from `drain` held the address
+    ///   a moment ago, so it retries in the background instead.
+    package func listen(_ listener: ListenerDescription) -> EventLoopFuture<Void> {
         let done = replication.eventLoop.makeSucceededVoidFuture()
-        guard let main = brokers?.main, !isListening(address, encrypted: certificates != nil) else { return done }
+        guard let main = brokers?.main, !isOpen(listener) else { return done }
         guard !isDrained else {
-            // Drained while it started: `revive` comes back to this.
+            // The node was drained while it started. `revive` opens the listeners.
             main.isShuttingDown = true
             return done
         }
-        let opened = open(adapter, address, certificates)
+        let opened = open(listener)
         guard main.isShuttingDown else { return opened }
         let bound = NIOLoopBound(self, eventLoop: replication.eventLoop)
         opened.whenFailure { [logger = main.logger] error in
-            logger.error("cannot resume listening for clients yet: \(error)", metadata: ["address": "\(address)"])
-            bound.value.listenAgain(adapter, address, certificates)
+            logger.error(
+                "cannot resume listening for clients yet: \(error)", metadata: ["address": "\(listener.address)"])
+            bound.value.retry(listener)
         }
         return done
     }
 
-    private func listenAgain(
-        _ adapter: (some ProtocolAdapter).Type, _ address: ListenAddress, _ certificates: TLSCertificates?
-    ) {
+    private func retry(_ listener: ListenerDescription) {
         let bound = NIOLoopBound(self, eventLoop: replication.eventLoop)
         replication.eventLoop.scheduleTask(in: NodeBroker.listeningRetry) {
             let node = bound.value
-            guard let main = node.brokers?.main, !node.isDrained, !main.isShuttingDown,
-                !node.isListening(address, encrypted: certificates != nil)
-            else { return }
-            node.open(adapter, address, certificates).whenFailure { _ in
-                bound.value.listenAgain(adapter, address, certificates)
+            guard let main = node.brokers?.main, !node.isDrained, !main.isShuttingDown, !node.isOpen(listener) else {
+                return
             }
+            node.open(listener).whenFailure { _ in bound.value.retry(listener) }
         }
     }
 
-    private func isListening(_ address: ListenAddress, encrypted: Bool) -> Bool {
-        brokers?.main.listeners.contains { $0.asked == address && $0.isEncrypted == encrypted } ?? false
+    private func isOpen(_ listener: ListenerDescription) -> Bool { socket(of: listener) != nil }
+
+    private func socket(of listener: ListenerDescription) -> Listener? {
+        brokers?.main.listeners.last { $0.configured == listener.address && $0.kind == listener.kind }
     }
 
-    /// Binds an address. What stands for all of them is bound for IPv4, and where there is IPv6, for that as well.
-    private func open(
-        _ adapter: (some ProtocolAdapter).Type, _ address: ListenAddress, _ certificates: TLSCertificates?
-    )
-        -> EventLoopFuture<Void>
-    {
-        guard address.host == ListenAddress.everywhere else { return open(adapter, address, of: address, certificates) }
+    /// Binds a listener's address. The wildcard address is bound for IPv4 and, if the machine has it, for IPv6.
+    private func open(_ listener: ListenerDescription) -> EventLoopFuture<Void> {
+        let address = listener.address
+        guard address.host == ListenAddress.everywhere else { return open(listener, at: address) }
         let bound = NIOLoopBound(self, eventLoop: replication.eventLoop)
-        let old = ListenAddress(host: "0.0.0.0", port: address.port)
-        return open(adapter, old, of: address, certificates).flatMap {
-            // Any free port is the same one for both.
-            let port = bound.value.brokers?.main.listeners.last { $0.asked == address }?.address.port
-            let new = ListenAddress(host: address.host, port: port ?? address.port)
-            return bound.value.open(adapter, new, of: address, certificates).flatMapErrorThrowing { error in
+        return open(listener, at: ListenAddress(host: "0.0.0.0", port: address.port)).flatMap {
+            // If the kernel chose the port, both families use the same one.
+            let ipv6 = ListenAddress(
+                host: address.host, port: bound.value.socket(of: listener)?.address.port ?? address.port)
+            return bound.value.open(listener, at: ipv6).flatMapErrorThrowing { error in
                 bound.value.brokers?.main.logger.notice(
-                    "clients are served over IPv4 only: \(error)", metadata: ["address": "\(new)"])
+                    "clients are served over IPv4 only: \(error)", metadata: ["address": "\(ipv6)"])
             }
         }
     }
 
-    private func open<Kind: ProtocolAdapter>(
-        _ adapter: Kind.Type, _ address: ListenAddress, of asked: ListenAddress, _ certificates: TLSCertificates?
-    ) -> EventLoopFuture<Void> {
+    private func open(_ listener: ListenerDescription, at address: ListenAddress) -> EventLoopFuture<Void> {
         guard let brokers else { return replication.eventLoop.makeSucceededVoidFuture() }
         let places = self.places.map { place in
             (place: place, outgoing: NIOLoopBoundBox.makeBoxSendingValue(WriteBuffer(), eventLoop: place.eventLoop))
         }
         let dealer = ConnectionDealer(loops)
         let logger = brokers.main.logger
-        let isEncrypted = certificates != nil
         let count = brokers.connectionCount
         let limit = brokers.main.configuration.connectionLimit
         let bound = NIOLoopBound(self, eventLoop: replication.eventLoop)
-        return brokers.main.listen(
-            for: Kind.name, at: address, of: asked, on: replication.eventLoop, isEncrypted: isEncrypted, loops: loops
-        ) { channel in
+        return brokers.main.bind(listener, to: address, on: replication.eventLoop, loops: loops) { channel in
             guard let (place, outgoing) = places.first(where: { $0.place.eventLoop === channel.eventLoop }),
                 let broker = place.broker()
             else { throw ChannelError.eof }
-            // Some are let in beyond the limit to be told of it. Where it is small, for want of descriptors perhaps, so
-            // are they.
+            // Some clients beyond the limit are accepted so that they can be told about it. A small limit may be due to
+            // a lack of descriptors, so their number is proportional to it.
             guard !count.isAbove(2 * limit) else {
                 logger.warning("connection refused: connection limit reached")
                 throw ChannelError.eof
             }
-            try certificates?.addHandlers(to: channel, logger: logger)
-            let handler = ClientHandler<Kind>(broker: broker, outgoing: outgoing.value, isEncrypted: isEncrypted)
-            try channel.pipeline.syncOperations.addHandler(handler)
+            try listener.addHandlers(to: channel, broker: broker, outgoing: outgoing.value, logger: logger)
             dealer.dealt(to: channel.eventLoop, until: channel.closeFuture)
         }.map { _ in
-            // The farewell came while the address was being bound.
+            // The node may have been drained while the address was being bound.
             if let main = bound.value.brokers?.main, bound.value.isDrained, main.isShuttingDown { main.stopListening() }
         }
     }

@@ -41,7 +41,7 @@ extension BrokerLoop {
 extension GatewayConnection {
     func announce(_ event: String) {
         broker.announce(event) {
-            var headers = endpoints.details
+            var headers = details
             headers.fields += [
                 FieldTable.Field("name", .string(endpoints.name)),
                 FieldTable.Field("user_provided_name", clientProperties["connection_name"] ?? .string("")),
@@ -55,7 +55,7 @@ extension GatewayConnection {
     /// - Parameter problem: why the user is refused; nil for a login that succeeds.
     func announceLogin(of user: String, problem: String? = nil) {
         broker.announce(problem == nil ? "user.authentication.success" : "user.authentication.failure") {
-            var headers = endpoints.details
+            var headers = details
             headers.fields += [
                 FieldTable.Field("name", .string(user)), FieldTable.Field("connection_name", .string(endpoints.name)),
                 FieldTable.Field("auth_mechanism", .string(mechanism)),
@@ -80,7 +80,7 @@ extension GatewayChannel {
     }
 
     /// Tells of a consumer that came or went.
-    package func announce(_ event: String, _ consumer: @autoclosure () -> ConsumerSnapshot) {
+    func announce(_ event: String, _ consumer: @autoclosure () -> ConsumerSnapshot) {
         broker.announce(event) {
             let consumer = consumer()
             return [
@@ -93,11 +93,13 @@ extension GatewayChannel {
     }
 }
 
-extension ConnectionEndpoints {
+extension GatewayConnection {
     fileprivate var details: FieldTable {
-        [
-            "peer_host": .string(peerHost), "peer_port": .int32(Int32(clamping: peerPort)), "host": .string(host),
-            "port": .int32(Int32(clamping: port)), "ssl": .bool(isEncrypted), "protocol": .string("{0,9,1}"),
+        let name = clientProtocol == .stomp ? adapter?.protocolName ?? clientProtocol.displayName : "{0,9,1}"
+        return [
+            "peer_host": .string(endpoints.peerHost), "peer_port": .int32(Int32(clamping: endpoints.peerPort)),
+            "host": .string(endpoints.host), "port": .int32(Int32(clamping: endpoints.port)),
+            "ssl": .bool(endpoints.isEncrypted), "protocol": .string(name),
         ]
     }
 }

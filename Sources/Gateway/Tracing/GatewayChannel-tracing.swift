@@ -89,8 +89,13 @@ extension GatewayChannel {
         if let tag { traced.append(TracedMessages.Delivery(tag: tag, trace: trace, queue: queue)) }
     }
 
-    /// The client has said what is to become of deliveries, with the end of its transaction if there is one.
-    package func noteSettlement(tag: UInt64, multiple: Bool, _ settlement: Settlement) {
+    /// Records the client's settlement of deliveries. In a transaction it takes effect at the commit.
+    func noteSettlement(tag: UInt64, multiple: Bool, _ settlement: Settlement) {
+        noteSettlement(settlement) { $0 == tag || (multiple && (tag == 0 || $0 < tag)) }
+    }
+
+    @inline(__always)
+    func noteSettlement(_ settlement: Settlement, where isSettled: (_ tag: UInt64) -> Bool) {
         guard !traced.deliveries.isEmpty else { return }
         let step: TraceStep =
             switch settlement {
@@ -98,15 +103,14 @@ extension GatewayChannel {
             case .requeue, .nack: .returned
             case .discard: .rejected
             }
-        for (place, delivery) in traced.deliveries.enumerated()
-        where delivery.tag == tag || (multiple && (tag == 0 || delivery.tag < tag)) {
+        for (place, delivery) in traced.deliveries.enumerated() where isSettled(delivery.tag) {
             traced.deliveries[place].settlement = delivery.settlement ?? step
         }
         if publisher.mode != .transactional { noteSettlements() }
     }
 
     /// The client gives back what it has said nothing of, whatever becomes of its transaction.
-    package func noteRecovery() {
+    func noteRecovery() {
         traced.deliveries.removeAll { delivery in
             guard delivery.settlement == nil else { return false }
             note(delivery.trace, .returned, at: delivery.queue)
@@ -115,7 +119,7 @@ extension GatewayChannel {
     }
 
     /// What the client has said of deliveries takes effect.
-    package func noteSettlements() {
+    func noteSettlements() {
         traced.deliveries.removeAll { delivery in
             guard let settlement = delivery.settlement else { return false }
             note(delivery.trace, settlement, at: delivery.queue)

@@ -88,7 +88,7 @@ struct Limits {
     }
 
     /// Sets all limits of an owner; those that are not named go.
-    func replace(_ owner: UsageOwner, by value: JSON, _ visitor: Visitor) async throws -> Response {
+    func replace(_ owner: UsageOwner, by value: JSON, _ visitor: Principal) async throws -> Response {
         try visitor.checkAdministrator()
         guard case .object(let members) = value == [] ? [:] : value else {
             throw Refusals.validationFailed("limits not a list \(value)")

@@ -120,11 +120,11 @@ struct VirtualHosts {
     /// The virtual host that a path names.
     ///
     /// - Throws: 404 when there is none, 401 for who does not see it: he does not learn whether it is there.
-    static func find(_ name: String, _ visitor: Visitor, _ broker: NodeBroker) throws -> VirtualHostRecord {
+    static func find(_ name: String, _ visitor: Principal, _ broker: NodeBroker) throws -> VirtualHostRecord {
         try find(name, visitor, broker.topology)
     }
 
-    static func find(_ name: String, _ visitor: Visitor, _ topology: Topology) throws -> VirtualHostRecord {
+    static func find(_ name: String, _ visitor: Principal, _ topology: Topology) throws -> VirtualHostRecord {
         guard visitor.sees(vhost: name, in: topology) else { throw Refusals.accessRefused }
         guard let record = topology.virtualHost(name) else { throw HTTPError(.notFound) }
         return record

@@ -77,17 +77,17 @@ struct Clients {
     }
 
     /// Who does not see everything sees his own.
-    func connections(_ visitor: Visitor) async throws -> [ConnectionView] {
+    func connections(_ visitor: Principal) async throws -> [ConnectionView] {
         try await view.askAll(ConnectionsQuestion()).flatMap { $0 }
             .filter { visitor.seesEverything || visitor.isNamed($0.user) }
     }
 
-    func channels(_ visitor: Visitor) async throws -> [ChannelView] {
+    func channels(_ visitor: Principal) async throws -> [ChannelView] {
         try await view.askAll(ChannelsQuestion()).flatMap { $0 }
             .filter { visitor.seesEverything || visitor.isNamed($0.user) }
     }
 
-    func consumers(_ visitor: Visitor) async throws -> [ConsumerView] {
+    func consumers(_ visitor: Principal) async throws -> [ConsumerView] {
         let all = try await view.askAll(ConsumersQuestion()).flatMap { $0 }.filter(visitor.sees)
         let topology = try await view.look { $0.topology }
         // Only a queue knows which of its consumers is the single active one.
@@ -108,7 +108,7 @@ struct Clients {
     }
 }
 
-extension Visitor {
+extension Principal {
     /// Whether the consumer is shown to the user. An older release does not say whose it is.
     func sees(_ consumer: ConsumerView) -> Bool {
         seesEverything || consumer.channel_details.user.map(isNamed) ?? false

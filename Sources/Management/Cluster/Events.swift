@@ -28,7 +28,7 @@ struct Events {
         }
     }
 
-    fileprivate func list(after sequence: UInt64, _ visitor: Visitor) async throws -> JournalView {
+    fileprivate func list(after sequence: UInt64, _ visitor: Principal) async throws -> JournalView {
         var (result, records) = try await view.look { broker in
             let shard = broker.replication.shard
             let result = JournalView(
@@ -45,7 +45,7 @@ struct Events {
 
     /// Nil for a queue that the visitor may not see, and for nodes where he may see none.
     private static func view(
-        of record: EventJournal.Record, _ clock: WallClock, _ broker: NodeBroker, _ visitor: Visitor
+        of record: EventJournal.Record, _ clock: WallClock, _ broker: NodeBroker, _ visitor: Principal
     ) -> EventView? {
         let topology = broker.topology
         var view = EventView(record, at: clock.microseconds(at: record.at)) { Nodes.name(of: $0, in: topology) }
@@ -66,7 +66,7 @@ struct EventsQuestion: PeerQuestion {
 
     /// Numbers of events that are known, by node.
     var after: [String: UInt64]
-    var visitor: Visitor
+    var visitor: Principal
 
     func answer(_ view: NodeView) async throws -> JournalView {
         let name = try await view.look { Nodes.name(of: $0.nodeID, in: $0.topology) }

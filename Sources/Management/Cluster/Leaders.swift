@@ -26,7 +26,7 @@ struct Leaders {
         group.get("warren/leaders") { _, context in try await answer(for: context.visitor) }
     }
 
-    private func answer(for visitor: Visitor) async throws -> Answer {
+    private func answer(for visitor: Principal) async throws -> Answer {
         let leads = try await view.lookAtQueues { queue, broker -> Lead? in
             guard visitor.sees(vhost: queue.vhost, in: broker.topology) else { return nil }
             let node = broker.knownLeader(of: queue)

@@ -174,7 +174,7 @@ struct Membership {
 
     /// Spreads copies and leaderships over the nodes, but for those named. Queues that lost copies get them back. A
     /// node that is down keeps its copies, as it may be back in a moment.
-    private func rebalance(without avoided: [String], _ visitor: Visitor) async throws -> Count {
+    private func rebalance(without avoided: [String], _ visitor: Principal) async throws -> Count {
         try visitor.checkAdministrator()
         return try await perform { broker in
             let left = try avoided.map { try Membership.node(named: $0, broker) }
@@ -189,7 +189,7 @@ struct Membership {
     }
 
     /// Adds a member on a node to all queues (`"strategy": "all"`), or to those with an even number of them.
-    private func grow(on name: String, _ body: JSON, _ visitor: Visitor) async throws -> Count {
+    private func grow(on name: String, _ body: JSON, _ visitor: Principal) async throws -> Count {
         try visitor.checkAdministrator()
         let strategy = body["strategy"]?.string ?? "all"
         guard strategy == "all" || strategy == "even" else {
@@ -216,7 +216,7 @@ struct Membership {
     }
 
     /// Removes the members on a node. A queue that has no other keeps it.
-    private func shrink(on name: String, _ visitor: Visitor) async throws -> Count {
+    private func shrink(on name: String, _ visitor: Principal) async throws -> Count {
         try visitor.checkAdministrator()
         return try await perform { broker in
             let node = try Membership.node(named: name, broker)

@@ -67,7 +67,7 @@ struct QueueDiagnoses {
     }
 
     /// Adds the most serious finding to each item of a page of the queue list.
-    func add(to items: [JSON], for visitor: Visitor) async throws -> [JSON] {
+    func add(to items: [JSON], for visitor: Principal) async throws -> [JSON] {
         let (situation, history) = (try await view.look { Situation($0) }, await view.keeper.history)
         let found = items.indices.compactMap { index in
             situation.topology.queue(items[index]["name"]?.string ?? "", vhost: items[index]["vhost"]?.string ?? "")
@@ -100,7 +100,7 @@ struct QueueDiagnoses {
 
     private func facts(
         of record: QueueRecord, _ queue: QueueView, _ situation: Situation, _ history: ClusterHistory,
-        _ visitor: Visitor
+        _ visitor: Principal
     ) -> QueueFacts {
         let topology = situation.topology
         func name(_ node: NodeID) -> String { Nodes.name(of: node, in: topology) }

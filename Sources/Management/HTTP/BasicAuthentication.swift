@@ -1,5 +1,4 @@
 import AMQP
-import Foundation
 import Gateway
 import Hummingbird
 import Logging
@@ -16,23 +15,24 @@ struct BasicAuthentication: RouterMiddleware {
         next: (Request, ManagementContext) async throws -> Response
     ) async throws -> Response {
         try origins.check(request)
-        guard let credentials = BasicCredentials(request.headers[.authorization]) else {
+        guard let credentials = request.headers[.authorization].flatMap(Credentials.init(httpAuthorization:)) else {
             throw BasicAuthentication.refusal("Login failed")
         }
-        let user: UserRecord
+        let (principal, record): (Principal, UserRecord?)
         do {
-            user = try await logIn(credentials, context)
+            (principal, record) = try await logIn(credentials, context)
         } catch let refusal as LoginRefusal {
             context.logger.warning(
                 "login refused: \(refusal)",
-                metadata: ["peer": "\(context.host)", "user": "\(credentials.name)"])
+                metadata: ["peer": "\(context.host)", "user": "\(credentials.user)"])
             throw BasicAuthentication.error(for: refusal)
         }
         var context = context
-        context.visitor = Visitor(name: user.name, tags: user.tags)
+        context.visitor = principal
         guard context.visitor.mayEnter else { throw BasicAuthentication.refusal("Not management user") }
         context.confirmVisitor = { [view] in
-            guard try await view.look({ $0.topology.user(user.name) }) == user else {
+            guard let record else { return }
+            guard try await view.look({ $0.topology.user(record.name) }) == record else {
                 throw BasicAuthentication.refusal("Login failed")
             }
         }
@@ -72,29 +72,31 @@ struct BasicAuthentication: RouterMiddleware {
             ])
     }
 
-    private func logIn(_ credentials: BasicCredentials, _ context: ManagementContext) async throws -> UserRecord {
-        let isLoopback = context.isLoopback
-        let host = context.host
-        return try await view.look { broker in
+    /// - Returns: the principal and, for a stored user, its record at the time of the login.
+    private func logIn(_ credentials: Credentials, _ context: ManagementContext) async throws -> (
+        Principal, UserRecord?
+    ) {
+        let (host, isLoopback) = (context.host, context.isLoopback)
+        return try await view.ask(within: NodeView.changeLimit) { broker, done in
             guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
-            guard isLoopback || !loop.loopbackUsers.contains(credentials.name) else {
-                throw BasicAuthentication.refusal("Login failed")
-            }
-            do throws(LoginRefusal) {
-                return try loop.login(user: credentials.name, password: credentials.password, from: host)
-            } catch {
-                guard error == .wrongPassword, !broker.isReady else { throw error }
-                throw HTTPError(
-                    .serviceUnavailable,
-                    message: "the node has just started and may not have all users and passwords yet")
+            loop.authenticate(credentials, from: host, isLoopback: isLoopback) { result in
+                switch result {
+                case .success(let principal):
+                    done(
+                        .success((principal, principal.grants == .stored ? broker.topology.user(principal.name) : nil)))
+                case .failure(.wrongPassword) where !broker.isReady:
+                    let message = "the node has just started and may not have all users and passwords yet"
+                    done(.failure(HTTPError(.serviceUnavailable, message: message)))
+                case .failure(let refusal): done(.failure(refusal))
+                }
             }
         }
     }
 
     private static func error(for refusal: LoginRefusal) -> HTTPError {
         switch refusal {
-        case .wrongPassword: self.refusal("Login failed")
-        case .noUsers: HTTPError(.serviceUnavailable, message: "\(refusal)")
+        case .wrongPassword, .unknownUser, .notLoopback: self.refusal("Login failed")
+        case .noUsers, .unavailable: HTTPError(.serviceUnavailable, message: "\(refusal)")
         case .tooManyGuesses(let pause):
             HTTPError(.tooManyRequests, headers: [.retryAfter: "\(pause.seconds)"], message: "\(refusal)")
         }
@@ -102,22 +104,5 @@ struct BasicAuthentication: RouterMiddleware {
 
     private static func refusal(_ reason: String) -> HTTPError {
         HTTPError(.unauthorized, headers: [.wwwAuthenticate: "Basic realm=\"RabbitMQ Management\""], message: reason)
-    }
-}
-
-/// Name and password of an `Authorization` header.
-package struct BasicCredentials: Hashable, Sendable {
-    package var name: String
-    package var password: [UInt8]
-
-    /// Nil when the header is no Basic one, or none that decodes.
-    package init?(_ header: String?) {
-        guard let header, let space = header.firstIndex(of: " "), header[..<space].lowercased() == "basic",
-            let data = Data(base64Encoded: header[space...].trimmingCharacters(in: .whitespaces)),
-            let colon = data.firstIndex(of: UInt8(ascii: ":")),
-            let name = String(bytes: data[..<colon], encoding: .utf8)
-        else { return nil }
-        self.name = name
-        password = [UInt8](data[data.index(after: colon)...])
     }
 }

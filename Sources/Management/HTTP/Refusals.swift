@@ -104,7 +104,7 @@ extension Refusal {
     }
 }
 
-extension Visitor {
+extension Principal {
     /// - Throws: 401 for everybody but an administrator.
     func checkAdministrator() throws {
         guard isAdministrator else { throw HTTPError(.unauthorized, message: "Not administrator user") }

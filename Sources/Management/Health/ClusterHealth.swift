@@ -58,7 +58,7 @@ struct ClusterHealth {
         group.get("warren/health") { _, context in try await answer(for: context.visitor) }
     }
 
-    private func answer(for visitor: Visitor) async throws -> Answer {
+    private func answer(for visitor: Principal) async throws -> Answer {
         let nodes = try await Nodes(view: view).list(within: ClusterHealth.timeout)
         let running = nodes.filter(\.running)
         let unready = running.filter { $0.not_ready != nil || $0.rejoining != nil }

@@ -43,7 +43,7 @@ struct HealthChecks {
         }
         // The two checks of the quorum in one, without the names of queues.
         checks.get("quorum") { _, _ in
-            let nobody = Visitor(name: "", tags: [])
+            let nobody = Principal.nobody
             let led = try await leaders { _, _ in true }
             guard led.status == "ok" else { return HealthVerdict(led.reason) }
             let nodes = try await Nodes(view: view).list(within: HealthChecks.linksPatience)
@@ -64,12 +64,12 @@ struct HealthChecks {
             guard let port = Int(try context.part("port")) else {
                 throw HTTPError(.badRequest, message: "Invalid port")
             }
-            let ports = try await view.look { $0.loop?.listenAddresses.map { $0.address.port } ?? [] }
+            let ports = try await view.look { $0.loop?.listeners.map { $0.address.port } ?? [] }
             return HealthVerdict(port: port, ports: ports + managementListeners.map(\.address.port))
         }
         checks.get("protocol-listener/:protocol") { _, context in
             let clients = try await view.look { broker in
-                (broker.loop?.listenAddresses ?? []).map { $0.isEncrypted ? "amqp/ssl" : "amqp" }
+                (broker.loop?.listeners ?? []).map(\.kind.protocolName)
             }
             let protocols = ["clustering"] + clients + managementListeners.map(\.protocolName)
             return HealthVerdict(protocol: try context.part("protocol"), protocols: Set(protocols).sorted())
@@ -157,7 +157,7 @@ struct HealthChecks {
     /// - Parameters:
     ///   - nodes: all of them, with those that they lack a link with.
     ///   - visitor: is told the names of queues that he may see.
-    private static func quorum(_ broker: NodeBroker, _ nodes: [NodeStatus], _ visitor: Visitor) -> HealthVerdict {
+    private static func quorum(_ broker: NodeBroker, _ nodes: [NodeStatus], _ visitor: Principal) -> HealthVerdict {
         let topology = broker.topology
         let members = broker.replication.shard.status(of: .topology)?.members ?? topology.nodes.map(\.id)
         if members.count <= 1 {
@@ -287,6 +287,10 @@ package struct HealthVerdict: Encodable, ResponseGenerator, Sendable {
         switch `protocol` {
         case "amqp091", "amqp0.9.1", "amqp0-9-1", "amqp0_9_1": "amqp"
         case "amqps", "amqp+tls", "amqp+ssl": "amqp/ssl"
+        case "stomp10", "stomp11", "stomp12", "stomp1.0", "stomp1.1", "stomp1.2": "stomp"
+        case "stomps", "stomp+tls", "stomp+ssl": "stomp/ssl"
+        case "web-stomp", "web_stomp", "webstomp": "http/web-stomp"
+        case "web-stomp+tls", "web-stomp/ssl", "web_stomp/ssl": "https/web-stomp"
         case "http1", "http1.1", "http_api", "management", "management_ui", "ui": "http"
         case "cli", "distribution": "clustering"
         default: `protocol`

@@ -94,7 +94,7 @@ struct Parameters {
     }
 
     /// Those of a component, or of all.
-    private func list(_ component: String?, vhost: String?, _ visitor: Visitor) async throws -> [ParameterView] {
+    private func list(_ component: String?, vhost: String?, _ visitor: Principal) async throws -> [ParameterView] {
         try await view.look { broker in
             let topology = broker.topology
             if let vhost { _ = try VirtualHosts.find(vhost, visitor, broker) }
@@ -125,7 +125,7 @@ struct Parameters {
         Topology.protectedVirtualHostsParameter,
     ]
 
-    static func checkRight(to name: String, _ visitor: Visitor) throws {
+    static func checkRight(to name: String, _ visitor: Principal) throws {
         if administrators.contains(name) || DefinitionsDocument.isInternal(name) {
             try visitor.checkAdministrator()
         } else {
@@ -133,7 +133,7 @@ struct Parameters {
         }
     }
 
-    func put(_ name: String, _ value: JSON, _ visitor: Visitor) async throws -> Response {
+    func put(_ name: String, _ value: JSON, _ visitor: Principal) async throws -> Response {
         try Parameters.checkRight(to: name, visitor)
         let parameter = GlobalParameter(name: name, value: value.topologyValue)
         if let problem = parameter.problem { throw Refusals.validationFailed(problem) }

@@ -48,7 +48,7 @@ struct Policies {
         }
 
         /// Operators' policies are the administrators'.
-        func check(_ visitor: Visitor, _ broker: NodeBroker) throws {
+        func check(_ visitor: Principal, _ broker: NodeBroker) throws {
             if kind == .operator { try visitor.checkAdministrator() }
             try visitor.checkPolicies(vhost: vhost, broker)
         }
@@ -66,7 +66,7 @@ struct Policies {
         return .changed(isNew: isNew, warnings: record.warnings.map { "policy '\(record.name)': \($0)" }, context)
     }
 
-    func delete(_ place: Place, _ visitor: Visitor) async throws -> Response {
+    func delete(_ place: Place, _ visitor: Principal) async throws -> Response {
         try await view.propose { broker in
             try place.check(visitor, broker)
             _ = try place.find(broker.topology)

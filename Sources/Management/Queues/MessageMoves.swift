@@ -34,13 +34,13 @@ struct MessageMoves {
     private func move(from source: String, to destination: String, _ context: ManagementContext) async throws -> Moved {
         let deadline = Instant.now + MessageMoves.limit
         let vhost = try context.part("vhost")
-        let user = context.visitor.name
+        let principal = context.visitor
         return try await view.withChannel(to: vhost, context) { channel in
             let queue = try await view.look { broker in
                 guard let queue = broker.topology.queue(destination, vhost: vhost) else {
                     throw HTTPError(.badRequest, message: "there is no queue '\(destination)'")
                 }
-                guard let loop = broker.loop, Access(loop, user: user, vhost: vhost).allows(.write, "") else {
+                guard let loop = broker.loop, Access(loop, principal, vhost: vhost).allows(.write, "") else {
                     throw Refusals.accessRefused
                 }
                 return queue

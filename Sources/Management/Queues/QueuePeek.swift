@@ -23,7 +23,7 @@ struct QueuePeek {
                 return nil as QueueRecord?
             }
             _ = try VirtualHosts.find(vhost, visitor, broker)
-            guard let loop = broker.loop, Access(loop, user: visitor.name, vhost: vhost).allows(.read, name) else {
+            guard let loop = broker.loop, Access(loop, visitor, vhost: vhost).allows(.read, name) else {
                 throw Refusals.accessRefused
             }
             guard wish.mode == .ack_requeue_true else {

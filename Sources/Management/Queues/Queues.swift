@@ -61,7 +61,7 @@ struct Queues {
     }
 
     private func list(
-        _ request: Request, _ visitor: Visitor, _ isMeant: @escaping @Sendable (QueueRecord, NodeBroker) -> Bool
+        _ request: Request, _ visitor: Principal, _ isMeant: @escaping @Sendable (QueueRecord, NodeBroker) -> Bool
     ) async throws -> SampledAnswer<QueueList> {
         try await view.sampled(.queue, for: request) { query in
             guard request.query["diagnosis"] == "true" else { return try await list(by: query, isMeant) }
@@ -122,7 +122,7 @@ struct Queues {
 
     // MARK: Changes
 
-    private func declare(_ place: Place, _ body: JSON, _ visitor: Visitor) async throws -> Response {
+    private func declare(_ place: Place, _ body: JSON, _ visitor: Principal) async throws -> Response {
         let durable = try body.flag("durable") ?? true
         let autoDelete = try body.flag("auto_delete") ?? false
         guard let arguments = (body["arguments"] ?? .null).fieldTable else {
@@ -146,7 +146,7 @@ struct Queues {
 
     // A path names a queue byte for byte: what it does not find is not looked for without line ends.
 
-    private func delete(_ place: Place, _ conditions: SealConditions, _ visitor: Visitor) async throws -> Response {
+    private func delete(_ place: Place, _ conditions: SealConditions, _ visitor: Principal) async throws -> Response {
         try await view.refresh()
         let ready = try await view.operate(in: place.vhost, for: visitor) { operations, _, answer in
             _ = try operations.access.queue(named: place.name, .configure)
@@ -156,7 +156,7 @@ struct Queues {
         return Response(status: .noContent)
     }
 
-    private func perform(_ action: BulkAction, on place: Place, _ visitor: Visitor) async throws -> Response {
+    private func perform(_ action: BulkAction, on place: Place, _ visitor: Principal) async throws -> Response {
         _ = try await view.operate(in: place.vhost, for: visitor) { operations, _, answer in
             _ = try operations.access.queue(named: place.name, .read)
             operations.perform(action, on: place.name, answer)

@@ -78,7 +78,7 @@ struct BindingChanges {
     }
 
     /// The binding is proposed as it is known, since arguments do not all survive a way through JSON.
-    private func unbind(_ ends: Ends, _ key: String, _ visitor: Visitor) async throws -> Response {
+    private func unbind(_ ends: Ends, _ key: String, _ visitor: Principal) async throws -> Response {
         try await view.operate(in: ends.vhost, for: visitor) {
             (operations, broker, answer: @escaping Operations.Answer<Void>) in
             let bindings = ends.explicit(broker.topology)

@@ -1,8 +1,8 @@
 import CCrypto
 
-/// Base64 with padding (RFC 4648, section 4), for password hashes only.
-enum Base64 {
-    static func encode(_ bytes: [UInt8]) -> String {
+/// Base64 with padding (RFC 4648, section 4).
+package enum Base64 {
+    package static func encode(_ bytes: [UInt8]) -> String {
         // libcrypto appends a terminating zero.
         var text = [UInt8](repeating: 0, count: (bytes.count + 2) / 3 * 4 + 1)
         let count = EVP_EncodeBlock(&text, bytes, Int32(bytes.count))
@@ -10,7 +10,7 @@ enum Base64 {
     }
 
     /// Returns nil unless `text` is exactly what `encode` writes for some bytes.
-    static func decode(_ text: String) -> [UInt8]? {
+    package static func decode(_ text: String) -> [UInt8]? {
         let digits = Array(text.utf8)
         guard digits.count % 4 == 0, let length = Int32(exactly: digits.count) else { return nil }
         var bytes = [UInt8](repeating: 0, count: digits.count / 4 * 3)

@@ -24,7 +24,7 @@ struct ConfigurationSources: ParsableArguments {
         let reader = ConfigurationReader(
             file: { FileManager.default.contents(atPath: $0).map { Array($0) } },
             names: { try? FileManager.default.contentsOfDirectory(atPath: $0) }, variables: variables)
-        var settings = reader.settings(of: files(problems: &problems), problems: &problems)
+        var settings = plugins() + reader.settings(of: files(problems: &problems), problems: &problems)
         settings += ConfigurationFile.environment(variables, keys: ServerConfiguration.keys)
         for override in overrides {
             do throws(ConfigurationError) {
@@ -51,6 +51,18 @@ struct ConfigurationSources: ParsableArguments {
         configuration.log.directory = configuration.log.directory ?? variables["LOGS_DIRECTORY"]
         problems += others + configuration.problemsAtStart(besides: others, readsDefinitions: readsDefinitions)
         return (settings, configuration, problems)
+    }
+
+    /// The setting that an `enabled_plugins` file beside the configuration file stands for.
+    private func plugins() -> [Setting] {
+        guard let config else { return [] }
+        let path = URL(fileURLWithPath: config).deletingLastPathComponent().appendingPathComponent(
+            EnabledPlugins.fileName
+        ).path
+        let setting = FileManager.default.contents(atPath: path).flatMap {
+            EnabledPlugins.setting(Array($0), origin: path)
+        }
+        return setting.map { [$0] } ?? []
     }
 
     private func files(problems: inout [ConfigurationError]) -> [String] {

@@ -1,26 +1,54 @@
+import AMQPServer
 import Gateway
 import Logging
 import Management
 import NIOCore
+import STOMPServer
 import Settings
 import UnixSignals
 
 /// The certificates of a server, read before anything listens and again whenever they may have changed.
 struct ServerCertificates {
-    /// For AMQPS; nil without it.
-    let clients: TLSCertificates?
+    /// For the client listeners, by the section of their settings.
+    private var clients: [String: TLSCertificates] = [:]
+    /// Why the certificates of optional listeners could not be read. Those listeners stay closed.
+    private(set) var warnings: [String] = []
     /// For HTTPS; nil without it.
     let management: TLSCertificates?
     /// For the way between the nodes; nil for plain text.
     let peers: TLSCertificates?
 
     init(_ configuration: ServerConfiguration) throws(ConfigurationError) {
-        clients = configuration.amqps.addresses.isEmpty ? nil : try TLSCertificates(configuration.tls)
         management = configuration.secureManagement == nil ? nil : try TLSCertificates(configuration.managementTLS)
         peers = configuration.encryptsPeers ? try TLSCertificates(configuration.peerTLS) : nil
+        for listener in configuration.clientListeners {
+            guard let options = listener.tls, clients[options.section] == nil else { continue }
+            do {
+                clients[options.section] = try TLSCertificates(options)
+            } catch {
+                guard !listener.isRequired else { throw error }
+                warnings.append("\(error); the listener on \(listener.address) stays closed")
+            }
+        }
     }
 
-    var all: [TLSCertificates] { [clients, management, peers].compactMap { $0 } }
+    var all: [TLSCertificates] {
+        clients.sorted { $0.key < $1.key }.map(\.value) + [management, peers].compactMap { $0 }
+    }
+
+    /// Where clients are served, and whether the node must stop if the address cannot be bound.
+    func clientListeners(_ configuration: ServerConfiguration) -> [(description: ListenerDescription, isRequired: Bool)]
+    {
+        configuration.clientListeners.compactMap { listener in
+            let adapter: any ProtocolAdapter.Type =
+                listener.clientProtocol == .stomp ? STOMPConnection.self : ClientConnection.self
+            var description = ListenerDescription(listener.address, adapter)
+            description.expectsProxyHeader = listener.expectsProxyHeader
+            description.webSocket = listener.webSocket
+            description.certificates = listener.tls.flatMap { clients[$0.section] }
+            return listener.tls != nil && description.certificates == nil ? nil : (description, listener.isRequired)
+        }
+    }
 
     /// Where the management API is served.
     func managementListeners(_ configuration: ServerConfiguration) -> [ManagementListener] {

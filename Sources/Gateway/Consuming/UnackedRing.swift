@@ -2,7 +2,7 @@ import Primitives
 
 /// What was delivered on one channel and not acknowledged, by delivery tag from 1.
 ///
-/// A tag names a delivery source (a slot of the channel's table) and the number that its queue gave the delivery. Tags
+/// A tag names a source (the slot of a subscription) and the number that its queue gave the delivery. Tags
 /// are consecutive, so a tag is an index; acknowledged ones stay as gaps until everything before them is acknowledged
 /// too. When most of the ring is gaps, the remaining deliveries move to a list that is searched by tag. Memory is
 /// therefore proportional to the deliveries that the client has not acknowledged, however old they are.
@@ -82,10 +82,22 @@ package struct UnackedRing: Sendable {
         let isAll = multiple && tag == 0
         guard isAll || isOutstanding(tag) else { return false }
         let end = isAll ? next : tag + 1
-        takeRuns(from: multiple ? takenThrough + 1 : tag, before: end, isHeld, emit)
+        takeRuns(from: multiple ? takenThrough + 1 : tag, before: end, of: nil, isHeld, emit)
         if multiple { takenThrough = end - 1 }
         return true
     }
+
+    /// Takes out the outstanding deliveries in a range of tags, or only those of one source.
+    package mutating func take(
+        tags: ClosedRange<UInt64>, of source: UInt32?, isHeld: Bool = false,
+        _ emit: (_ source: UInt32, _ numbers: ClosedRange<UInt64>) -> Void
+    ) {
+        guard tags.lowerBound < next else { return }
+        takeRuns(from: tags.lowerBound, before: min(tags.upperBound, next - 1) + 1, of: source, isHeld, emit)
+    }
+
+    /// Returns the source of an outstanding delivery.
+    package func source(of tag: UInt64) -> UInt32? { isOutstanding(tag) ? self[held: tag] : nil }
 
     /// Takes out everything.
     package mutating func takeAll(_ emit: (_ source: UInt32, _ numbers: ClosedRange<UInt64>) -> Void) {
@@ -176,7 +188,7 @@ extension UnackedRing {
         return low
     }
 
-    /// The source field of a tag in `heldTags`.
+    /// The source field of a tag that is stored.
     private subscript(held tag: UInt64) -> UInt32 {
         get { tag >= base ? items[Int(tag - base)].source : older[olderPlace(of: tag)].item.source }
         set {
@@ -187,13 +199,16 @@ extension UnackedRing {
         }
     }
 
+    @inline(__always)
     private mutating func takeRuns(
-        from first: UInt64, before end: UInt64, _ isHeld: Bool, _ emit: (UInt32, ClosedRange<UInt64>) -> Void
+        from first: UInt64, before end: UInt64, of only: UInt32?, _ isHeld: Bool,
+        _ emit: (UInt32, ClosedRange<UInt64>) -> Void
     ) {
         var run = OpenRun()
         if first < base && !older.isEmpty {
             for place in olderPlace(of: first)..<olderPlace(of: end) where !older[place].item.isTaken {
                 let (tag, item) = older[place]
+                guard only == nil || item.source == only else { continue }
                 let source = noteTaken(item, tag: tag, isHeld)
                 older[place].item.source = source
                 run.add(item, emit)
@@ -201,7 +216,7 @@ extension UnackedRing {
         }
         for index in Int(max(first, base) - base)..<Int(max(end, base) - base) {
             let item = items[index]
-            guard !item.isTaken else { continue }
+            guard !item.isTaken, only == nil || item.source == only else { continue }
             let source = noteTaken(item, tag: base &+ UInt64(truncatingIfNeeded: index), isHeld)
             items[index].source = source
             run.add(item, emit)

@@ -1,6 +1,6 @@
 package import Primitives
 
-/// How a consumer keeps up, from a look at its counts now and then: no message pays for it.
+/// How fast a consumer acknowledges. It is sampled from the consumer's counters, so it costs nothing per message.
 package struct ConsumerPace: Sendable {
     private static let interval = Interval.seconds(5)
 
@@ -14,13 +14,19 @@ package struct ConsumerPace: Sendable {
 
     package init() {}
 
-    /// To be called about twice a second, with the consumer's messages so far and those that it holds.
+    /// Takes a sample. It is called about twice a second while the consumer holds messages or its rate is not zero.
     package mutating func look(at now: Instant, delivered: UInt64, acknowledged: UInt64, held: Int) {
         let answered = delivered &- UInt64(truncatingIfNeeded: held)
         if held == 0 { quietSince = nil } else if quietSince == nil || answered != self.answered { quietSince = now }
         self.answered = answered
         if newer.at == .zero {
             (older, newer) = ((acknowledged, now), (acknowledged, now))
+        } else if now - newer.at >= ConsumerPace.interval + ConsumerPace.interval {
+            // The consumer was idle and not sampled, so its acknowledgements since then are recent.
+            (older, newer) = (
+                (newer.acknowledged, Instant(nanoseconds: now.nanoseconds - ConsumerPace.interval.nanoseconds)),
+                (acknowledged, now)
+            )
         } else if now - newer.at >= ConsumerPace.interval {
             (older, newer) = (newer, (acknowledged, now))
         }

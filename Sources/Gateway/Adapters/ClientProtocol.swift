@@ -1,0 +1,32 @@
+/// A protocol through which clients publish and consume.
+package enum ClientProtocol: String, CaseIterable, Sendable {
+    case amqp091
+    case stomp
+    /// The management API's requests that publish, get or declare.
+    case http
+
+    /// The protocol's name in log lines.
+    package var displayName: String {
+        switch self {
+        case .amqp091: "AMQP"
+        case .stomp: "STOMP"
+        case .http: "HTTP"
+        }
+    }
+}
+
+/// Guesses the protocol of a client that connected to the wrong port, so that the log can name the mistake.
+enum ForeignProtocol {
+    private static let signatures: [(prefix: [UInt8], name: String)] =
+        [([0x16, 0x03], "TLS"), ([0x10], "MQTT"), (Array("\r\n\r\n\0\r\nQUIT".utf8.prefix(8)), "the PROXY protocol")]
+        + [
+            "AMQP\0\0": "AMQP 0-9-1", "AMQP\0\u{1}": "AMQP 1.0", "AMQP\u{3}": "AMQP 1.0", "CONNECT\n": "STOMP",
+            "CONNECT\r": "STOMP", "STOMP": "STOMP", "GET ": "HTTP", "POST ": "HTTP", "PUT ": "HTTP", "HEAD ": "HTTP",
+            "PROXY ": "the PROXY protocol",
+        ].map { (Array($0.key.utf8), $0.value) }
+
+    /// Returns nil if the bytes look like no known protocol.
+    static func name(of firstBytes: some Collection<UInt8>) -> String? {
+        signatures.first { firstBytes.starts(with: $0.prefix) }?.name
+    }
+}

@@ -1,0 +1,73 @@
+import Logging
+package import Primitives
+
+/// The time limits of one connection. The adapter sets them, and the gateway enforces them.
+package struct ConnectionDeadlines: Sendable {
+    /// The time from accepting the socket until a virtual host must be open.
+    package var handshake: Interval
+    /// A heartbeat is written after this long without output; nil for none.
+    package var heartbeatAfter: Interval?
+    /// The connection is closed after this long without input; nil for never.
+    package var silenceLimit: Interval?
+    /// When input last arrived, or when the gateway last could not have read it.
+    var lastReceived: Instant
+}
+
+extension GatewayConnection {
+    /// Makes sure that the connection gets the next tick.
+    @inline(__always)
+    func wake() {
+        if tickSlot > broker.schedule.nextSlot { broker.reschedule(self, at: .zero) }
+    }
+
+    /// Enforces the time limits of the connection, its channels and its adapter.
+    ///
+    /// - Returns: when the next tick is needed, or nil if none is needed before the next input or output.
+    func tick(now: Instant) -> Instant? {
+        guard !output.isFinished else { return nil }
+        if phase == .handshake && now - connectedAt > deadlines.handshake {
+            broker.logger.warning("handshake timeout", metadata: ["connection": "\(endpoints.name)"])
+            return expire(.handshake)
+        }
+        var isActive = false
+        for channel in channelsInOrder where channel.subscriptions.tick(now: now) { isActive = true }
+        if socketAdapter?.tick(now: now) == true { isActive = true }
+        guard isOpen else { return isActive || phase == .handshake ? now : nil }
+        if output.haveRepliesExpired(now: now) {
+            log("connection closed: the client is not reading its returned messages and other replies", level: .warning)
+            return expire(.unreadReplies)
+        }
+        if readingHolds > 0 || output.hasLostSocket { deadlines.lastReceived = now }
+        if let limit = deadlines.silenceLimit, now - deadlines.lastReceived > limit {
+            broker.logger.warning(
+                "missed heartbeats from client",
+                metadata: ["connection": "\(endpoints.name)", "timeout": "\(limit.seconds / 2)s"])
+            return expire(.heartbeat)
+        }
+        if let interval = deadlines.heartbeatAfter, now - output.lastSent >= interval {
+            socketAdapter?.writeHeartbeat()
+            markDirty()
+        }
+        let due = [
+            isActive || output.hasUnreadReplies ? now : nil, output.releaseIdleMemory(now: now), checkExpiry(now: now),
+            deadlines.heartbeatAfter.map { output.lastSent + $0 },
+            deadlines.silenceLimit.map { deadlines.lastReceived + $0 },
+        ]
+        return due.compactMap(\.self).min()
+    }
+
+    private func expire(_ timeout: ConnectionTimeout) -> Instant? {
+        if let socketAdapter { socketAdapter.timedOut(timeout) } else { output.finish() }
+        return nil
+    }
+
+    /// Closes the connection if its credentials have expired. Otherwise returns when to check again.
+    private func checkExpiry(now: Instant) -> Instant? {
+        guard let expiry = principal.expiry?.milliseconds else { return nil }
+        let time = broker.node.wallTime.milliseconds
+        // The wall clock may be set in the meantime, so it is read at least once a minute.
+        guard time >= expiry else { return now + .milliseconds(min(expiry - time, 60_000)) }
+        shutDown("the credentials of user '\(user)' have expired")
+        return nil
+    }
+}

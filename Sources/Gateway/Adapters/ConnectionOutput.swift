@@ -1,0 +1,199 @@
+package import Primitives
+
+/// The output buffer of one connection, and the flow control that follows from how fast the client reads it.
+///
+/// An adapter appends frames to `bytes`. They go to the socket at the end of the tick, or earlier if they are large.
+package final class ConnectionOutput {
+    /// Output of this size is written without waiting for the end of the tick, while it is still in the cache.
+    static let spillSize = 128 << 10
+    /// The largest buffer that is kept from one flush to the next.
+    private static let keptSize = 512 << 10
+    /// The time without output after which the buffer is released.
+    private static let idleTime = Interval.seconds(2)
+
+    /// Frames that have not been handed to the transport yet.
+    package var bytes = ByteWriter()
+    /// The connection is closed at the next flush, and its input is ignored.
+    package private(set) var isFinished = false
+    package internal(set) var hasLostSocket = false
+    /// The client has so much unread output that its deliveries must wait in their queues.
+    private(set) var isBackedUp = false
+    private(set) var sentBytes: UInt64 = 0
+    private(set) var lastSent: Instant
+    /// Subscriptions with auto-acknowledged deliveries that are settled once the socket has accepted them.
+    var autoAcks: [Subscription] = []
+    /// Subscriptions that are throttled until the client reads again.
+    var throttled: [Subscription] = []
+
+    let transport: any ConnectionTransport
+    /// The connection owns this object, and everything that holds the output also holds the connection.
+    private unowned(unsafe) let connection: GatewayConnection
+    private let broker: BrokerLoop
+    private var holdsMemory = false
+    private var waitsForClientToClose = false
+    private var partEnds: [Int] = []
+    private var replies = UnreadReplies()
+
+    init(_ connection: GatewayConnection, transport: any ConnectionTransport) {
+        self.connection = connection
+        self.transport = transport
+        broker = connection.broker
+        lastSent = broker.now
+    }
+
+    // MARK: Writing
+
+    /// Counts what was appended since `bytes` had `start` bytes as a reply: a return, a confirm or the answer to a
+    /// request. Deliveries are not replies, because they have their own flow control.
+    package func noteReply(from start: Int) {
+        replies.bytes += bytes.count - start
+        replies.end = Int(truncatingIfNeeded: sentBytes) + bytes.count
+    }
+
+    /// Marks the end of a frame that should be a WebSocket message of its own.
+    package func endPart() {
+        if connection.endpoints.isWebSocket { partEnds.append(bytes.count) }
+    }
+
+    /// Schedules the flush after a frame that may be large, and writes a large buffer immediately.
+    package func didWrite() {
+        if bytes.count >= ConnectionOutput.spillSize { spill() }
+        connection.markDirty()
+    }
+
+    /// Closes the socket once the output is written.
+    ///
+    /// - Parameter afterClient: see ``ConnectionTransport/closeAfterClient()``.
+    package func finish(afterClient: Bool = false) {
+        isFinished = true
+        waitsForClientToClose = afterClient
+        connection.markDirty()
+    }
+
+    /// The output that the socket has not accepted, if the socket is not keeping up.
+    package var waitingBytes: Int { transport.isWritable ? 0 : transport.waitingBytes + bytes.count }
+
+    /// Hands the buffer to the transport.
+    func spill() {
+        guard !bytes.isEmpty else { return }
+        if partEnds.isEmpty {
+            if !hasLostSocket { bytes.withUnsafeBytes { transport.write($0) } }
+        } else {
+            if !hasLostSocket { bytes.withUnsafeBytes { transport.write($0, partsEndingAt: partEnds) } }
+            partEnds.removeAll(keepingCapacity: true)
+        }
+        checkBacklog()
+        sentBytes &+= UInt64(bytes.count)
+        if bytes.count > ConnectionOutput.keptSize { bytes = ByteWriter() } else { bytes.removeAll() }
+        holdsMemory = true
+        lastSent = broker.now
+    }
+
+    func flush() {
+        spill()
+        guard !isFinished else { return waitsForClientToClose ? transport.closeAfterClient() : transport.close() }
+        if replies.bytes >= UnreadReplies.least { countReplies() }
+        settleAutoAcks()
+        if isBackedUp { checkBacklog() }
+        guard !isBackedUp && !throttled.isEmpty else { return }
+        let subscriptions = throttled
+        throttled = []
+        for subscription in subscriptions { subscription.unthrottle() }
+    }
+
+    func becameWritable() {
+        if !autoAcks.isEmpty || isBackedUp || isBehindOnReplies { connection.markDirty() }
+    }
+
+    private func checkBacklog() {
+        isBackedUp = !transport.isWritable && transport.waitingBytes >= broker.configuration.backlogLimit
+    }
+
+    private func settleAutoAcks() {
+        guard !autoAcks.isEmpty && transport.isWritable && !hasLostSocket else { return }
+        var settling: [Subscription] = []
+        swap(&settling, &autoAcks)
+        for subscription in settling { subscription.settleWritten() }
+        settling.removeAll(keepingCapacity: true)
+        if autoAcks.isEmpty { swap(&settling, &autoAcks) }
+    }
+
+    /// Releases the buffer of an idle connection.
+    ///
+    /// - Returns: when to call again, or nil if no buffer is held.
+    func releaseIdleMemory(now: Instant) -> Instant? {
+        guard holdsMemory else { return nil }
+        guard bytes.isEmpty && now - lastSent > ConnectionOutput.idleTime else {
+            return lastSent + ConnectionOutput.idleTime
+        }
+        (holdsMemory, partEnds) = (false, [])
+        bytes = ByteWriter()
+        return nil
+    }
+
+    /// Drops the references to subscriptions, and the connection's part of the node's unread replies.
+    func close() {
+        (autoAcks, throttled) = ([], [])
+        reportReplies(0, socketKeepsUp: true)
+    }
+
+    // MARK: Unread replies
+
+    /// The connection is not read, and its adapter must not execute buffered input, until the client has read its
+    /// replies.
+    package var isBehindOnReplies: Bool { replies.isBehind }
+
+    var hasUnreadReplies: Bool { replies.bytes >= UnreadReplies.least }
+
+    /// Returns whether the client has read nothing for too long while the node needs the memory of its replies.
+    func haveRepliesExpired(now: Instant) -> Bool {
+        if hasUnreadReplies { countReplies() }
+        let isInTheWay = replies.isBehind || (replies.reported > 0 && broker.clientMemory.isShort)
+        return isInTheWay && now - replies.lastProgress > UnreadReplies.timeout
+    }
+
+    private func countReplies() {
+        guard connection.isOpen else { return }
+        let accepted = Int(truncatingIfNeeded: sentBytes) - (hasLostSocket ? 0 : transport.waitingBytes)
+        if accepted > replies.accepted || replies.reported == 0 { replies.lastProgress = broker.now }
+        replies.accepted = accepted
+        replies.bytes = max(0, min(replies.bytes, replies.end - accepted))
+        let wasBehind = replies.isBehind
+        reportReplies(hasUnreadReplies ? replies.bytes : 0, socketKeepsUp: hasLostSocket || transport.isWritable)
+        if wasBehind && !replies.isBehind { connection.socketAdapter?.resume() }
+    }
+
+    /// While the node's clients together exceed their share of memory, a connection with unread replies is not read
+    /// until its socket keeps up again.
+    private func reportReplies(_ count: Int, socketKeepsUp: Bool) {
+        precondition(count >= 0)
+        if count != replies.reported { broker.clientMemory.addAnswerBytes(count - replies.reported) }
+        replies.reported = count
+        let isOverShare = broker.clientMemory.answerBytes > broker.configuration.resourceLimits.unreadAnswers
+        let isBehind = count > 0 && !socketKeepsUp && (replies.isBehind || isOverShare)
+        guard isBehind != replies.isBehind else { return }
+        replies.isBehind = isBehind
+        if isBehind { connection.holdReading() } else { connection.releaseReading() }
+        // A commit may be waiting for this.
+        broker.askForFlush()
+    }
+}
+
+/// The replies that a client has asked for and may not have read.
+private struct UnreadReplies {
+    /// Fewer bytes than this are not counted, so that most flushes need not query the socket.
+    static let least = 64 << 10
+    /// How long a client may read nothing while the node needs the memory.
+    static let timeout = Interval.seconds(30)
+
+    /// An upper bound of their size.
+    var bytes = 0
+    /// The offset in the connection's output at which the last reply ends.
+    var end = 0
+    /// The bytes that are counted in `ClientMemory`.
+    var reported = 0
+    var isBehind = false
+    /// How much of the output the socket had accepted at the last check, and when that last grew.
+    var accepted = 0
+    var lastProgress = Instant.zero
+}

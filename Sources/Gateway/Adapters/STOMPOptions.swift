@@ -1,0 +1,29 @@
+package import Primitives
+
+/// The `stomp.*` and `web_stomp.*` settings that the STOMP adapter reads. The defaults are RabbitMQ's.
+package struct STOMPOptions: Sendable {
+    /// The credentials of a client that sends none.
+    package var defaultUser = "guest"
+    package var defaultPassword = "guest"
+    /// The virtual host of a client that sends no `host` header.
+    package var defaultVirtualHost = "/"
+    /// The exchange behind `/topic/…` destinations.
+    package var topicExchange = "amq.topic"
+    /// Whether a NACK without a `requeue` header requeues its message.
+    package var nackRequeues = true
+    /// Whether a client may omit the CONNECT frame, and is then logged in as the default user.
+    package var connectsImplicitly = false
+    /// Whether a TLS client that sends no `login` header is logged in by its certificate.
+    package var logsInByCertificate = false
+    /// Whether a WebSocket client that sends no `login` header is logged in by its HTTP `Authorization` header.
+    package var usesHTTPAuthorization = false
+    /// Whether the CONNECTED frame omits the `server` header.
+    package var hidesServer = false
+    package var loginTimeout = Interval.seconds(10)
+    /// The largest body, in bytes, if that is to be less than `BrokerConfiguration.maxMessageSize`.
+    package var maxFrameSize = Int.max
+    /// The largest frame before the login, in bytes.
+    package var maxFrameSizeBeforeLogin = 64 << 10
+
+    package init() {}
+}

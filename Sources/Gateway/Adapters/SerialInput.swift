@@ -1,0 +1,105 @@
+package import Primitives
+
+/// The input buffer of a protocol whose frames are executed strictly one after another and are parsed whole.
+///
+/// Frames are parsed in the socket's buffer. Only an incomplete frame, and input that arrives while an operation is
+/// pending, are copied. Both are bounded: a large frame takes its share of the memory for large messages, and reading
+/// stops when more than ``BrokerConfiguration/deferredLimit`` bytes are waiting.
+package final class SerialInput {
+    private let connection: GatewayConnection
+    /// The channel whose publisher reserves memory for large frames; nil before the login.
+    package var channel: GatewayChannel?
+    private var buffer = ByteWriter()
+    /// The offset in `buffer` of the first byte that is not consumed.
+    private var start = 0
+    /// When the pending operation began; nil if there is none.
+    private var pausedSince: Instant?
+    private var isParsing = false
+    private var isClosed = false
+    private var holdsReading = false
+    private var hasReservation = false
+
+    package init(_ connection: GatewayConnection) { self.connection = connection }
+
+    /// Whether the adapter may execute the next frame.
+    package var isReady: Bool { pausedSince == nil && !isClosed && !connection.output.isBehindOnReplies }
+
+    /// Whether an operation is pending.
+    package var isPaused: Bool { pausedSince != nil }
+
+    /// Whether every complete frame has been executed. It is meaningful just after `take`.
+    package var isDrained: Bool { isReady && !isParsing }
+
+    /// Holds further frames back until `unpause`.
+    package func pause() {
+        precondition(pausedSince == nil, "one operation is pending at a time")
+        pausedSince = connection.broker.now
+        connection.wake()
+    }
+
+    /// Ends the pending operation. The adapter then calls `take` without new input.
+    package func unpause() { pausedSince = nil }
+
+    /// Returns the reason to give up on the pending operation, if it has taken too long.
+    package func stall(now: Instant) -> Refusal? { pausedSince.flatMap { channel?.stall(since: $0, now: now) } }
+
+    /// Passes the buffered input and `new` to `parse`. A call from within `parse` does nothing.
+    ///
+    /// - Parameter parse: executes frames while `isReady`. It returns the bytes consumed, and the largest size that
+    ///   the next, incomplete frame can have.
+    package func take(
+        _ new: UnsafeRawBufferPointer, _ parse: (UnsafeRawBufferPointer) -> (consumed: Int, nextSize: Int)
+    ) {
+        guard !isParsing && !isClosed else { return }
+        isParsing = true
+        var result = (consumed: 0, nextSize: 0)
+        if buffer.isEmpty {
+            if isReady { result = parse(new) }
+            if result.consumed < new.count { buffer.write(UnsafeRawBufferPointer(rebasing: new[result.consumed...])) }
+        } else {
+            if !new.isEmpty { buffer.write(new) }
+            if isReady { result = buffer.withUnsafeBytes { parse(UnsafeRawBufferPointer(rebasing: $0[start...])) } }
+            start += result.consumed
+        }
+        isParsing = false
+        guard !isClosed else { return buffer = ByteWriter() }
+        compact()
+        let waiting = buffer.count - start
+        setHoldsReading(!isReady && waiting > connection.broker.configuration.deferredLimit)
+        guard isReady, waiting >= LargeBodies.least, !hasReservation, let channel else { return }
+        hasReservation = true
+        channel.publisher.takeRoom(max(result.nextSize, waiting))
+    }
+
+    /// Releases the memory reserved for a frame that is now complete. The publisher reserves it again for a message.
+    package func frameIsComplete() {
+        guard hasReservation else { return }
+        hasReservation = false
+        channel?.publisher.giveRoomBack()
+    }
+
+    /// Discards all input, now and in the future.
+    package func close() {
+        frameIsComplete()
+        (isClosed, pausedSince, channel) = (true, nil, nil)
+        setHoldsReading(false)
+        if !isParsing { buffer = ByteWriter() }
+    }
+
+    /// Drops the consumed bytes once they are the larger part, so that each byte is moved a constant number of times.
+    private func compact() {
+        guard start > buffer.count / 2 else { return }
+        var rest = ByteWriter()
+        if start < buffer.count {
+            buffer.withUnsafeBytes { rest.write(UnsafeRawBufferPointer(rebasing: $0[start...])) }
+        }
+        buffer = rest
+        start = 0
+    }
+
+    private func setHoldsReading(_ isHolding: Bool) {
+        guard isHolding != holdsReading else { return }
+        holdsReading = isHolding
+        if isHolding { connection.holdReading() } else { connection.releaseReading() }
+    }
+}

@@ -1,0 +1,125 @@
+package import AMQP
+import Messages
+import Primitives
+import QueueClient
+import QuorumQueue
+
+/// The part of an adapter that encodes a subscription's deliveries.
+package protocol Subscriber: AnyObject {
+    /// Appends a frame to the connection's output for each delivery of the run, until `next` returns nil.
+    func deliver(_ run: inout DeliveryRun)
+    /// Tells the client that the broker has ended a subscription. Its deliveries can still be settled.
+    func subscriptionEnded(_ subscription: Subscription, _ reason: SubscriptionEnd)
+}
+
+/// Why the broker has ended a subscription.
+package enum SubscriptionEnd: Sendable {
+    /// The queue was deleted, or an exclusive consumer has replaced this one.
+    case endedByQueue
+    case permissionRevoked
+    /// A delivery was not acknowledged in time.
+    case timedOut
+}
+
+/// How a client wants to consume from a queue.
+package struct SubscriptionOptions {
+    package enum Acknowledgement: Sendable {
+        /// A delivery is settled when the socket has accepted it.
+        case automatic
+        case individual
+        /// Settling a delivery also settles the subscription's earlier ones.
+        case cumulative
+    }
+
+    /// The consumer tag, which is unique within the channel. If it is empty, the broker generates one.
+    package var tag: String
+    package var acknowledgement: Acknowledgement
+    /// The most unacknowledged deliveries; 0 leaves the limit to the queue.
+    package var prefetch: UInt32 = 0
+    /// Replaces the prefetch count by credit: the total number of deliveries that the client allows so far. See
+    /// ``Subscription/setCredit(_:)``.
+    package var credit: UInt64?
+    package var isExclusive = false
+    /// `x-priority` and `x-consumer-timeout` are understood.
+    package var arguments = FieldTable()
+    /// Whether the client can be told that its subscription has ended. If not, a late acknowledgement fails the channel.
+    package var supportsCancellation = false
+
+    package init(tag: String, acknowledgement: Acknowledgement) {
+        self.tag = tag
+        self.acknowledgement = acknowledgement
+    }
+}
+
+/// One message for a client. Its buffers are valid until the next call of ``DeliveryRun/next()``.
+package struct OutgoingMessage {
+    /// Identifies the delivery within its channel, counting from 1.
+    package let tag: UInt64
+    package let exchange: UnsafeRawBufferPointer
+    package let routingKey: UnsafeRawBufferPointer
+    /// The encoded AMQP 0-9-1 properties, including the broker's delivery counts.
+    package let properties: UnsafeRawBufferPointer
+    package let body: UnsafeRawBufferPointer
+}
+
+/// Consecutive deliveries of one subscription. Taking one records it as delivered.
+package struct DeliveryRun: ~Copyable {
+    package let subscription: Subscription
+    package let isRedelivered: Bool
+    private let history: MessageHistory
+    private let bodies: MessageBodies
+    private let bytes: UnsafeRawBufferPointer
+    private let firstNumber: UInt64
+    private let propertiesRoom: Int
+    private let count: Int
+    private var index = 0
+    private var offset = 0
+    /// Owns the properties of the current delivery, if they differ from the stored ones.
+    private var amendedProperties = Bytes()
+
+    /// - Parameter bytes: the memory of `bodies`.
+    init(
+        _ subscription: Subscription, firstNumber: UInt64, _ history: MessageHistory, _ bodies: MessageBodies,
+        bytes: UnsafeRawBufferPointer
+    ) {
+        self.subscription = subscription
+        self.firstNumber = firstNumber
+        self.history = history
+        self.bodies = bodies
+        self.bytes = bytes
+        isRedelivered = history.redelivered
+        propertiesRoom = subscription.channel.connection.propertiesRoom
+        count = bodies.endIndex
+    }
+
+    /// Returns the next delivery, skipping messages that the client must not get now.
+    package mutating func next() -> OutgoingMessage? {
+        while index < count {
+            let (number, length) = (firstNumber + UInt64(index), bodies.length(of: index))
+            let message = UnsafeRawBufferPointer(rebasing: bytes[offset..<offset + length])
+            index += 1
+            offset += length
+            guard subscription.admits(number, history, message) else { continue }
+            let envelope: MessageView
+            do throws(UnreadableMessage) {
+                envelope = try MessageView(message)
+            } catch {
+                subscription.withhold(number, .unreadable(error))
+                continue
+            }
+            var properties = envelope.properties
+            if history.acquiredCount > 0 || properties.count > propertiesRoom {
+                guard let amended = envelope.properties(history, room: propertiesRoom) else {
+                    subscription.withhold(number, .tooLarge(properties.count))
+                    continue
+                }
+                amendedProperties = amended
+                properties = amended.withUnsafeBytes { $0 }
+            }
+            return OutgoingMessage(
+                tag: subscription.record(number, envelope, isRedelivered: isRedelivered), exchange: envelope.exchange,
+                routingKey: envelope.routingKey, properties: properties, body: envelope.body)
+        }
+        return nil
+    }
+}

@@ -1,0 +1,140 @@
+import Primitives
+import QuorumQueue
+import Topology
+
+/// How a subscription is slowed down while its client does not read.
+///
+/// Output for such a client stays in this node's memory. Once the connection is backed up, the queue's leader is asked
+/// to pause the consumer's deliveries, and its prefetch is lowered so that new messages go to other consumers. If the
+/// pause lasts and other consumers are idle, the messages that were never sent go back to the queue.
+///
+/// While the cluster has nodes that cannot pause, the deliveries that still arrive are requeued instead.
+struct Throttle {
+    /// How many messages the queue assigns to the consumer.
+    enum Flow {
+        /// As many as the prefetch allows.
+        case full
+        /// The queue was asked for one message at a time and has not answered yet. What still arrives is requeued.
+        case narrowing
+        /// One message at a time.
+        case narrow
+    }
+
+    fileprivate(set) var flow = Flow.full
+    /// Whether the queue's leader was asked to hold the deliveries back.
+    fileprivate var isPaused = false
+    /// Distinguishes a pause from the next one.
+    fileprivate var pauseCount: UInt32 = 0
+}
+
+extension Subscription {
+    /// How long a paused consumer keeps its unsent messages. A client that merely reads slowly is back before then.
+    private static let holdTime = Interval.seconds(1)
+
+    /// How many more messages than it holds the queue may assign to a consumer without a prefetch count.
+    static let headroom = QueueSettings().defaultPrefetch
+
+    /// Lets a consumer without a prefetch count hold any number of messages. The limit follows what the client has
+    /// received, so the queue never assigns its whole backlog at once.
+    func slideLimit() {
+        guard let limit = slidingLimit, state == .active else { return }
+        let (held, headroom) = (outstanding, Int(Subscription.headroom))
+        guard held + headroom / 2 > Int(limit) || held + 4 * headroom < Int(limit) else { return }
+        slidingLimit = UInt32(clamping: held + headroom)
+        updateWindow()
+    }
+
+    /// Pauses this consumer, which has delivered to a backed-up connection. If the backlog has doubled nevertheless,
+    /// all consumers of the connection are paused, because each could otherwise add one large message.
+    func pauseAfterDelivery() {
+        guard !throttle.isPaused, session?.canPause == true else { return }
+        guard output.waitingBytes >= 2 * channel.broker.configuration.backlogLimit else { return pause() }
+        for channel in channel.connection.channelsInOrder {
+            for subscription in channel.subscriptions.consumers { subscription.pause() }
+        }
+    }
+
+    /// Pauses the deliveries of a consumer whose connection is backed up.
+    func pause() {
+        guard !throttle.isPaused, throttle.flow == .full, state == .active || state == .attaching, let session,
+            session.canPause
+        else { return }
+        throttle.isPaused = true
+        throttle.pauseCount &+= 1
+        let pause = throttle.pauseCount
+        session.setPaused(consumer, true)
+        output.throttled.append(self)
+        // A queue with a length limit would drop or refuse the messages that it can no longer assign.
+        guard queueArguments.map({ !Subscription.isLimited($0) }) ?? false else { return }
+        guard outstandingLimit != 1 else { return awaitIdleConsumers(during: pause) }
+        throttle.flow = .narrow
+        // The answer follows the leader's report of all messages that were assigned under the former prefetch.
+        session.setPrefetch(consumer, window) { [self] in awaitIdleConsumers(during: pause) }
+    }
+
+    /// Requeues the unsent messages once the queue has nothing else for its other consumers. Without such consumers
+    /// they stay assigned, because a requeued message is marked as redelivered.
+    private func awaitIdleConsumers(during pause: UInt32) {
+        channel.broker.node.schedule(after: Subscription.holdTime) { [weak self] in
+            guard let self, isStillPaused(pause), let queue = queueRecord, !channel.broker.isOrdered(queue) else {
+                return
+            }
+            channel.broker.counts(of: queue) { [self] answer in
+                guard isStillPaused(pause) else { return }
+                guard let counts = answer.counts, counts.ready == 0, counts.consumers > 1, mayRequeue else {
+                    return awaitIdleConsumers(during: pause)
+                }
+                session?.returnHeld(consumer)
+            }
+        }
+    }
+
+    private func isStillPaused(_ pause: UInt32) -> Bool {
+        throttle.isPaused && throttle.pauseCount == pause && state == .active && session != nil
+    }
+
+    /// Requeues a delivery if the connection is backed up and the cluster cannot pause deliveries.
+    ///
+    /// - Returns: whether it did.
+    func requeuesExcess(_ number: UInt64) -> Bool {
+        if throttle.flow == .full && session?.canPause == false && outstandingLimit != 1 && mayRequeue { narrow() }
+        guard throttle.flow == .narrowing else { return false }
+        requeue(number...number, .unused)
+        return true
+    }
+
+    private var queueArguments: TopologyArguments? {
+        queueRecord.map { channel.access.topology.effectiveArguments(of: $0) }
+    }
+
+    private static func isLimited(_ arguments: TopologyArguments) -> Bool {
+        arguments["max-length"] != nil || arguments["max-length-bytes"] != nil
+    }
+
+    /// Whether a requeued message gets its old position. A queue that is over its length would drop it, and one that
+    /// delays requeued messages would change their order.
+    private var mayRequeue: Bool {
+        guard let arguments = queueArguments else { return false }
+        let delays = arguments["delayed-retry-type"]
+        return !Subscription.isLimited(arguments) && delays != .string("all") && delays != .string("returned")
+    }
+
+    private func narrow() {
+        throttle.flow = .narrowing
+        session?.setPrefetch(consumer, window) { [self] in
+            throttle.flow = .narrow
+            if output.isBackedUp { output.throttled.append(self) } else { unthrottle() }
+        }
+    }
+
+    /// Restores the full flow, because the client reads again.
+    func unthrottle() {
+        guard state == .active || state == .attaching else { return }
+        precondition(throttle.isPaused || throttle.flow == .narrow, "only a throttled consumer waits for its client")
+        if throttle.isPaused { session?.setPaused(consumer, false) }
+        throttle.isPaused = false
+        guard throttle.flow == .narrow else { return }
+        throttle.flow = .full
+        updateWindow()
+    }
+}

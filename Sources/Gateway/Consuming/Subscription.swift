@@ -1,0 +1,235 @@
+import AMQP
+import Messages
+package import Primitives
+import QueueClient
+import QuorumQueue
+import Topology
+
+/// A client's consumer of one queue, for any protocol. It tracks the deliveries and applies flow control, so that the
+/// adapter only encodes messages. A single get is tracked as a subscription too.
+package final class Subscription: QueueConsumer {
+    enum State {
+        /// The queue has not confirmed the consumer yet.
+        case attaching
+        case active
+        /// The consumer has ended, but its deliveries can still be settled.
+        case cancelled
+        /// It holds the message of a single get.
+        case getting
+    }
+
+    /// Empty for a get.
+    package let tag: String
+    package let tagBytes: Bytes
+    package let queue: String
+    let channel: GatewayChannel
+    private let table: SubscriptionTable
+    let output: ConnectionOutput
+    /// Identifies the subscription in the table's unacknowledged deliveries.
+    let slot: UInt32
+    var options: SubscriptionOptions
+    let isAutoAck: Bool
+    /// Whether the queue follows the rules of classic queues.
+    let isClassic: Bool
+    /// The milliseconds that the client has to acknowledge a delivery; nil for no limit.
+    let timeout: UInt64?
+    let nackReason: ReturnReason
+    /// Nil once the subscription has ended.
+    var subscriber: (any Subscriber)?
+    /// Nil when the queue or the channel is gone.
+    var session: QueueSession?
+    /// The consumer's number in the session; 0 for a get.
+    var consumer: UInt32 = 0
+    var state: State
+    var throttle = Throttle()
+    var withheld = WithheldDeliveries()
+    var credit: Credit?
+    /// The limit in force without a prefetch count; nil where the queue's fixed limit applies. See `slideLimit`.
+    var slidingLimit: UInt32?
+    /// Completes the pending `Operations.subscribe`.
+    var attached: Operations.Answer<Subscription>?
+    /// The number of deliveries that are not settled.
+    private(set) var outstanding = 0
+    /// No delivery of this subscription up to this tag is unsettled.
+    var settledThrough: UInt64 = 0
+    private(set) var deliveredCount: UInt64 = 0
+    private var redeliveredCount: UInt64 = 0
+    var acknowledgedCount: UInt64 = 0
+    var pace = ConsumerPace()
+    /// Auto-acknowledged deliveries that are in the output and not settled.
+    private var written: ClosedRange<UInt64>?
+
+    init(
+        _ channel: GatewayChannel, slot: UInt32, queue: QueueRecord, _ options: SubscriptionOptions, timeout: UInt64?,
+        state: State
+    ) {
+        self.channel = channel
+        table = channel.subscriptions
+        output = channel.connection.output
+        self.slot = slot
+        tag = options.tag
+        tagBytes = Bytes(options.tag)
+        self.queue = queue.name
+        self.options = options
+        isAutoAck = options.acknowledgement == .automatic
+        isClassic = queue.hasClassicRules
+        nackReason = channel.broker.nackReason(at: queue)
+        credit = options.credit.map { Credit(limit: $0) }
+        if queue.declaredType != .quorum && credit == nil { slidingLimit = Subscription.headroom }
+        self.timeout = timeout
+        self.state = state
+    }
+
+    /// How many messages the queue may send before they are settled; 0 leaves the limit to the queue.
+    var outstandingLimit: UInt32 {
+        if let credit { return creditWindow(credit) }
+        if isAutoAck { return channel.broker.configuration.autoAckWindow }
+        return options.prefetch != 0 ? options.prefetch : slidingLimit ?? 0
+    }
+
+    // MARK: Delivering
+
+    /// Reports that the queue has accepted the consumer.
+    func activate() {
+        state = .active
+        attached.take()?(.success(self))
+    }
+
+    func deliver(firstNumber: UInt64, _ history: MessageHistory, _ bodies: MessageBodies) {
+        if state == .attaching { activate() }
+        guard state == .active, let subscriber else {
+            for number in firstNumber..<firstNumber + UInt64(bodies.endIndex) { requeue(number...number, .unused) }
+            return
+        }
+        bodies.bytes.withUnsafeBytes { bytes in
+            var run = DeliveryRun(
+                self, firstNumber: firstNumber, isClassic ? history.uncounted : history, bodies, bytes: bytes)
+            subscriber.deliver(&run)
+        }
+        output.didWrite()
+        if output.isBackedUp { pauseAfterDelivery() }
+        if options.prefetch == 0 && !isAutoAck { slideLimit() }
+    }
+
+    /// Returns whether flow control lets a message go to the client now. If not, it was requeued or is kept for later.
+    @inline(__always)
+    func admits(_ number: UInt64, _ history: MessageHistory, _ message: UnsafeRawBufferPointer) -> Bool {
+        if output.bytes.count >= ConnectionOutput.spillSize { output.spill() }
+        if (output.isBackedUp || throttle.flow != .full) && requeuesExcess(number) { return false }
+        return credit == nil || hasCredit(for: number, history, message)
+    }
+
+    /// Records a delivery to a consumer, and returns its tag.
+    @inline(__always)
+    func record(_ number: UInt64, _ envelope: MessageView, isRedelivered: Bool) -> UInt64 {
+        let tag = track(number)
+        deliveredCount &+= 1
+        if isRedelivered { redeliveredCount &+= 1 }
+        if envelope.hasHeaders || channel.broker.tracing.isCopying {
+            channel.noteDelivery(envelope, from: queue, tag: isAutoAck ? nil : tag, redelivered: isRedelivered)
+        }
+        return tag
+    }
+
+    /// Assigns the next delivery tag to the queue's delivery `number`.
+    @inline(__always)
+    func track(_ number: UInt64) -> UInt64 {
+        guard isAutoAck else {
+            outstanding += 1
+            return table.unacked.append(source: slot, number: number, time: channel.broker.deliveryTime)
+        }
+        if let open = written, open.upperBound + 1 == number {
+            written = open.lowerBound...number
+        } else {
+            settleWritten()
+            written = number...number
+            output.autoAcks.append(self)
+        }
+        return table.unacked.skip()
+    }
+
+    /// Settles the auto-acknowledged deliveries, which the socket has accepted.
+    func settleWritten() {
+        guard let numbers = written else { return }
+        written = nil
+        if credit != nil { updateWindow() }
+        session?.settle(consumer, numbers)
+        if state == .getting { table.free(self) }
+    }
+
+    // MARK: Settling
+
+    /// Sends the client's decision about deliveries to the queue.
+    func apply(_ settlement: Settlement, to numbers: ClosedRange<UInt64>) {
+        outstanding -= numbers.count
+        // The window shrinks first, or the queue would refill it beyond the credit.
+        if credit != nil { updateWindow() }
+        switch settlement {
+        case .settle:
+            acknowledgedCount &+= UInt64(numbers.count)
+            session?.settle(consumer, numbers)
+        case .requeue(let reason): requeue(numbers, reason)
+        case .nack: requeue(numbers, nackReason)
+        case .discard: session?.discard(consumer, numbers)
+        }
+        if outstanding == 0 && (state == .cancelled || state == .getting) { table.free(self) }
+    }
+
+    func requeue(_ numbers: ClosedRange<UInt64>, _ reason: ReturnReason) { session?.requeue(consumer, numbers, reason) }
+
+    /// Calls `done` when the queue has committed the settlements so far, unless the channel ends first.
+    package func whenSettled(_ done: @escaping () -> Void) {
+        if let session { session.whenCommitted(done) } else { done() }
+    }
+
+    package func setPrefetch(_ count: UInt32) {
+        guard !isAutoAck && state != .getting else { return }
+        options.prefetch = count
+        if slidingLimit != nil { slidingLimit = UInt32(clamping: outstanding + Int(Subscription.headroom)) }
+        updateWindow()
+    }
+
+    /// Tells the queue the current window, unless the subscription is throttled.
+    func updateWindow() {
+        if throttle.flow == .full && state != .cancelled { session?.setPrefetch(consumer, window) {} }
+    }
+
+    // MARK: Ending
+
+    /// The queue was deleted, or has replaced the consumer.
+    func endedByQueue() {
+        session = nil
+        written = nil
+        table.endedByQueue(self)
+    }
+
+    // MARK: Management
+
+    func count(into traffic: inout MessageTraffic) {
+        var own = DeliveryTraffic()
+        if isAutoAck { own.toAutoAckConsumers = deliveredCount } else { own.toConsumers = deliveredCount }
+        own.redelivered = redeliveredCount
+        own.acknowledged = acknowledgedCount
+        if isClassic { traffic.classic += own } else { traffic.quorum += own }
+    }
+
+    var snapshot: ConsumerSnapshot {
+        let (endpoints, access) = (channel.connection.endpoints, channel.access)
+        var snapshot = ConsumerSnapshot(
+            connectionName: endpoints.name, channel: channel.number, tag: tag, queue: queue, vhost: access.vhost,
+            user: access.user, ackRequired: !isAutoAck, isExclusive: options.isExclusive, prefetch: options.prefetch)
+        snapshot.arguments = options.arguments
+        snapshot.timeout = timeout
+        snapshot.unacknowledged = outstanding
+        snapshot.pace = pace
+        snapshot.isBlocked = isClassic && options.prefetch != 0 && outstanding >= options.prefetch
+        if queueRecord?.arguments["x-single-active-consumer"] == .bool(true) {
+            snapshot.candidate = session?.name(of: consumer)
+        }
+        snapshot.peerHost = endpoints.peerHost
+        snapshot.peerPort = endpoints.peerPort
+        return snapshot
+    }
+
+    var queueRecord: QueueRecord? { channel.access.topology.queue(queue, vhost: channel.access.vhost) }
+}

@@ -1,0 +1,437 @@
+import AMQP
+import Logging
+import Primitives
+import QuorumQueue
+import Topology
+
+/// Settled deliveries of one subscription with consecutive numbers.
+struct AcknowledgedRun {
+    var slot: UInt32
+    var numbers: ClosedRange<UInt64>
+}
+
+/// The subscriptions of one channel and their unsettled deliveries, which share one sequence of delivery tags.
+package final class SubscriptionTable {
+    /// How long a cancellation waits for the queue's leader.
+    private static let cancelTimeout = Interval.seconds(1)
+
+    /// The channel owns the table, and everything that holds the table also holds the channel.
+    private unowned(unsafe) let channel: GatewayChannel
+    private let broker: BrokerLoop
+    var unacked = UnackedRing()
+    /// The subscriptions that are active or have unsettled deliveries, by slot.
+    private var slots: [Subscription?] = []
+    private var freeSlots: [UInt32] = []
+    private var byTag: [String: Subscription] = [:]
+    /// Scratch memory, kept so that an acknowledgement allocates nothing.
+    private var runs: [AcknowledgedRun] = []
+    /// Cancellations that wait for their queue's leader, by slot.
+    private var cancellations: [UInt32: (deadline: Instant, done: () -> Void)] = [:]
+
+    init(_ channel: GatewayChannel) {
+        self.channel = channel
+        broker = channel.broker
+    }
+
+    package subscript(tag: String) -> Subscription? { byTag[tag] }
+
+    /// Nil for the slot of a delivery that has timed out.
+    @inline(__always)
+    subscript(slot slot: UInt32) -> Subscription? { Int(slot) < slots.count ? slots[Int(slot)] : nil }
+
+    /// The subscriptions that have not ended, in a fixed order.
+    package var consumers: [Subscription] { byTag.values.sorted { $0.slot < $1.slot } }
+    var consumerCount: Int { byTag.count }
+
+    // MARK: Subscribing
+
+    /// - Parameter ifGone: called instead of `answer` if the queue turns out to be deleted.
+    func subscribe(
+        to queue: QueueRecord, _ requested: SubscriptionOptions, for subscriber: any Subscriber,
+        _ answer: @escaping Operations.Answer<Subscription>, ifGone: @escaping () -> Void
+    ) throws(Refusal) {
+        var options = requested
+        if options.tag.isEmpty { options.tag = broker.uniqueName("amq.ctag-") }
+        let tag = options.tag
+        func number<Number: BinaryInteger>(_ name: String) throws(Refusal) -> Number? {
+            guard let value = requested.arguments[name] else { return nil }
+            if let number = value.integer.flatMap({ Number(exactly: $0) }) { return number }
+            throw .invalid("invalid arg '\(name)' for consumer '\(tag)'")
+        }
+        guard byTag[tag] == nil else { throw .notAllowed("attempt to reuse consumer tag '\(tag)'") }
+        let priority: Int32 = try number("x-priority") ?? 0
+        if options.isExclusive, queue.hasClassicRules, queue.declaredType == .classic,
+            topology.effectiveArguments(of: queue)["single-active-consumer"] == .bool(true)
+        {
+            throw exclusiveUse(of: queue.name)
+        }
+        if let limit = broker.configuration.consumersPerChannel, byTag.count >= limit {
+            throw .notAllowed("reached maximum (\(limit)) of consumers per channel")
+        }
+        let subscription = add(queue, options, ownTimeout: try number("x-consumer-timeout"), state: .attaching)
+        (subscription.subscriber, subscription.attached) = (subscriber, answer)
+        byTag[tag] = subscription
+        let consumer = ConsumerOptions(
+            prefetch: subscription.outstandingLimit, autoAck: subscription.isAutoAck, exclusive: options.isExclusive,
+            priority: priority, tag: tag)
+        let session = channel.session(for: queue.group)
+        subscription.session = session
+        subscription.consumer = session.attach(subscription, consumer) { [self, channel] result in
+            if case .done = result { return attached(subscription) }
+            if !channel.hasEnded {
+                (subscription.attached, subscription.session) = (nil, nil)
+                remove(subscription)
+                free(subscription)
+            }
+            let resource = TopologyResource.queue(queue.name, vhost: channel.access.vhost)
+            switch result {
+            case .outcome(.consumerRefused(.exclusive)): answer(.failure(exclusiveUse(of: queue.name)))
+            case .outcome(.consumerRefused): answer(.failure(.conflict("\(resource) accepts no more consumers")))
+            case .done, .outcome, .queueGone: ifGone()
+            }
+        }
+        if subscription.output.isBackedUp { subscription.pause() }
+    }
+
+    private var topology: Topology { broker.node.topology }
+
+    private func exclusiveUse(of queue: String) -> Refusal {
+        .forbidden("queue '\(queue)' in vhost '\(channel.access.vhost)' in exclusive use")
+    }
+
+    private func attached(_ subscription: Subscription) {
+        channel.announce("consumer.created", subscription.snapshot)
+        if subscription.state == .attaching { subscription.activate() }
+        // The permission may have been revoked while the queue's answer was on its way.
+        cancelIfForbidden(subscription)
+    }
+
+    /// Tracks the message of a single get, and returns its delivery tag.
+    package func track(_ got: GotMessage, isAutoAck: Bool) -> UInt64 {
+        let options = SubscriptionOptions(tag: "", acknowledgement: isAutoAck ? .automatic : .individual)
+        let subscription = add(got.queue, options, ownTimeout: nil, state: .getting)
+        subscription.session = got.session
+        return subscription.track(got.number)
+    }
+
+    /// Returns a delivery tag for a message that is not from a queue and needs no settlement.
+    package func skipTag() -> UInt64 { unacked.skip() }
+
+    private func add(
+        _ queue: QueueRecord, _ options: SubscriptionOptions, ownTimeout: UInt64?, state: Subscription.State
+    ) -> Subscription {
+        let slot = freeSlots.popLast() ?? UInt32(slots.count)
+        if Int(slot) == slots.count { slots.append(nil) }
+        let timeout = ownTimeout ?? acknowledgementTimeout(of: queue)
+        let subscription = Subscription(
+            channel, slot: slot, queue: queue, options, timeout: timeout == 0 ? nil : timeout, state: state)
+        slots[Int(slot)] = subscription
+        return subscription
+    }
+
+    /// The timeout of the queue or its policy, or else the node's, in milliseconds; 0 for none.
+    private func acknowledgementTimeout(of queue: QueueRecord) -> UInt64 {
+        if case .int(let milliseconds)? = topology.effectiveArguments(of: queue)["consumer-timeout"], milliseconds >= 0
+        {
+            return UInt64(milliseconds)
+        }
+        return broker.configuration.consumerTimeout.nanoseconds / 1_000_000
+    }
+
+    /// Frees the slot of an ended subscription that has no unsettled deliveries.
+    func free(_ subscription: Subscription) {
+        guard self[slot: subscription.slot] === subscription else { return }
+        slots[Int(subscription.slot)] = nil
+        subscription.count(into: &channel.earlierTraffic)
+        freeSlots.append(subscription.slot)
+    }
+
+    // MARK: Settling
+
+    /// Settles the delivery `tag`. With `multiple`, it settles all of the channel's deliveries up to it, or all for 0.
+    package func settle(tag: UInt64, multiple: Bool, _ settlement: Settlement) throws(Refusal) {
+        // The runs are collected first, because applying one may change the ring.
+        let isKnown = unacked.take(tag: tag, multiple: multiple, isHeld: channel.transaction != nil) { slot, numbers in
+            runs.append(AcknowledgedRun(slot: slot, numbers: numbers))
+        }
+        guard isKnown else { throw .invalid("unknown delivery tag \(tag)") }
+        channel.noteSettlement(tag: tag, multiple: multiple, settlement)
+        applyToRuns(settlement)
+    }
+
+    /// Settles the deliveries in a range of tags that are not settled yet.
+    ///
+    /// - Parameter subscription: limits the settlement to its deliveries.
+    package func settle(tags: ClosedRange<UInt64>, of subscription: Subscription? = nil, _ settlement: Settlement) {
+        unacked.take(tags: tags, of: subscription?.slot, isHeld: channel.transaction != nil) { slot, numbers in
+            runs.append(AcknowledgedRun(slot: slot, numbers: numbers))
+        }
+        channel.noteSettlement(settlement) { tags.contains($0) && unacked.source(of: $0) == nil }
+        applyToRuns(settlement)
+    }
+
+    /// Settles the delivery `tag` as its subscription's acknowledgement mode prescribes.
+    ///
+    /// - Returns: the subscription, or nil if the delivery had already timed out.
+    @discardableResult
+    package func settle(delivery tag: UInt64, _ settlement: Settlement) throws(Refusal) -> Subscription? {
+        let subscription = unacked.source(of: tag).flatMap { self[slot: $0] }
+        guard let subscription, subscription.options.acknowledgement == .cumulative else {
+            try settle(tag: tag, multiple: false, settlement)
+            return subscription
+        }
+        settle(tags: min(subscription.settledThrough + 1, tag)...tag, of: subscription, settlement)
+        subscription.settledThrough = max(subscription.settledThrough, tag)
+        return subscription
+    }
+
+    @inline(__always)
+    private func applyToRuns(_ settlement: Settlement) {
+        var taken: [AcknowledgedRun] = []
+        swap(&taken, &runs)
+        if let transaction = channel.transaction {
+            for run in taken { transaction.add(run, settlement) }
+        } else {
+            for run in taken { apply(settlement, to: run) }
+        }
+        taken.removeAll(keepingCapacity: true)
+        swap(&taken, &runs)
+    }
+
+    @inline(__always)
+    func apply(_ settlement: Settlement, to run: AcknowledgedRun) {
+        self[slot: run.slot]?.apply(settlement, to: run.numbers)
+    }
+
+    /// Requeues all unsettled deliveries immediately, also in transaction mode.
+    package func recover() {
+        let all = takeAll()
+        channel.noteRecovery()
+        for run in all { apply(.requeue(.unused), to: run) }
+    }
+
+    private func takeAll() -> [AcknowledgedRun] {
+        var all: [AcknowledgedRun] = []
+        unacked.takeAll { all.append(AcknowledgedRun(slot: $0, numbers: $1)) }
+        return all
+    }
+
+    /// Makes the deliveries that a rolled-back transaction had settled unsettled again.
+    func restoreHeld() {
+        unacked.giveHeldBack()
+        for subscription in slots { subscription?.settledThrough = 0 }
+    }
+
+    func dropHeld() { unacked.dropHeld() }
+
+    // MARK: Cancelling
+
+    /// Ends a subscription at the client's request. Its deliveries can still be settled.
+    ///
+    /// If the queue has a leader, the subscription first gets the messages that the channel published earlier.
+    ///
+    /// - Parameter done: called when no more deliveries follow, unless the channel ends first.
+    package func cancel(_ subscription: Subscription, _ done: @escaping () -> Void) {
+        guard subscription.state == .active, let session = subscription.session, session.hasLeader else {
+            stop(subscription)
+            return done()
+        }
+        let slot = subscription.slot
+        var isPending = true
+        let finish = { [self] in
+            guard isPending && !subscription.channel.hasEnded else { return }
+            isPending = false
+            cancellations[slot] = nil
+            if subscription.state == .active { stop(subscription) }
+            done()
+        }
+        cancellations[slot] = (broker.now + SubscriptionTable.cancelTimeout, finish)
+        channel.connection.wake()
+        session.detach(subscription.consumer, finish)
+    }
+
+    private func stop(_ subscription: Subscription) {
+        remove(subscription)
+        channel.announce("consumer.deleted", subscription.snapshot)
+        subscription.settleWritten()
+        subscription.requeueWithheld()
+        subscription.requeueWaitingForCredit()
+        subscription.session?.detach(subscription.consumer) {}
+        if subscription.outstanding == 0 { free(subscription) }
+    }
+
+    private func remove(_ subscription: Subscription) {
+        if byTag[subscription.tag] === subscription { byTag[subscription.tag] = nil }
+        (subscription.state, subscription.subscriber) = (.cancelled, nil)
+    }
+
+    /// Ends a subscription on the broker's behalf, and tells its adapter.
+    private func stop(_ subscription: Subscription, because reason: SubscriptionEnd) {
+        let subscriber = subscription.subscriber
+        stop(subscription)
+        subscriber?.subscriptionEnded(subscription, reason)
+    }
+
+    /// Ends the subscriptions to queues that the user may no longer read.
+    func cancelForbidden() {
+        for subscription in consumers { cancelIfForbidden(subscription) }
+    }
+
+    private func cancelIfForbidden(_ subscription: Subscription) {
+        guard subscription.state == .active, !channel.access.allows(.read, subscription.queue) else { return }
+        stop(subscription, because: .permissionRevoked)
+    }
+
+    func endedByQueue(_ subscription: Subscription) {
+        guard !channel.hasEnded else { return }
+        let subscriber = subscription.state == .active ? subscription.subscriber : nil
+        let attached = subscription.attached.take()
+        if byTag[subscription.tag] === subscription { channel.announce("consumer.deleted", subscription.snapshot) }
+        remove(subscription)
+        if subscription.outstanding == 0 { free(subscription) }
+        subscriber?.subscriptionEnded(subscription, .endedByQueue)
+        // An exclusive consumer replaced this one before the client learned that it had subscribed.
+        attached?(.failure(exclusiveUse(of: subscription.queue)))
+    }
+
+    // MARK: Time
+
+    /// Enforces the time limits and samples the consumers' rates.
+    ///
+    /// - Returns: whether the next tick is needed.
+    func tick(now: Instant) -> Bool {
+        expireDeliveries()
+        var isActive = unacked.count > 0 || !cancellations.isEmpty
+        for case let subscription? in slots {
+            subscription.requeueWithheld(now: now)
+            subscription.pace.look(
+                at: now, delivered: subscription.deliveredCount, acknowledged: subscription.acknowledgedCount,
+                held: subscription.outstanding)
+            if !subscription.withheld.isEmpty || subscription.pace.rate > 0 { isActive = true }
+        }
+        for (_, pending) in cancellations.sorted(by: { $0.key < $1.key }) where now > pending.deadline {
+            pending.done()
+        }
+        return isActive
+    }
+
+    /// Requeues deliveries that were not acknowledged in time, and ends their subscriptions.
+    private func expireDeliveries() {
+        guard unacked.count > 0, let least = slots.lazy.compactMap({ $0?.timeout }).min() else { return }
+        var overdue: [AcknowledgedRun] = []
+        unacked.expire(now: broker.deliveryTime, least: UInt32(clamping: least / BrokerLoop.deliveryTimeUnit)) {
+            [slots] slot, age in
+            guard let timeout = slots[Int(slot)]?.timeout else { return false }
+            return UInt64(age) * BrokerLoop.deliveryTimeUnit >= timeout
+        } _: { slot, number in
+            if let last = overdue.last, last.slot == slot, last.numbers.upperBound + 1 == number {
+                overdue[overdue.count - 1].numbers = last.numbers.lowerBound...number
+            } else {
+                overdue.append(AcknowledgedRun(slot: slot, numbers: number...number))
+            }
+        }
+        let late = Set(overdue.map(\.slot)).sorted().compactMap { self[slot: $0] }
+        for run in overdue { apply(.requeue(.unused), to: run) }
+        for subscription in late where !channel.hasEnded { timedOut(subscription) }
+    }
+
+    private func timedOut(_ subscription: Subscription) {
+        let timeout = subscription.timeout ?? 0
+        broker.logger.warning(
+            "a delivery was not acknowledged in time",
+            metadata: [
+                "connection": "\(channel.connection.endpoints.name)", "channel": "\(channel.number)",
+                "queue": "\(subscription.queue)", "consumer": "\(subscription.tag)", "timeout": "\(timeout) ms",
+            ])
+        if subscription.state == .active && subscription.options.supportsCancellation {
+            return stop(subscription, because: .timedOut)
+        }
+        channel.adapter?.fail(
+            .invalid(
+                "delivery acknowledgement on channel \(channel.number) timed out. Timeout value used: \(timeout) ms. "
+                    + "This timeout value can be configured, see consumers doc guide to learn more"))
+    }
+
+    // MARK: The end of the channel
+
+    /// Requeues the unsettled deliveries of a channel that ends. The client was working on each message of a get and on
+    /// the oldest message of each consumer, so these count as failed deliveries.
+    ///
+    /// A consumer's other messages are requeued by one command. One command for each run would fill several log
+    /// entries, and the queue would deliver the first ones to this channel again.
+    ///
+    /// - Parameter isOrderly: the client or an operator closed the channel. That is no failure in a queue whose owner
+    ///   asked neither for a quorum queue nor for a delivery limit.
+    func requeueAll(isOrderly: Bool) {
+        unacked.giveHeldBack()
+        var handled: Set<UInt32> = []
+        var forgiving: [String: Bool] = [:]
+        func isForgiven(_ subscription: Subscription) -> Bool {
+            guard isOrderly else { return false }
+            let isSo = forgiving[subscription.queue] ?? hasOnlyDefaultLimit(subscription.queueRecord)
+            forgiving[subscription.queue] = isSo
+            return isSo
+        }
+        for case let subscription? in slots where subscription.state != .getting {
+            subscription.requeueWaitingForCredit()
+            guard isForgiven(subscription) else { continue }
+            // This includes messages that are still on their way, which the queue would count when the session closes.
+            handled.insert(subscription.slot)
+            subscription.requeue(1...CommandLimits.number, .unused)
+        }
+        for run in takeAll() {
+            guard let subscription = self[slot: run.slot] else { continue }
+            if subscription.state == .getting {
+                subscription.apply(.requeue(isForgiven(subscription) ? .unused : .failed), to: run.numbers)
+            } else if handled.insert(run.slot).inserted {
+                let oldest = run.numbers.lowerBound
+                subscription.requeue(oldest...oldest, .failed)
+                subscription.requeue(oldest + 1...CommandLimits.number, .unused)
+            }
+        }
+    }
+
+    private func hasOnlyDefaultLimit(_ queue: QueueRecord?) -> Bool {
+        guard let queue, !queue.hasClassicRules else { return false }
+        return queue.declaredType != .quorum && topology.effectiveArguments(of: queue)["delivery-limit"] == nil
+    }
+
+    /// Drops all subscriptions, and with them the reference cycles through the channel.
+    func end() {
+        for subscription in consumers { channel.announce("consumer.deleted", subscription.snapshot) }
+        for case let subscription? in slots {
+            remove(subscription)
+            (subscription.session, subscription.attached) = (nil, nil)
+        }
+        (slots, freeSlots, cancellations, unacked) = ([], [], [:], UnackedRing())
+    }
+
+    func holdsMessages(of session: QueueSession) -> Bool {
+        slots.contains { $0.map { $0.session === session && ($0.state != .getting || $0.outstanding > 0) } ?? false }
+    }
+
+    func count(into traffic: inout MessageTraffic) {
+        for subscription in slots { subscription?.count(into: &traffic) }
+    }
+}
+
+extension BrokerLoop {
+    /// The unit of `deliveryTime`, in milliseconds.
+    fileprivate static let deliveryTimeUnit: UInt64 = 100
+
+    /// The time of the last tick in 32 bits, which every unacknowledged delivery stores. It wraps around after years.
+    var deliveryTime: UInt32 { UInt32(truncatingIfNeeded: now.nanoseconds / (BrokerLoop.deliveryTimeUnit * 1_000_000)) }
+}
+
+extension Operations {
+    /// Starts consuming from a queue, if the user may read it. The answer comes before the first delivery.
+    package func subscribe(
+        to name: String, _ options: SubscriptionOptions, for subscriber: any Subscriber,
+        _ answer: @escaping Answer<Subscription>
+    ) {
+        withQueue(name, .read, answer) { record, ifGone throws(Refusal) in
+            guard let channel else { throw .invalid("consuming requires a channel") }
+            try channel.subscriptions.subscribe(to: record, options, for: subscriber, answer, ifGone: ifGone)
+        }
+    }
+}

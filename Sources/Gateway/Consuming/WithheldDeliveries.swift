@@ -1,0 +1,50 @@
+import Primitives
+import QuorumQueue
+
+/// Messages that were assigned to a consumer whose client cannot read them.
+///
+/// The queue treats them as unacknowledged deliveries, so the client still gets the messages behind them and nothing
+/// is lost. They are requeued from time to time, for a consumer that can read them.
+struct WithheldDeliveries {
+    fileprivate static let delays = Interval.seconds(1)...Interval.seconds(4)
+
+    fileprivate var numbers: [UInt64] = []
+    /// When they are requeued.
+    fileprivate var due = Instant.zero
+    /// How long the next ones are withheld.
+    fileprivate var delay = WithheldDeliveries.delays.lowerBound
+
+    var isEmpty: Bool { numbers.isEmpty }
+}
+
+extension Subscription {
+    func withhold(_ number: UInt64, _ obstacle: QueueSession.Obstacle) {
+        session?.tell(obstacle, in: queue)
+        if withheld.isEmpty { withheld.due = channel.broker.now + withheld.delay }
+        withheld.numbers.append(number)
+        session?.setPrefetch(consumer, window) {}
+    }
+
+    /// The most unsettled messages that the queue may assign to this consumer; 0 leaves the limit to the queue.
+    var window: UInt32 {
+        let wanted = throttle.flow == .full ? outstandingLimit : 1
+        guard !withheld.isEmpty else { return wanted }
+        return UInt32(clamping: Int(wanted == 0 ? QueueSettings().defaultPrefetch : wanted) + withheld.numbers.count)
+    }
+
+    /// Requeues the withheld messages if they are due.
+    func requeueWithheld(now: Instant) {
+        guard !withheld.isEmpty, now >= withheld.due else { return }
+        withheld.delay = min(withheld.delay + withheld.delay, WithheldDeliveries.delays.upperBound)
+        requeueWithheld()
+    }
+
+    func requeueWithheld() {
+        guard !withheld.isEmpty else { return }
+        let numbers = withheld.numbers
+        withheld.numbers = []
+        // The window shrinks first, or the client could be sent more than its prefetch count.
+        if state == .active { session?.setPrefetch(consumer, window) {} }
+        for number in numbers { requeue(number...number, .unused) }
+    }
+}

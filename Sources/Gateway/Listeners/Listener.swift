@@ -1,0 +1,29 @@
+/// A bound socket on which the broker accepts clients.
+package struct Listener {
+    package let address: ListenAddress
+    /// The configured address. The wildcard address has one listener for each address family.
+    let configured: ListenAddress
+    package let kind: ListenerKind
+    /// Stops accepting clients.
+    let close: () -> Void
+}
+
+/// What a listener serves, as far as operators distinguish listeners.
+package struct ListenerKind: Hashable, Sendable {
+    package var clientProtocol: ClientProtocol
+    package var isEncrypted: Bool
+    package var isWebSocket: Bool
+
+    /// RabbitMQ's name for such a listener: `amqp`, `stomp/ssl`, `http/web-stomp`.
+    package var protocolName: String {
+        let name = clientProtocol == .amqp091 ? "amqp" : clientProtocol.rawValue
+        if isWebSocket { return "\(isEncrypted ? "https" : "http")/web-\(name)" }
+        return isEncrypted ? "\(name)/ssl" : name
+    }
+
+    /// The name in log lines: `AMQPS`, `Web STOMP`.
+    package var displayName: String {
+        (isWebSocket ? "Web " : "") + clientProtocol.displayName
+            + (!isEncrypted ? "" : clientProtocol == .amqp091 && !isWebSocket ? "S" : " (TLS)")
+    }
+}

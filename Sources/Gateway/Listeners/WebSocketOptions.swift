@@ -1,0 +1,43 @@
+/// How a listener accepts WebSocket connections.
+package struct WebSocketOptions: Hashable, Sendable {
+    /// The path of the HTTP request that opens a WebSocket.
+    package var path = "/ws"
+    /// The subprotocols that the listener serves, the preferred one first. A client may also name none.
+    package var subprotocols: [String]
+    /// The origins of web pages that may connect, or `*` for all. If it is empty, only pages from the host that the
+    /// browser connects to may.
+    package var allowedOrigins: [String] = []
+    /// Whether output that is valid UTF-8 goes in text frames. Other output always goes in binary frames.
+    package var prefersText: Bool
+
+    package init(subprotocols: [String], prefersText: Bool) {
+        self.subprotocols = subprotocols
+        self.prefersText = prefersText
+    }
+
+    /// Returns whether a request with these headers may open a WebSocket.
+    ///
+    /// Browsers let any page open a WebSocket to any host. Without this check, every site that a developer visits could
+    /// log in to the broker on their machine as `guest`. Clients other than browsers need not send an origin.
+    package func allows(origin: String?, host: String?) -> Bool {
+        guard let origin = origin?.lowercased() else { return true }
+        guard allowedOrigins.isEmpty else {
+            return allowedOrigins.contains { $0 == "*" || [origin, origin + "/"].contains($0.lowercased()) }
+        }
+        guard let separator = origin.firstRange(of: "://"), let host else { return false }
+        let names = [origin[separator.upperBound...], host.lowercased()[...]].map(WebSocketOptions.hostName)
+        return names[0] == names[1] || names.allSatisfy(WebSocketOptions.isLoopback)
+    }
+
+    /// Removes the port from `host:port` or `[address]:port`.
+    private static func hostName(_ authority: Substring) -> Substring {
+        if authority.first == "[", let end = authority.firstIndex(of: "]") { return authority[...end] }
+        return authority.prefix { $0 != ":" }
+    }
+
+    private static func isLoopback(_ name: Substring) -> Bool {
+        let parts = name.split(separator: ".", omittingEmptySubsequences: false)
+        let isAddress = parts.count == 4 && parts.allSatisfy { UInt8($0) != nil }
+        return name == "localhost" || name == "[::1]" || (isAddress && parts[0] == "127")
+    }
+}

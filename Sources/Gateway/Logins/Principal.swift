@@ -1,0 +1,88 @@
+package import Primitives
+package import Topology
+
+/// An authenticated client: its name, its tags, its permissions and when they expire.
+///
+/// All protocols and the HTTP API ask the principal what a client may do. They never look its name up in the metadata,
+/// because a user of an external backend is not there, and a stored user of the same name is someone else.
+package struct Principal: Hashable, Sendable {
+    /// Where a principal's permissions come from.
+    package enum Grants: Hashable, Sendable {
+        /// The cluster's metadata, so that a change takes effect on open connections.
+        case stored
+        /// The backend that authenticated the client.
+        case issued([Permissions], topics: [TopicPermissions])
+    }
+
+    /// The principal of a client that has not logged in. It may do nothing.
+    package static let nobody = Principal(name: "", tags: [], grants: .issued([], topics: []))
+
+    package var name: String
+    /// RabbitMQ's user tags at the time of the login, such as `administrator`.
+    package var tags: [String]
+    package var grants: Grants
+    /// When the credentials expire and the client's connections are closed; nil for never.
+    package var expiry: WallTime?
+
+    package init(name: String, tags: [String], grants: Grants = .stored, expiry: WallTime? = nil) {
+        self.name = name
+        self.tags = tags
+        self.grants = grants
+        self.expiry = expiry
+    }
+
+    /// Returns the permissions in a virtual host, or nil if the principal may not enter it.
+    package func permissions(in vhost: String, _ topology: Topology) -> Permissions? {
+        switch grants {
+        case .stored: topology.permissions(user: name, vhost: vhost)
+        case .issued(let permissions, _): permissions.first { $0.vhost.hasSameBytes(as: vhost) }
+        }
+    }
+
+    /// Returns whether the principal may publish to a topic exchange with a routing key, or bind to it with that key.
+    package func allows(
+        _ kind: PermissionKind, key: String, exchange: String, in vhost: String, _ topology: Topology
+    ) -> Bool {
+        guard case .issued(_, let topics) = grants else {
+            return topology.allows(user: name, vhost: vhost, kind, exchange: exchange, key: key)
+        }
+        let rule = topics.first { $0.vhost.hasSameBytes(as: vhost) && $0.exchange.hasSameBytes(as: exchange) }
+        return rule?.allows(kind, key) ?? true
+    }
+
+    /// Returns whether the principal has a tag now. A stored user's tags may have changed since the login.
+    func hasTag(_ tag: String, _ topology: Topology) -> Bool {
+        (grants == .stored ? topology.user(name)?.tags ?? [] : tags).contains(tag)
+    }
+
+    /// Returns whether this is the user that the metadata store under `user`.
+    func isStoredUser(_ user: String) -> Bool { grants == .stored && name.hasSameBytes(as: user) }
+}
+
+/// The form in which an HTTP request's principal travels to other nodes, which list only what it may see. Nodes of
+/// earlier releases read `name` and `tags`.
+extension Principal: Codable {
+    private enum CodingKeys: CodingKey {
+        case name, tags
+        /// The virtual hosts that a principal of an external backend may enter.
+        case vhosts
+    }
+
+    package init(from decoder: any Decoder) throws {
+        let fields = try decoder.container(keyedBy: CodingKeys.self)
+        let name = try fields.decode(String.self, forKey: .name)
+        let entries = try fields.decodeIfPresent([String].self, forKey: .vhosts)?.map {
+            Permissions(user: name, vhost: $0, configure: "", write: "", read: "")
+        }
+        self.init(
+            name: name, tags: try fields.decode([String].self, forKey: .tags),
+            grants: entries.map { .issued($0, topics: []) } ?? .stored)
+    }
+
+    package func encode(to encoder: any Encoder) throws {
+        var fields = encoder.container(keyedBy: CodingKeys.self)
+        try fields.encode(name, forKey: .name)
+        try fields.encode(tags, forKey: .tags)
+        if case .issued(let permissions, _) = grants { try fields.encode(permissions.map(\.vhost), forKey: .vhosts) }
+    }
+}

@@ -1,0 +1,210 @@
+import Gateway
+import Logging
+import Primitives
+import STOMP
+
+/// Executes the frames of a client that has logged in, on one gateway channel.
+///
+/// Every SEND is published with a confirm, with or without a receipt, so that no refusal goes unreported.
+final class STOMPSession: AdapterChannel {
+    /// The most queue names that are remembered as declared. Forgetting one only costs another declaration.
+    private static let declaredLimit = 1_024
+
+    let id: String
+    let channel: GatewayChannel
+    let connection: STOMPConnection
+    private let publisher: Publisher
+    private lazy var consumers = STOMPSubscriptions(self)
+    private var receipts = PendingReceipts()
+    private var properties = ByteWriter()
+    /// The destination of the previous SEND, so that a run of frames is parsed and declared once.
+    private var lastTarget: (header: Bytes, exchange: String, key: String)?
+    private var declaredQueues: Set<Bytes> = []
+    /// Continues a COMMIT or DISCONNECT once all earlier publishes are confirmed.
+    private var afterConfirms: (() -> Void)?
+    private var firstRefused: (tag: UInt64, reason: String)?
+    private var hasEnded = false
+
+    init(_ channel: GatewayChannel, connection: STOMPConnection) {
+        self.channel = channel
+        self.connection = connection
+        id = connection.gateway.broker.uniqueName("session-")
+        publisher = channel.publisher
+        publisher.mode = .confirming
+        channel.adapter = self
+    }
+
+    var operations: Operations { Operations(on: channel) { [self] in !hasEnded } }
+
+    /// - Returns: false if the frame must be executed again, after an operation that it has started.
+    func execute(_ frame: STOMPFrame) throws(STOMPFailure) -> Bool {
+        switch frame.command {
+        case .send: return try send(frame)
+        case .ack, .nack: try consumers.acknowledge(frame)
+        case .subscribe: try consumers.subscribe(frame)
+        case .unsubscribe: try consumers.unsubscribe(frame)
+        case .begin, .commit, .abort: try controlTransaction(frame)
+        case .disconnect: disconnect(frame)
+        case .connect, .stomp: throw STOMPFailure("Illegal command", "The connection is already logged in")
+        case .connected, .message, .receipt, .error:
+            throw STOMPFailure("Bad command", "Only a server sends \(frame.command.name)")
+        }
+        return true
+    }
+
+    // MARK: Sending
+
+    private func send(_ frame: STOMPFrame) throws(STOMPFailure) -> Bool {
+        let transaction = try openTransaction(of: frame)
+        guard let target = try target(of: frame) else { return false }
+        var replyQueue: String?
+        if let replyTo = frame["reply-to"], replyTo.starts(with: Destination.temporaryPrefix.utf8) {
+            replyQueue = consumers.replyQueue(String(decoding: replyTo, as: UTF8.self), for: frame)
+            guard replyQueue != nil else { return false }
+        }
+        try HeaderMapping.encode(frame, replyTo: replyQueue, into: &properties)
+        if let transaction {
+            let encoded = properties.withUnsafeBytes { Bytes(copying: $0) }
+            let body = Bytes(copying: frame.body)
+            try record(
+                .publish(exchange: target.exchange, key: target.key, properties: encoded, body: body), frame,
+                transaction)
+            return true
+        }
+        if let receipt = frame["receipt"] { receipts.append(receipt, tag: publisher.nextNumber) }
+        let continuation = try asking { () throws(Refusal) in
+            try properties.withUnsafeBytes { encoded throws(Refusal) in
+                try publisher.publishInPlace(frame.body, to: target.exchange, key: target.key, properties: encoded)
+            }
+        }
+        if let continuation {
+            connection.begin(frame)
+            continuation { [connection] in connection.finish($0, sendsReceipt: false) }
+        }
+        return true
+    }
+
+    /// Returns where a SEND is published, or nil if its queue is being declared first.
+    private func target(of frame: STOMPFrame) throws(STOMPFailure) -> (exchange: String, key: String)? {
+        let header = frame["destination"]
+        if let lastTarget, let header, lastTarget.header.withUnsafeBytes({ $0.elementsEqual(header) }) {
+            return (lastTarget.exchange, lastTarget.key)
+        }
+        let destination = try Destination(frame, topicExchange: connection.options.topicExchange)
+        if case .queue(let name) = destination, !declaredQueues.contains(Bytes(name)),
+            let request = try destination.queueRequest(frame, connection.gateway.broker)
+        {
+            connection.begin(frame)
+            operations.declare(request) { [self] result in
+                if case .failure(let refusal) = result { return connection.finish(refusal) }
+                noteDeclared(name)
+                connection.finish(sendsReceipt: false)
+            }
+            return nil
+        }
+        let address = destination.address
+        lastTarget = header.map { (Bytes(copying: $0), address.exchange, address.key) }
+        return address
+    }
+
+    func noteDeclared(_ queue: String) {
+        if declaredQueues.count >= STOMPSession.declaredLimit { declaredQueues = [] }
+        declaredQueues.insert(Bytes(queue))
+    }
+
+    func confirmsAreDue() { connection.gateway.markDirty() }
+
+    /// Writes the receipts of confirmed publishes, in order, and fails the connection if a queue has refused one.
+    func takeConfirms() {
+        guard channel.transaction == nil else { return }
+        if let refused = writeReceipts() {
+            return connection.fail(
+                STOMPFailure("Message refused", refused.reason), receipt: receipts.id(of: refused.tag))
+        }
+        if publisher.unconfirmed == 0 { afterConfirms.take()?() }
+    }
+
+    /// - Returns: the first refused publish. No receipt is written for it or for later ones.
+    private func writeReceipts() -> (tag: UInt64, reason: String)? {
+        publisher.takeConfirms { answer in
+            guard case .refused(let reason) = answer.outcome, answer.tags.lowerBound < firstRefused?.tag ?? .max else {
+                return
+            }
+            firstRefused = (answer.tags.lowerBound, reason.description)
+        }
+        receipts.take(below: min(publisher.oldestUnconfirmed, firstRefused?.tag ?? .max), connection.writeReceipt)
+        return firstRefused
+    }
+
+    private func whenConfirmed(_ action: @escaping () -> Void) {
+        afterConfirms = action
+        takeConfirms()
+    }
+
+    // MARK: Transactions
+
+    /// Returns the transaction that a frame belongs to, which must be open.
+    func openTransaction(of frame: STOMPFrame) throws(STOMPFailure) -> Bytes? {
+        guard let header = frame["transaction"] else { return nil }
+        let name = Bytes(copying: header)
+        guard channel.namedTransactions.isOpen(name) else {
+            throw STOMPFailure("Bad transaction", "Invalid transaction identifier: '\(String(decoding: name))'")
+        }
+        return name
+    }
+
+    /// Adds a frame's effect to a transaction. Its receipt is sent after the commit's.
+    func record(_ step: NamedTransactions.Step, _ frame: STOMPFrame, _ transaction: Bytes) throws(STOMPFailure) {
+        let receipt = frame["receipt"].map { Bytes(copying: $0) }
+        try asking { () throws(Refusal) in try channel.namedTransactions.add(step, receipt: receipt, to: transaction) }
+    }
+
+    private func controlTransaction(_ frame: STOMPFrame) throws(STOMPFailure) {
+        guard let name = frame["transaction"].map({ Bytes(copying: $0) }) else {
+            throw STOMPFailure("Missing transaction", "\(frame.command.name) must include a 'transaction' header")
+        }
+        let transactions = channel.namedTransactions
+        if frame.command == .begin {
+            guard !transactions.isOpen(name) else {
+                throw STOMPFailure("Bad transaction", "The transaction '\(String(decoding: name))' is already open")
+            }
+            try asking { () throws(Refusal) in try transactions.begin(name) }
+        } else {
+            _ = try openTransaction(of: frame)
+        }
+        if frame.command == .abort { transactions.abort(name) }
+        guard frame.command == .commit else { return frame["receipt"].map(connection.writeReceipt) ?? () }
+        connection.begin(frame)
+        whenConfirmed { [connection] in
+            transactions.commit(name) { result in
+                switch result {
+                case .failure(let refusal): connection.finish(refusal)
+                case .success(let receipts):
+                    connection.finish { for id in receipts { id.withUnsafeBytes(connection.writeReceipt) } }
+                }
+            }
+        }
+    }
+
+    // MARK: Ending
+
+    /// The receipt of a DISCONNECT means that all earlier messages and acknowledgements are stored.
+    private func disconnect(_ frame: STOMPFrame) {
+        connection.begin(frame)
+        let close = { [connection] in
+            connection.gateway.log("connection closed by its client")
+            connection.finish { connection.close(isOrderly: true) }
+        }
+        let hasReceipt = frame["receipt"] != nil
+        whenConfirmed { [channel] in if hasReceipt { channel.whenCommitted(close) } else { close() } }
+    }
+
+    func fail(_ refusal: Refusal) { connection.fail(STOMPFailure(refusal)) }
+
+    func end(isOrderly: Bool) {
+        if channel.transaction == nil { _ = writeReceipts() }
+        (hasEnded, afterConfirms) = (true, nil)
+        consumers.end()
+        channel.end(isOrderly: isOrderly)
+    }
+}

@@ -1,0 +1,100 @@
+package import Gateway
+
+/// A listener that the configuration asks for.
+package struct ConfiguredListener: Hashable, Sendable {
+    package var address: ListenAddress
+    package var clientProtocol: ClientProtocol
+    package var expectsProxyHeader: Bool
+    /// Nil for plain text.
+    package var tls: TLSOptions?
+    package var webSocket: WebSocketOptions?
+
+    /// Whether the node must not run without this listener. The keys of the others were accepted and ignored by earlier
+    /// releases, so a problem with them is only a warning.
+    package var isRequired: Bool { clientProtocol == .amqp091 && webSocket == nil }
+}
+
+/// The listeners of one protocol over TCP: `listeners.*` or `stomp.listeners.*`.
+package struct TCPListeners: Hashable, Sendable {
+    package var plain = NamedListeners()
+    package var encrypted = NamedListeners()
+    var expectsProxyHeader = false
+}
+
+/// The listeners of one protocol over WebSocket: `web_stomp.*` or `web_amqp.*`.
+struct WebListeners: Hashable, Sendable {
+    /// A listener whose host and port have separate keys.
+    struct Endpoint: Hashable, Sendable {
+        var host = ListenAddress.everywhere
+        var port: Int?
+        /// `listener = none` was given.
+        var isOff = false
+
+        func address(defaultPort: Int? = nil) -> ListenAddress? {
+            isOff ? nil : (port ?? defaultPort).map { ListenAddress(host: host, port: $0) }
+        }
+    }
+
+    var plain = Endpoint()
+    var encrypted = Endpoint()
+    var tls: TLSOptions
+    var options: WebSocketOptions
+    var expectsProxyHeader = false
+}
+
+/// Where clients connect. Only AMQP 0-9-1 has a listener by default, so that an upgrade opens no port by itself.
+package struct ClientListeners: Hashable, Sendable {
+    package var amqp = TCPListeners(plain: NamedListeners(ListenAddress(host: ListenAddress.everywhere, port: 5_672)))
+    var stomp = TCPListeners()
+    var webSTOMP = WebListeners(
+        tls: TLSOptions(section: "web_stomp.ssl"),
+        options: WebSocketOptions(subprotocols: ["v12.stomp", "v11.stomp", "v10.stomp"], prefersText: true))
+    var webAMQP = WebListeners(
+        tls: TLSOptions(section: "web_amqp.ssl"), options: WebSocketOptions(subprotocols: ["amqp"], prefersText: false))
+    /// `enabled_plugins`: a plugin's protocol has RabbitMQ's default listener.
+    var plugins: Set<String> = []
+    /// The sections, such as `stomp`, whose listeners stay closed because one of their settings is invalid.
+    var disabledSections: Set<String> = []
+
+    /// - Parameter tls: `ssl_options`.
+    func all(tls: TLSOptions) -> [ConfiguredListener] {
+        var stomp = stomp
+        let hasWebSTOMP = plugins.contains("rabbitmq_web_stomp")
+        // RabbitMQ's Web STOMP plugin depends on its STOMP plugin, and enables it.
+        if !stomp.plain.isConfigured && (hasWebSTOMP || plugins.contains("rabbitmq_stomp")) {
+            stomp.plain = NamedListeners(ListenAddress(host: ListenAddress.everywhere, port: 61_613))
+        }
+        var listeners = amqp.listeners(.amqp091, tls: tls)
+        if !disabledSections.contains("stomp") {
+            listeners += stomp.listeners(.stomp, tls: tls)
+            if !disabledSections.contains("web_stomp") {
+                listeners += webSTOMP.listeners(.stomp, defaultPort: hasWebSTOMP ? 15_674 : nil)
+            }
+        }
+        if !disabledSections.contains("web_amqp") {
+            listeners += webAMQP.listeners(.amqp091, defaultPort: plugins.contains("rabbitmq_web_amqp") ? 15_678 : nil)
+        }
+        return listeners
+    }
+}
+
+extension TCPListeners {
+    fileprivate func listeners(_ clientProtocol: ClientProtocol, tls: TLSOptions) -> [ConfiguredListener] {
+        (plain.addresses.map { ($0, nil) } + encrypted.addresses.map { ($0, tls) }).map {
+            ConfiguredListener(
+                address: $0, clientProtocol: clientProtocol, expectsProxyHeader: expectsProxyHeader, tls: $1)
+        }
+    }
+}
+
+extension WebListeners {
+    fileprivate func listeners(_ clientProtocol: ClientProtocol, defaultPort: Int?) -> [ConfiguredListener] {
+        [(plain.address(defaultPort: defaultPort), nil), (encrypted.address(), tls)].compactMap { address, tls in
+            address.map {
+                ConfiguredListener(
+                    address: $0, clientProtocol: clientProtocol, expectsProxyHeader: expectsProxyHeader, tls: tls,
+                    webSocket: options)
+            }
+        }
+    }
+}

@@ -1,0 +1,144 @@
+import Gateway
+import Primitives
+
+// The keys of STOMP and of the WebSocket listeners.
+extension ServerConfiguration {
+    /// The listeners to open, AMQP's first.
+    package var clientListeners: [ConfiguredListener] { listeners.all(tls: tls) }
+
+    /// The sections of optional protocols. Earlier releases ignored their keys, so an invalid value must not stop the
+    /// node. It keeps the protocol's ports closed instead.
+    private static let optionalSections = ["stomp": "STOMP", "web_stomp": "Web STOMP", "web_amqp": "Web AMQP"]
+
+    /// Returns the section of a key that belongs to an optional protocol.
+    static func optionalSection(of key: String) -> String? {
+        let section = String(key.prefix { $0 != "." })
+        return optionalSections[section] == nil ? nil : section
+    }
+
+    /// Keeps the listeners of an optional protocol closed, and warns about it.
+    mutating func disable(_ section: String, because problem: ConfigurationError) {
+        listeners.disabledSections.insert(section)
+        warnings.append("\(problem); \(ServerConfiguration.optionalSections[section] ?? section) stays off")
+    }
+
+    static let protocolKeys: [String: Parser] = [
+        stompKeys, webKeys("web_stomp", \.listeners.webSTOMP), webKeys("web_amqp", \.listeners.webAMQP),
+    ].reduce([:]) { $0.merging($1) { $1 } }
+
+    private static let stompKeys: [String: Parser] = [
+        "enabled_plugins": { configuration, value in
+            configuration.listeners.plugins = Set(value.split { $0 == "," || $0 == " " }.map { String($0) })
+            return nil
+        },
+        "stomp.listeners.tcp": noListeners(\.listeners.stomp.plain, "stomp.listeners.tcp"),
+        "stomp.listeners.ssl": noListeners(\.listeners.stomp.encrypted, "stomp.listeners.ssl"),
+        "stomp.proxy_protocol": flag(\.listeners.stomp.expectsProxyHeader),
+        "stomp.default_user": text(\.broker.stomp.defaultUser),
+        "stomp.default_pass": password { $0.broker.stomp.defaultPassword = $1 },
+        "stomp.default_vhost": text(\.broker.stomp.defaultVirtualHost),
+        "stomp.default_topic_exchange": { configuration, value in
+            configuration.broker.stomp.topicExchange = value
+            return 1...255 ~= value.utf8.count ? nil : "the name of an exchange"
+        },
+        "stomp.default_nack_requeue": flag(\.broker.stomp.nackRequeues),
+        "stomp.implicit_connect": flag(\.broker.stomp.connectsImplicitly),
+        "stomp.ssl_cert_login": flag(\.broker.stomp.logsInByCertificate),
+        "stomp.hide_server_info": flag(\.broker.stomp.hidesServer),
+        "stomp.login_timeout": milliseconds(\.broker.stomp.loginTimeout, from: 1),
+        "stomp.max_frame_size": number(\.broker.stomp.maxFrameSize, 1...(1 << 32)),
+        "stomp.max_frame_size_unauthenticated": number(\.broker.stomp.maxFrameSizeBeforeLogin, 1...(16 << 20)),
+        "web_stomp.use_http_auth": flag(\.broker.stomp.usesHTTPAuthorization),
+        "web_stomp.port": port(\.listeners.webSTOMP, \.plain),
+        "web_stomp.ws_frame": { configuration, value in
+            configuration.listeners.webSTOMP.options.prefersText = value == "text"
+            return ["text", "binary"].contains(value) ? nil : "text or binary"
+        },
+    ]
+
+    private typealias EndpointPath = any WritableKeyPath<WebListeners, WebListeners.Endpoint> & Sendable
+
+    private static func webKeys(_ section: String, _ web: Path<WebListeners>) -> [String: Parser] {
+        var keys: [String: Parser] = [
+            "\(section).ws_path": { configuration, value in
+                configuration[keyPath: web].options.path = value
+                return value.hasPrefix("/") && !value.contains("?") ? nil : "a path such as /ws"
+            },
+            "\(section).proxy_protocol": { configuration, value in
+                configuration[keyPath: web].expectsProxyHeader = flag(value) ?? false
+                return flag(value) == nil ? "true or false" : nil
+            },
+        ]
+        let endpoints: [(name: String, path: EndpointPath)] = [("tcp", \.plain), ("ssl", \.encrypted)]
+        for (name, endpoint) in endpoints {
+            keys["\(section).\(name).port"] = port(web, endpoint)
+            keys["\(section).\(name).ip"] = { configuration, value in
+                configuration[keyPath: web][keyPath: endpoint].host = value
+                return value.isEmpty ? "an IP address" : nil
+            }
+            keys["\(section).\(name).listener"] = { configuration, value in
+                let address = listenAddress(value)
+                configuration[keyPath: web][keyPath: endpoint] = WebListeners.Endpoint(
+                    host: address?.host ?? ListenAddress.everywhere, port: address?.port, isOff: address == nil)
+                return address != nil || value == "none" ? nil : "none, a port, or host:port"
+            }
+        }
+        return keys
+    }
+
+    private static func port(_ web: Path<WebListeners>, _ endpoint: EndpointPath) -> Parser {
+        { configuration, value in
+            guard let port = UInt16(value) else { return "a number from 0 to 65535" }
+            configuration[keyPath: web][keyPath: endpoint].port = Int(port)
+            return nil
+        }
+    }
+
+    /// The keys that end in a name or number of the user's choice, by their prefix.
+    static let protocolLists: [String: @Sendable (_ key: String) -> Parser] = [
+        "stomp.listeners.tcp.": { listener(\.listeners.stomp.plain, $0) },
+        "stomp.listeners.ssl.": { listener(\.listeners.stomp.encrypted, $0) },
+        "web_stomp.allow_origins.": { _ in origin(\.listeners.webSTOMP) },
+        "web_amqp.allow_origins.": { _ in origin(\.listeners.webAMQP) },
+    ]
+
+    private static func origin(_ web: Path<WebListeners>) -> Parser {
+        { configuration, value in
+            configuration[keyPath: web].options.allowedOrigins.append(value)
+            return value == "*" || value == "null" || value.contains("://")
+                ? nil : "an origin such as https://app.example.com, or *"
+        }
+    }
+
+    /// Closes the TLS listeners of optional protocols whose certificate settings are incomplete.
+    mutating func settleOptionalTLS() {
+        func problem(_ options: inout TLSOptions, _ key: String) -> String? {
+            do throws(ConfigurationError) {
+                _ = try options.settleCiphers()
+                try options.check(for: key)
+                return nil
+            } catch {
+                return "\(located(error.description)); the listener stays closed"
+            }
+        }
+        var (shared, settled) = (tls, listeners)
+        // As for the management API, `verify_none` overrides an inherited demand for a client certificate.
+        for web in [\ClientListeners.webSTOMP, \.webAMQP] where !settled[keyPath: web].tls.verifiesPeer {
+            let key = settled[keyPath: web].tls.section + ".fail_if_no_peer_cert"
+            if hasOrigins[key] == nil { settled[keyPath: web].tls.requiresCertificate = false }
+        }
+        var problems: [String] = []
+        if let key = settled.stomp.encrypted.names.first, let problem = problem(&shared, key) {
+            problems.append(problem)
+            settled.stomp.encrypted.close()
+        }
+        for web in [\ClientListeners.webSTOMP, \.webAMQP] where settled[keyPath: web].encrypted.address() != nil {
+            let key = settled[keyPath: web].tls.section + ".port"
+            guard let problem = problem(&settled[keyPath: web].tls, key) else { continue }
+            problems.append(problem)
+            settled[keyPath: web].encrypted.isOff = true
+        }
+        listeners = settled
+        warnings += problems
+    }
+}
