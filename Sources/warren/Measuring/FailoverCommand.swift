@@ -12,6 +12,8 @@ struct FailoverFaults: ExpressibleByArgument {
     var faults: [FailoverFault] = []
     let defaultValueDescription: String
 
+    static let allValueStrings = FailoverFault.allCases.map(\.rawValue) + ["all"]
+
     init(_ fault: FailoverFault) {
         faults = [fault]
         defaultValueDescription = fault.rawValue
@@ -149,7 +151,7 @@ struct FailoverCommand: MeasuringCommand {
             valueName: "word"))
     var prepareCommand: [String] = []
 
-    @Option(help: "Fault to inject: kill, pause, partition, stop or stall; several separated by commas; or all.")
+    @Option(help: "Fault to inject, or several separated by commas.")
     var fault = FailoverFaults(.kill)
 
     @Option(help: "Connect the clients to surviving nodes or to the leader.")
