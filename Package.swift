@@ -95,15 +95,16 @@ let package = Package(
         module(
             "Replication",
             [
-                "LogStore", "PeerLink", "Primitives", "QueueClient", "QuorumQueue", "Raft", "Topology", heap, nioCore,
-                nioPosix, logging,
+                "LogStore", "PeerLink", "Primitives", "Raft", "Topology", heap, nioCore, nioPosix, logging,
             ]),
+        module("QueueHost", ["LogStore", "Primitives", "QueueClient", "QuorumQueue", "Replication", "Topology"]),
 
         module(
             "Gateway",
             [
                 "AMQP", "CCrypto", "CRelease", "LogStore", "Messages", "PeerLink", "Primitives", "QueueClient",
-                "QuorumQueue", "Replication", "Topology", nioCore, nioHTTP1, nioPosix, nioSSL, nioWebSocket, logging,
+                "QueueHost", "QuorumQueue", "Replication", "Topology", nioCore, nioHTTP1, nioPosix, nioSSL,
+                nioWebSocket, logging,
             ]),
         module(
             "AMQPServer",
@@ -125,17 +126,17 @@ let package = Package(
             "Management",
             [
                 "AMQP", "CHeap", "CConsoleFiles", "CPlatform", "Gateway", "History", "LogStore", "ManagementFormat",
-                "Messages", "PeerLink", "Primitives", "QuorumQueue", "Replication", "Topology", hummingbird,
-                hummingbirdCore, nioCore, nioHTTP1, nioPosix, nioSSL, logging,
+                "Messages", "PeerLink", "Primitives", "QueueHost", "QuorumQueue", "Replication", "Topology",
+                hummingbird, hummingbirdCore, nioCore, nioHTTP1, nioPosix, nioSSL, logging,
             ], offMessagePath),
         module("SimulatorArguments", ["Primitives", argumentParser], offMessagePath),
         .executableTarget(
             name: "warren",
             dependencies: [
                 "AMQPClient", "AMQPServer", "Bench", "CPlatform", "FaultProbes", "Gateway", "LogStore", "Management",
-                "ManagementClient", "ManagementFormat", "PeerLink", "Primitives", "QuorumQueue", "Replication",
-                "STOMPServer", "Settings", "SimulatorArguments", "Topology", argumentParser, nioCore, nioPosix, logging,
-                lifecycle,
+                "ManagementClient", "ManagementFormat", "PeerLink", "Primitives", "QueueHost", "QuorumQueue",
+                "Replication", "STOMPServer", "Settings", "SimulatorArguments", "Topology", argumentParser, nioCore,
+                nioPosix, logging, lifecycle,
                 signals,
             ], swiftSettings: settings + offMessagePath),
 
@@ -143,7 +144,7 @@ let package = Package(
             "Simulation",
             [
                 "AMQP", "AMQPServer", "Gateway", "LogStore", "Messages", "PeerLink", "Primitives", "QueueClient",
-                "QuorumQueue", "Raft", "Replication", "Topology", logging,
+                "QueueHost", "QuorumQueue", "Raft", "Replication", "Topology", logging,
             ]),
         .executableTarget(
             name: "Simulator",
@@ -161,7 +162,7 @@ let package = Package(
             name: "cost",
             dependencies: [
                 "AMQP", "AMQPServer", "CHeap", "Gateway", "LogStore", "PeerLink", "Primitives", "QueueClient",
-                "QuorumQueue", "Replication", "Topology", nioEmbedded, logging,
+                "QueueHost", "QuorumQueue", "Replication", "Topology", nioEmbedded, logging,
             ], path: "Tests/CostDriver", exclude: ["baseline", "growth.sh"], swiftSettings: settings),
 
         // It sees what another package would.
@@ -175,7 +176,8 @@ let package = Package(
         tests(
             "BrokerTests",
             [
-                "AMQP", "AMQPServer", "Gateway", "LogStore", "Primitives", "QueueClient", "QuorumQueue", "Replication",
+                "AMQP", "AMQPServer", "Gateway", "LogStore", "Primitives", "QueueClient", "QueueHost", "QuorumQueue",
+                "Replication",
                 "Topology", nioCore, nioEmbedded, nioPosix, logging,
             ]),
         tests("SettingsTests", ["Settings", "Gateway", "Primitives", "Replication", "Topology"]),
@@ -186,7 +188,8 @@ let package = Package(
             "ManagementTests",
             [
                 "AMQP", "Gateway", "History", "LogStore", "Management", "ManagementClient", "ManagementFormat",
-                "PeerLink", "Primitives", "Replication", "Topology", nioCore, nioEmbedded, nioHTTP1, nioPosix,
+                "PeerLink", "Primitives", "QueueHost", "Replication", "Topology", nioCore, nioEmbedded, nioHTTP1,
+                nioPosix,
             ]),
         tests("MessagesTests", ["AMQP", "Messages", "Primitives"]),
         tests("PeerLinkTests", ["PeerLink", "Primitives", nioCore, nioPosix, nioEmbedded, logging]),
@@ -197,7 +200,8 @@ let package = Package(
         tests(
             "ReplicationTests",
             [
-                "LogStore", "PeerLink", "Primitives", "QueueClient", "QuorumQueue", "Raft", "Replication", "Topology",
+                "LogStore", "PeerLink", "Primitives", "QueueClient", "QueueHost", "QuorumQueue", "Raft", "Replication",
+                "Topology",
                 nioCore, nioPosix, logging,
             ]),
         tests("SimulationTests", ["Simulation", "SimulatorArguments", "Primitives"]),

@@ -1,8 +1,9 @@
 package import Logging
 package import Primitives
 import QueueClient
+package import QueueHost
 package import QuorumQueue
-package import Replication
+import Replication
 import Topology
 
 /// The gateway of one event loop: its client connections of all protocols, and the queue clients that serve them.

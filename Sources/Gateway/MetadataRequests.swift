@@ -1,4 +1,5 @@
 package import Primitives
+package import QueueHost
 package import Replication
 package import Topology
 

@@ -3,6 +3,7 @@ import Gateway
 import Hummingbird
 import ManagementFormat
 import Primitives
+import QueueHost
 import Replication
 import Topology
 
@@ -207,7 +208,7 @@ struct TotalsQuestion: PeerQuestion {
     func answer(_ view: NodeView) async throws -> NodeTotals {
         let held = try await view.lookAtQueues { queue, broker -> HeldMessages? in
             let shard = broker.replication.shard
-            return shard.status(of: queue.group).flatMap { $0.leader == shard.node ? HeldMessages($0) : nil }
+            return shard.queues.status(of: queue.group).flatMap { $0.leader == shard.node ? HeldMessages($0) : nil }
         }.reduce(HeldMessages(), +)
         return try await view.look(
             at: { [Part(clients: $0.clientTotals, traffic: TrafficInterval($0))] }

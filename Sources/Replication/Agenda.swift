@@ -18,8 +18,10 @@ struct Agenda {
     var sweep = GroupRound()
     /// Led here, with entries that a follower has to wait for.
     var spares = GroupRound()
+    /// Led here, by the next timeout of their machines.
+    var timeouts = DeadlineQueue<GroupID>()
 
-    var next: Instant { min(sweep.next, spares.next, clockAwaitedUntil) }
+    var next: Instant { min(sweep.next, spares.next, timeouts.next, clockAwaitedUntil) }
 }
 
 /// Groups that are looked at together, when the first of them is due: one timer serves thousands.
@@ -37,18 +39,4 @@ struct GroupRound {
         defer { self = GroupRound() }
         return groups
     }
-}
-
-/// Groups that have something to do at a time.
-struct QueueTimers {
-    /// When suspended sessions are closed.
-    var sessions = DeadlineQueue<SessionExpiry>()
-    /// When machines are told of the time.
-    var machines = DeadlineQueue<GroupID>()
-    /// When queues may go by themselves.
-    var leases = DeadlineQueue<GroupID>()
-    /// When to see whether somebody still reads an image.
-    var images = DeadlineQueue<GroupID>()
-
-    var next: Instant { min(sessions.next, machines.next, leases.next, images.next) }
 }

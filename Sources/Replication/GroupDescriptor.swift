@@ -49,15 +49,26 @@ package struct GroupDescriptor: Hashable, Sendable {
     /// The group ends with its only member's process: nothing of it has to be on the disk, and what is there means
     /// nothing to the next start.
     package var isVolatile: Bool
+    /// The state machine of the group. Only the record of the group's creation is consulted for it. The descriptors of
+    /// the metadata group have the default; see `kind(of:)`.
+    package var kind: GroupKind
 
     /// Members in any order, each node once, 1 to `voterLimit` of them voters.
-    package init(members: [Member], preferredLeader: NodeID, revision: UInt64 = 0, isVolatile: Bool = false) {
+    package init(
+        members: [Member], preferredLeader: NodeID, revision: UInt64 = 0, isVolatile: Bool = false,
+        kind: GroupKind = .queue
+    ) {
+        precondition(kind != .metadata, "the id of the metadata group implies its kind")
         precondition(!isVolatile || members.count == 1)
         self.revision = revision
         self.members = members.sorted { $0.node < $1.node }
         self.preferredLeader = preferredLeader
         self.isVolatile = isVolatile
+        self.kind = kind
     }
+
+    /// The kind of the group that was created with this descriptor.
+    func kind(of group: GroupID) -> GroupKind { group == .topology ? .metadata : kind }
 
     /// The member on a node; nil when it has none.
     package func member(_ node: NodeID) -> Member? {
@@ -79,10 +90,16 @@ extension GroupDescriptor {
     /// Version 1, when all members are voters: u8 version, u16 preferred leader, u8 count, then u16 node and u64 high,
     /// u64 low of the store for each member. Version 2: behind each store a u8 role. Version 3: as 1, of a volatile
     /// group. Version 4: as 2, with the u64 revision behind the preferred leader and u64 `since` behind each role.
+    /// Version 5: u8 version, u8 kind, then a descriptor of version 1 to 4. Queues and the metadata never use version
+    /// 5, so earlier releases can read their descriptors.
     package func encoded() -> Bytes {
         let isRevised = revision > 0
         let hasRoles = isRevised || members.contains { $0.role != .voter }
         var writer = ByteWriter(capacity: 16 + members.count * 27)
+        if kind != .queue {
+            writer.write(UInt8(5))
+            writer.write(kind.rawValue)
+        }
         writer.write(UInt8(isVolatile ? 3 : isRevised ? 4 : hasRoles ? 2 : 1))
         writer.write(preferredLeader.rawValue)
         if isRevised { writer.write(revision) }
@@ -105,7 +122,13 @@ extension GroupDescriptor {
     }
 
     init(decoding reader: inout ByteReader) throws(DecodingFailure) {
-        let version = try reader.read(UInt8.self)
+        var version = try reader.read(UInt8.self)
+        var kind = GroupKind.queue
+        if version == 5 {
+            kind = GroupKind(try reader.read())
+            guard kind != .queue, kind != .metadata else { throw .invalid("group kind") }
+            version = try reader.read()
+        }
         guard (1...4).contains(version) else { throw .invalid("descriptor version") }
         let preferred = NodeID(try reader.read(UInt16.self))
         let revision = version == 4 ? try reader.read(UInt64.self) : 0
@@ -127,7 +150,8 @@ extension GroupDescriptor {
             throw .invalid("voter count")
         }
         guard version != 3 || count == 1 else { throw .invalid("volatile group") }
-        self.init(members: members, preferredLeader: preferred, revision: revision, isVolatile: version == 3)
+        self.init(
+            members: members, preferredLeader: preferred, revision: revision, isVolatile: version == 3, kind: kind)
     }
 }
 

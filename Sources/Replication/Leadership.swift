@@ -1,6 +1,4 @@
 import Primitives
-import QueueClient
-import QuorumQueue
 import Raft
 
 /// What a replica has only while it leads: made when it is elected, gone when it steps down.
@@ -41,22 +39,9 @@ final class Leadership {
     /// Of which members the metadata were told that who left may give the copy up, and when they are told again.
     var dismissal = (revision: UInt64(0), again: Instant.zero)
 
-    /// Its side of the queue clients.
-    var port = LeaderPort()
-    /// When the queue goes by itself; nil for one that stays.
-    var lease: QueueLease?
-    /// The queue's rules and the version of its machine, as it proposed them last.
-    var proposedRules: QueueRules?
-    var proposedVersion: UInt32 = 0
-    /// What left the queue up to here is in `Shard.departures`, or was the business of an earlier leader.
-    var counted: QueueTraffic
-
-    /// - Parameter traffic: of the queue, until the election.
-    init(term: Term, traffic: QueueTraffic, now: Instant) {
+    init(now: Instant) {
         since = now
         lastProgress = now
-        counted = traffic
-        port.lead(term: term)
     }
 }
 

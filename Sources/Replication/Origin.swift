@@ -9,6 +9,8 @@ struct Origin {
     let removedGroups: Set<GroupID>
     /// Recovered groups whose record of creation is damaged; the topology says again who their members are.
     var undescribed: [GroupID: RecoveredGroup] = [:]
+    /// Recovered groups of a kind that is not registered. Their logs are kept in `undescribed`, and never opened.
+    var unknownGroups: [UnknownGroupKind] = []
     var recovery: RecoveryLedger
     /// See `Shard.holdBack`.
     var isHeldBack = false
@@ -25,6 +27,8 @@ struct Origin {
 extension Shard {
     /// What this start read for each group.
     package var recovery: RecoveryLedger { origin.recovery }
+    /// The groups in the data directory that this shard cannot host. A node with such groups must not start.
+    package var unknownGroups: [UnknownGroupKind] { origin.unknownGroups }
     /// See `holdBack`.
     package var isHeldBack: Bool { origin.isHeldBack }
     var mayVote: Bool { origin.mayVote }

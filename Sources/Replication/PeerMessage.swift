@@ -52,6 +52,9 @@ package enum PeerMessageKind: UInt8, Sendable {
     case reachableNodes = 20
     /// A `HistoryMessage`. Sent only to a node that knows `ClusterFeature.storeHistories`.
     case storeHistories = 21
+
+    /// The kind of the `MachineService` that receives the message; nil if the shard handles it.
+    var groupKind: GroupKind? { self == .client || self == .leader || self == .leaderToLoop ? .queue : nil }
 }
 
 /// Collects the messages of one loop tick for one peer.

@@ -1,9 +1,22 @@
 package import Primitives
-package import QuorumQueue
+
+/// Commands for the state machine of a group. Proposals concatenate: the headers of several, followed by their bodies
+/// in the same order, form one entry.
+package struct Proposal: Sendable {
+    package var headers: Bytes
+    package var bodies: Bytes
+    package var commandCount: Int
+
+    package init(headers: Bytes, bodies: Bytes, commandCount: Int) {
+        self.headers = headers
+        self.bodies = bodies
+        self.commandCount = commandCount
+    }
+}
 
 /// Command batches that wait to become an entry.
 package struct PendingCommands {
-    private var batches = Ring<CommandBatch>()
+    private var batches = Ring<Proposal>()
     package private(set) var commandCount = 0
     package private(set) var byteCount = 0
 
@@ -12,7 +25,7 @@ package struct PendingCommands {
     package var isEmpty: Bool { batches.isEmpty }
     package var batchCount: Int { batches.count }
 
-    package mutating func append(_ batch: CommandBatch) {
+    package mutating func append(_ batch: Proposal) {
         guard batch.commandCount > 0 else { return }
         batches.append(batch)
         commandCount += batch.commandCount

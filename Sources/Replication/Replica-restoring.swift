@@ -8,14 +8,15 @@ extension Shard {
     ///   - recovered: what the node log held; nil for a group that is new here.
     ///   - losses: members of a new group without whom it goes on from the start.
     func makeReplica(
-        _ group: GroupID, _ founding: GroupDescriptor, _ restored: RestoredLog, _ recovered: RecoveredGroup?,
+        _ group: GroupID, _ founding: GroupDescriptor, _ stateType: any GroupState.Type, _ restored: RestoredLog,
+        _ recovered: RecoveredGroup?,
         losses: [GroupDescriptor.Member] = []
     ) -> Replica {
         var restored = restored
-        var state: (any GroupState)? = stateType(of: group).initial
+        var state: (any GroupState)? = stateType.initial
         if let snapshot = recovered?.snapshot {
             do {
-                state = try stateType(of: group).init(decompressing: snapshot.bytes, at: snapshot.index)
+                state = try stateType.init(decompressing: snapshot.bytes, at: snapshot.index)
             } catch {
                 // Its log cannot be applied: the replica follows, and a leader's snapshot will make it whole.
                 output.events.append(.snapshotUnreadable(group, "\(error)"))
@@ -45,7 +46,8 @@ extension Shard {
             note?.configurations(base: restored.snapshotIndex) { log.term(at: $0) } ?? []
         let threshold = configuration.snapshotThreshold
         let replica = Replica(
-            group: group, founding: founding, configurations: configurations, losses: note?.losses ?? losses,
+            group: group, founding: founding, stateType: stateType, configurations: configurations,
+            losses: note?.losses ?? losses,
             node: node, store: store, restored: restored,
             locations: EntryLocations(
                 base: restored.snapshotIndex, retained: recovered?.retained ?? [],

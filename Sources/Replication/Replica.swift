@@ -25,9 +25,9 @@ final class Replica {
     private var node: NodeID { identity.node }
     var raft: RaftCore
     /// Nil while the disk's snapshot was unreadable: nothing can be applied until a leader's has come.
-    var machine: (any HostedMachine)? { didSet { queue = machine as? HostedQueue } }
-    /// The same where it is a queue.
-    private(set) var queue: HostedQueue?
+    var machine: (any HostedMachine)?
+    /// The state type of the group's kind.
+    let stateType: any GroupState.Type
 
     var tail: EntryTail
     var locations: EntryLocations
@@ -49,8 +49,8 @@ final class Replica {
     var leadership: Leadership?
     var followers = FollowerNotes()
     var thrift = Thrift()
-    /// Looks at the state that are not answered yet. One that a quorum has confirmed holds whoever leads by then.
-    var statusContexts: [UInt64] = []
+    /// Unanswered reads, ascending by id. A read that a quorum has confirmed stays valid if the leadership ends.
+    var reads: [LinearizableRead] = []
     var election: Election
     var listed = Listings()
 
@@ -68,12 +68,14 @@ final class Replica {
     ///   - configurations: as noted; those that count.
     ///   - losses: as noted.
     init(
-        group: GroupID, founding: GroupDescriptor, configurations: [ReplicaNote.Configuration],
+        group: GroupID, founding: GroupDescriptor, stateType: any GroupState.Type,
+        configurations: [ReplicaNote.Configuration],
         losses: [GroupDescriptor.Member], node: NodeID, store: StoreID, restored: RestoredLog,
         locations: EntryLocations, snapshotThreshold: Int, now: Instant
     ) {
         self.group = group
         self.founding = founding
+        self.stateType = stateType
         self.losses = losses
         let identity = GroupDescriptor.Member(node: node, store: store, since: founding.revision)
         self.identity = identity
@@ -195,10 +197,8 @@ enum ReadPurpose: Hashable {
     case repair(of: NodeID)
     /// Whether what is counted on is there.
     case verification
-    /// Messages of an image.
-    case image
-    /// The oldest message, for statistics.
-    case head
+    /// Entries that the machine has asked for with `ReplicaHandle.read`.
+    case machine
 }
 
 /// Entries read from disk.

@@ -60,7 +60,7 @@ extension Shard {
             }
             if state.end == .alleged && inquiry.hasWitnesses {
                 peers[peer]?.end = .certain
-                expireSessions(of: peer)
+                for replica in allReplicas where replica.isLeader { replica.machine?.peerChanged(peer, .ended) }
             }
         }
         guard let incarnation = ownsQueues(peer) else { return }

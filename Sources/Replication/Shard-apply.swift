@@ -1,5 +1,4 @@
 import Primitives
-import QuorumQueue
 import Raft
 
 // Commands become entries, committed entries reach the state machines.
@@ -90,15 +89,8 @@ extension Shard {
         return true
     }
 
-    /// Proposes commands of the leader's own.
-    func proposeOwn(_ replica: Replica, _ build: (inout CommandEncoder) -> Void) {
-        var encoder = CommandEncoder()
-        build(&encoder)
-        submit(encoder.take(), to: replica)
-    }
-
     /// Lets commands wait for an entry; they are dropped where this node does not lead.
-    func submit(_ batch: CommandBatch, to replica: Replica) {
+    func submit(_ batch: Proposal, to replica: Replica) {
         guard let leadership = replica.leadership else { return }
         leadership.pending.append(batch)
         enqueue(replica)
@@ -152,13 +144,13 @@ extension Shard {
         precondition(entry.term == replica.term(at: entry.index), "not the entry that was committed")
         replica.groupTime.adjust(to: entry.header.timestamp, at: now)
         replica.applied = entry.index
-        replica.machine?.apply(entry, of: replica, in: self)
+        replica.machine?.apply(entry, now: now)
         awaitTimeout(replica)
         if entry.index == replica.leadership?.noop {
             // All may have answered while the log was still being read: no further step of the core would tell.
             noteCaughtUp(replica)
             considerMembers(replica)
-            replica.machine?.startServing(replica, in: self)
+            replica.machine?.startServing()
             // Unless somebody who is drained, too, has just handed it over.
             if isDraining && !replica.raft.isTransferCandidacy { handOver(replica) }
         }

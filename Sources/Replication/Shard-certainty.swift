@@ -79,7 +79,7 @@ extension Shard {
     private func askLeader(_ number: UInt64) {
         guard let replica = replicas[.topology], let leader = replica.knownLeader else { return }
         if leader == node {
-            ask(replica, for: .metadata(node, question: number))
+            beginRead(nextQuestion(), of: replica, for: .metadata(node, question: number))
         } else if knowsQuestions(leader) {
             inquire(number, through: .zero, of: leader)
         } else {
@@ -114,7 +114,7 @@ extension Shard {
             metadata.questions.owed.append(MetadataInquiry(asker: asker, question: number, index: index))
             releaseInquiries()
         } else if replica.isLeader {
-            ask(replica, for: .metadata(asker, question: number))
+            beginRead(nextQuestion(), of: replica, for: .metadata(asker, question: number))
         }
     }
 

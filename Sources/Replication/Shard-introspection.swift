@@ -1,7 +1,6 @@
 package import LogStore
 package import PeerLink
 package import Primitives
-package import QuorumQueue
 package import Raft
 import Topology
 
@@ -183,9 +182,6 @@ extension Shard {
         }
         return use
     }
-
-    /// The queue's state machine.
-    package func machine(of group: GroupID) -> QueueMachine? { replicas[group]?.queue?.machine }
 }
 
 extension Replica {

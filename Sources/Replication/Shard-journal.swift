@@ -1,5 +1,4 @@
 import Primitives
-package import QuorumQueue
 import Raft
 
 /// What a shard writes down for people; nothing that it does depends on it.
@@ -8,7 +7,6 @@ struct Reports {
     var traces = TraceJournal()
     var times = ShardTimes()
     var repairs = RepairTotals()
-    var departures = (quorum: QueueEndings(), classic: QueueEndings())
 }
 
 extension Shard {
@@ -23,8 +21,6 @@ extension Shard {
     package var times: ShardTimes { reports.times }
     /// Damage met so far.
     package var repairs: RepairTotals { reports.repairs }
-    /// Messages that left queues which this node led, other than by an acknowledgement.
-    package var departures: (quorum: QueueEndings, classic: QueueEndings) { reports.departures }
 }
 
 // What the journal is told.

@@ -1,7 +1,5 @@
 package import PeerLink
 package import Primitives
-import QueueClient
-import QuorumQueue
 import Raft
 package import Topology
 
@@ -33,7 +31,7 @@ extension Shard {
         // Whatever the last connection had too much of is gone.
         setBackedUp(node, false, now: now)
         for replica in allReplicas {
-            if replica.isServing { reconcileGateway(replica, node) }
+            if replica.isLeader { replica.machine?.peerChanged(node, .returned) }
             if isNewProcess && replica.isLeader {
                 replica.raft.peerRestarted(node, isSameStore: isSameStore)
                 replica.followers.catchUps[node] = nil
@@ -66,12 +64,7 @@ extension Shard {
         updateConnectivity()
         for replica in allReplicas {
             replica.leadership?.outgoingSnapshot?.partLost(node)
-            // It may have been suspected for something else, and its sessions have gone on nonetheless.
-            if replica.isServing && !isUp(node) && replica.leadership?.port.listens(to: node) ?? false {
-                gatewayLost(replica, node)
-            } else {
-                replica.leadership?.port.linkReset(node)
-            }
+            if replica.isLeader { replica.machine?.peerChanged(node, .linkLost) }
             guard replica.peers.contains(node) || replica.knownLeader == node else { continue }
             replica.leadership?.waitingAppends[node] = nil
             replica.windows[.follower(node)] = nil
@@ -96,7 +89,7 @@ extension Shard {
                 if isNewProcess && replica.knownLeader == node { leaderSuspected(replica) }
                 if replica.knownLeader == nil && replica.election.campaignAt == nil { scheduleFirstCampaign(replica) }
             }
-            if replica.isServing { reconcileGateway(replica, node) }
+            if replica.isLeader { replica.machine?.peerChanged(node, .returned) }
             considerMembers(replica)
         }
         considerStore(of: node)
@@ -120,7 +113,18 @@ extension Shard {
         for replica in affected {
             if replica.knownLeader == node { leaderSuspected(replica) }
             if replica.isLeader && !hearsMajority(replica) { step(replica) { $0.quorumLost(into: &$1) } }
-            if replica.isServing { gatewayLost(replica, node) }
+            if replica.isLeader { replica.machine?.peerChanged(node, .suspected) }
+        }
+    }
+
+    /// The link to a peer has more data than it can take, or has drained. Appends and deliveries wait meanwhile.
+    package func setBackedUp(_ peer: NodeID, _ isBackedUp: Bool, now: Instant) {
+        self.now = now
+        guard peers[peer]?.isBackedUp ?? isBackedUp != isBackedUp else { return }
+        peers[peer]?.isBackedUp = isBackedUp
+        for replica in allReplicas where replica.isLeader {
+            if replica.peers.contains(peer) { step(replica) { $0.setPaused(peer, isBackedUp, into: &$1) } }
+            if !isBackedUp { enqueue(replica) }
         }
     }
 

@@ -1,6 +1,4 @@
 package import Primitives
-import QueueClient
-package import QuorumQueue
 
 // What arrives over the peer links.
 extension Shard {
@@ -34,11 +32,8 @@ extension Shard {
             break
         case .storeHistories: try received(histories: content, from: node)
         case .raft: try received(raft: content, group: group, from: node)
-        case .client: receive(try ClientMessage(decoding: content, from: node), group: group, from: node)
-        case .leader: output.leaderMessages.append((group, node, 0, try LeaderMessage(decoding: content)))
-        case .leaderToLoop:
-            let inner = try LoopContent(decoding: content)
-            output.leaderMessages.append((group, node, inner.shard, try LeaderMessage(decoding: inner.content)))
+        case .client, .leader, .leaderToLoop:
+            try kind.groupKind.flatMap { service(for: $0) }?.receive(kind, content, group: group, from: node)
         case .topologyCommands: try received(topologyCommands: content, from: node)
         case .leadershipInquiry: try received(inquiry: content, from: node)
         case .leadershipDenial: try received(denial: content, from: node)
@@ -61,12 +56,12 @@ extension Shard {
     }
 
     /// Sends bytes to the broker of another node's event loop.
-    package func sendToGateway(_ gateway: GatewayID, _ payload: Bytes) {
-        let isFirst = gateway.shard == 0
-        peers.outboxes[gateway.node]?.outbox.append(
+    package func sendToGateway(of peer: NodeID, loop: UInt16, _ payload: Bytes) {
+        let isFirst = loop == 0
+        peers.outboxes[peer]?.outbox.append(
             isFirst ? .gateway : .gatewayToLoop, group: .topology, sizeHint: payload.count
         ) {
-            if !isFirst { $0.write(gateway.shard) }
+            if !isFirst { $0.write(loop) }
             $0.write(payload)
         }
     }

@@ -1,4 +1,4 @@
-import Primitives
+package import Primitives
 import Raft
 import Topology
 
@@ -10,16 +10,25 @@ extension Shard {
         var term: Term
     }
 
+    /// Returns the leader of a group and its term, as far as this node knows. For a group without a replica here and
+    /// without an announced leader, returns a member that is up and can redirect, with term 0.
+    package func leader(of group: GroupID) -> (node: NodeID?, term: Term) {
+        if let replica = replicas[group] { return (replica.knownLeader, replica.raft.term) }
+        if let distant = elections.distantLeaders[group], isUp(distant.node) { return (distant.node, distant.term) }
+        let members = topology.queue(group: group)?.members ?? []
+        return (members.first { isUp($0) }, .zero)
+    }
+
     /// This node begins to lead a queue, or other nodes have it now.
     func announce(_ replica: Replica) {
-        guard !replica.isVolatile, replica.queue != nil else { return }
+        guard !replica.isVolatile, replica.machine?.servesOtherNodes == true else { return }
         for peer in peerNodes where replica.descriptor.member(peer) == nil { tell(peer, of: [replica]) }
     }
 
     /// A peer may know nothing of what is led here.
     func announceLed(to peer: NodeID) {
         let led = allReplicas.filter { replica in
-            replica.isServing && !replica.isVolatile && replica.queue != nil
+            replica.isServing && !replica.isVolatile && replica.machine?.servesOtherNodes == true
                 && replica.descriptor.member(peer) == nil
         }
         tell(peer, of: led)

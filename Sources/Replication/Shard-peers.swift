@@ -3,6 +3,20 @@ import Topology
 
 // Which nodes are in the cluster.
 extension Shard {
+    /// Whether a node is heard; true for this one.
+    package func isUp(_ other: NodeID) -> Bool { other == node || peers[other]?.isUp ?? false }
+
+    /// The nodes that are heard, this one included, ascending.
+    package var liveNodes: [NodeID] { ([node] + peerNodes.filter { peers[$0]?.isUp ?? false }).sorted() }
+
+    /// The bytes of client commands that may be forwarded to a leader in this tick. Unlimited if this node is the
+    /// leader; nil while the link is backed up.
+    package func commandRoom(to leader: NodeID) -> Int? {
+        guard let peer = peers[leader], let box = peers.outboxes[leader] else { return Int.max }
+        if peer.isBackedUp { return nil }
+        return peer.isAppendsTurn ? 0 : max(0, configuration.tickBytesLimit - box.outbox.byteCount)
+    }
+
     /// The data directory that the cluster knows a node with, as far as this node knows.
     package func clusterStore(of node: NodeID) -> StoreID? {
         if let store = topology.store(of: node) { return store }

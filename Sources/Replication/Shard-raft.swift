@@ -1,7 +1,5 @@
 package import LogStore
 package import Primitives
-import QueueClient
-import QuorumQueue
 package import Raft
 
 // What a group's core asks for, turned into records, messages and work.
@@ -146,11 +144,8 @@ extension Shard {
             }
             note(.elected(replica.group, replica.raft.term, after: before), of: replica)
             if !replica.isVolatile { reports.times.elections.note(now - replica.election.campaignedAt) }
-            replica.leadership = Leadership(
-                term: replica.raft.term, traffic: replica.queue?.machine.traffic ?? QueueTraffic(), now: now)
-            // Before anything that clients say.
-            upgrade(replica)
-            configure(replica)
+            replica.leadership = Leadership(now: now)
+            replica.machine?.didBecomeLeader()
             if !replica.isVolatile {
                 output.events.append(.becameLeader(replica.group, replica.raft.term, after: before))
             }
@@ -161,9 +156,7 @@ extension Shard {
     }
 
     private func stoppedLeading(_ replica: Replica) {
-        var farewells: [(GatewayID, LeaderMessage)] = []
-        replica.leadership?.port.stepDown(term: replica.raft.term, hint: replica.raft.leader, into: &farewells)
-        deliver(farewells, group: replica.group)
+        replica.machine?.didStepDown()
         endReconciliation(replica)
         endCaretaking(replica)
         replica.leadership = nil

@@ -24,8 +24,8 @@ struct ReadBack {
 extension Shard {
     /// A number that no other question of this shard has, whether to the disk, to followers or about an image.
     func nextQuestion() -> UInt64 {
-        questions.last += 1
-        return questions.last
+        lastQuestion += 1
+        return lastQuestion
     }
 
     /// Reads the entries from `index` on. They replace the purpose's window when they arrive.
@@ -80,8 +80,7 @@ extension Shard {
         readBack.budget.readFinished(bytes: pending.locations.byteCount)
         if pending.purpose == .verification { return verified(result) }
         guard let replica = replicas[pending.group] else { return }
-        if pending.purpose == .image { return imageRead(id, result, replica) }
-        if pending.purpose == .head { return replica.queue?.head.finishReading(try? result.get().first) ?? () }
+        if pending.purpose == .machine { return replica.machine?.entriesRead(id, result) ?? () }
         if case .snapshot(let node, let after) = pending.purpose {
             return snapshotPartRead(id, result, replica, to: node, after: after)
         }
@@ -100,7 +99,7 @@ extension Shard {
             case .follower(let node):
                 replica.leadership?.waitingAppends[node] = nil
                 peers.catchUps[node]?.release(replica.group)
-            case .snapshot, .repair, .verification, .image, .head: break
+            case .snapshot, .repair, .verification, .machine: break
             }
             if case .damaged(let location) = failure { noteDamage(replica, location) }
             if !hasMoved { output.events.append(.readFailed(pending.group, "\(failure)")) }
@@ -115,7 +114,7 @@ extension Shard {
         switch pending.purpose {
         case .apply, .delivery: enqueue(replica)
         case .follower(let node): sendWaitingAppends(replica, to: node)
-        case .snapshot, .repair, .verification, .image, .head: break
+        case .snapshot, .repair, .verification, .machine: break
         }
     }
 

@@ -66,7 +66,7 @@ extension Shard {
     /// Everything applied is on this node's disk, and nobody reads or is being sent what a snapshot would take away.
     private func canTakeSnapshot(_ replica: Replica) -> Bool {
         replica.applied > replica.locations.base && replica.applied < replica.locations.end
-            && replica.incomingSnapshot == nil && !isSendingSnapshot(replica) && !isImaged(replica)
+            && replica.incomingSnapshot == nil && !isSendingSnapshot(replica) && replica.machine?.pinsLog() != true
             && replica.machine?.state.isUnderstood ?? false
     }
 

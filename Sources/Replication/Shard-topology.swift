@@ -1,5 +1,4 @@
 package import Primitives
-import QuorumQueue
 import Raft
 package import Topology
 
@@ -11,9 +10,8 @@ struct MetadataWork {
     var raisedFeatures = (level: FeatureLevel.first, term: Term.zero)
     /// The group has other members than when `Shard.followMembers` looked last.
     var areMembersNew = false
-    var rules = RulePass()
 
-    var next: Instant { min(requests.nextDeadline, questions.nextLook, rules.next) }
+    var next: Instant { min(requests.nextDeadline, questions.nextLook) }
 }
 
 // The topology group: proposing from any node, and what its changes mean for the replicas here.
@@ -68,7 +66,7 @@ extension Shard {
         guard let replica = replicas[.topology], let leader = replica.knownLeader else { return }
         if leader == node {
             for request in requests {
-                submit(CommandBatch(headers: request, bodies: Bytes(), commandCount: 1), to: replica)
+                submit(Proposal(headers: request, bodies: Bytes(), commandCount: 1), to: replica)
             }
         } else {
             // One by one, as together they may be more than an entry holds.
@@ -91,7 +89,7 @@ extension Shard {
             try TopologyRequest.validate(buffer)
         }
         guard let replica = replicas[.topology], count > 0 else { return }
-        submit(CommandBatch(headers: content, bodies: Bytes(), commandCount: count), to: replica)
+        submit(Proposal(headers: content, bodies: Bytes(), commandCount: count), to: replica)
     }
 
     func runTopologyTimeouts() {
@@ -125,10 +123,7 @@ extension Shard {
         case .queueCreated(let record):
             host(record)
             // At a start a group may have its leader before the topology says who should be its members.
-            if let replica = replicas[record.group] {
-                considerMembers(replica)
-                renewLease(replica)
-            }
+            if let replica = replicas[record.group] { considerMembers(replica) }
         case .queueMembersChanged(let record):
             host(record)
             if let replica = replicas[record.group] { considerMembers(replica) }
@@ -149,26 +144,24 @@ extension Shard {
             if !stores.histories.isRecorded { writeHistories() }
             for peer in peerNodes { announceLed(to: peer) }
             peers.haveChanged = true
-            policiesChanged()
         case .queueDeleted(let record):
-            tellGroupGone(record.group)
             elections.distantLeaders[record.group] = nil
             removeReplica(record.group, at: index)
         case .storeReplaced(let node, let store): storeReplaced(of: node, by: store)
         case .storeRetired(let node, _):
             considerForeign(node)
             if let metadata = replicas[.topology] { considerMembers(metadata) }
-        case .policySet(let policy), .policyCleared(let policy): policiesChanged(in: policy.vhost)
         case .nodeIncarnation(node, incarnation):
             if !origin.undescribed.isEmpty { hostQueues() }
-            policiesChanged()
-            reportLosses()
         case .replaced:
             followMembers()
-            policiesChanged()
-            reportLosses()
         default:
             break
+        }
+        for (_, service) in services { service.metadataChanged(change) }
+        switch change {
+        case .nodeIncarnation(node, incarnation), .replaced: reportLosses()
+        default: break
         }
     }
 

@@ -294,7 +294,7 @@ extension Shard {
         guard let state = replica.incomingSnapshot?.state else { return }
         replica.incomingSnapshot?.isDecoding = true
         work(
-            .decode(state, as: stateType(of: replica.group), at: name.index), size: state.count,
+            .decode(state, as: replica.stateType, at: name.index), size: state.count,
             for: .install(name, from: node, leaderTerm: replica.raft.term), replica)
     }
 

@@ -1,8 +1,6 @@
 package import LogStore
 import PeerLink
 package import Primitives
-import QueueClient
-import QuorumQueue
 import Raft
 package import Topology
 
@@ -29,7 +27,6 @@ package final class Shard {
     // A tick's work.
     var agenda = Agenda()
     var ready = RaftReady()
-    var effects: [QueueEffect] = []
     var output = ShardOutput()
 
     // Entries and snapshots, in memory and on the disk.
@@ -50,8 +47,10 @@ package final class Shard {
 
     // What clients and operators ask for.
     var metadata = MetadataWork()
-    var questions = Questions()
-    var timers = QueueTimers()
+    /// See `nextQuestion`.
+    var lastQuestion: UInt64 = 0
+    /// The registered kinds of state machines. Set once, by the initializer.
+    private(set) var services: [(kind: GroupKind, service: any MachineService)] = []
     var reports = Reports()
 
     /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
@@ -69,10 +68,11 @@ package final class Shard {
     /// - Parameters:
     ///   - peers: all other configured nodes.
     ///   - recovered: what the node log held.
+    ///   - services: one for each kind of group, other than the metadata, that this node can host.
     ///   - seed: the source of all jitter.
     package init(
-        node: NodeID, peers: [NodeID], recovered: RecoveredStore, configuration: ShardConfiguration, seed: UInt64,
-        now: Instant
+        node: NodeID, peers: [NodeID], recovered: RecoveredStore, configuration: ShardConfiguration,
+        services: [any MachineService.Type], seed: UInt64, now: Instant
     ) {
         self.identity = PeerIdentity(node: node, store: recovered.storeID, incarnation: recovered.incarnation)
         self.configuration = configuration
@@ -81,6 +81,9 @@ package final class Shard {
         self.elections = Elections(window: CampaignWindow(limit: configuration.campaignLimit))
         self.origin = Origin(recovered, now: now)
         self.now = now
+        let host = MachineHost(self)
+        self.services = services.map { ($0.kind, $0.init(host: host)) }
+        precondition(Set(self.services.map(\.kind) + [.metadata]).count == services.count + 1, "one service per kind")
         for peer in peers { addPeer(peer) }
         restoreHistories(recovered)
         for group in recovered.groups { restore(group) }
@@ -95,6 +98,10 @@ package final class Shard {
         if !copies.outsiders.isEmpty { copies.rejoiningSince = now }
         for replica in allReplicas { noteMissed(replica) }
     }
+
+    /// Whether the local metadata has caught up with this start of the node. Until then it is being replayed, and may
+    /// show what was revoked long ago.
+    package var isMetadataCurrent: Bool { topology.incarnation(of: node) == incarnation }
 
     /// The members that founded the cluster; empty before that.
     package var founders: [GroupDescriptor.Member] { replicas[.topology]?.founding.members ?? [] }
@@ -117,11 +124,17 @@ package final class Shard {
     }
 
     /// Where a group stands among the groups, or belongs.
-    private func place(of group: GroupID) -> Int { groups.firstPlace { $0 >= group } }
+    func place(of group: GroupID) -> Int { groups.firstPlace { $0 >= group } }
 
     private func restore(_ recovered: RecoveredGroup) {
         guard let created = recovered.created, let founding = try? GroupDescriptor(decoding: created) else {
             origin.undescribed[recovered.group] = recovered
+            return
+        }
+        let kind = founding.kind(of: recovered.group)
+        guard let stateType = stateType(of: kind) else {
+            origin.undescribed[recovered.group] = recovered
+            origin.unknownGroups.append(UnknownGroupKind(group: recovered.group, kind: kind))
             return
         }
         guard !founding.isVolatile else {
@@ -130,7 +143,7 @@ package final class Shard {
             output.records.append(.groupRemoved(group: recovered.group, at: topologyApplied))
             return
         }
-        let replica = makeReplica(recovered.group, founding, RestoredLog(recovered), recovered)
+        let replica = makeReplica(recovered.group, founding, stateType, RestoredLog(recovered), recovered)
         addReplica(replica)
         noteLeaderless(replica)
         writeRestored(replica)
@@ -152,7 +165,9 @@ package final class Shard {
     /// Creates a replica, with an empty log unless the disk held one. The record of its creation precedes everything it
     /// will ever write. Where another store of this node is the member, it waits for a leader to take it in.
     func createReplica(_ group: GroupID, _ founding: GroupDescriptor) {
-        guard replicas[group] == nil else { return }
+        guard replicas[group] == nil, let stateType = stateType(of: founding.kind(of: group)),
+            !origin.unknownGroups.contains(where: { $0.group == group })
+        else { return }
         let known = origin.undescribed.removeValue(forKey: group)
         // An empty log in a store that lost records may be what is left of a full one: no vote may come of it.
         // A volatile group has no other life behind it.
@@ -161,7 +176,7 @@ package final class Shard {
         // The metadata may tell only now of a group whose members were lost since.
         let lost = Set(founding.members.filter { survivors.lostStores[$0.store] == $0.node }.map(\.node))
         let losses = known?.configuration == nil ? founding.losses(of: lost) ?? [] : []
-        let replica = makeReplica(group, founding, restored, known, losses: losses)
+        let replica = makeReplica(group, founding, stateType, restored, known, losses: losses)
         addReplica(replica)
         if !isMetadataCurrent || known != nil { noteMissed(replica) }
         write(.groupCreated(group: group, founding.encoded()), of: replica)
@@ -178,9 +193,8 @@ package final class Shard {
     /// Removes a replica because a committed command deleted its group.
     /// - Parameter index: of the metadata that says so.
     func removeReplica(_ group: GroupID, at index: LogIndex) {
-        if let replica = replicas[group] { noteDeleted(replica) }
+        replicas[group]?.machine?.willBeRemoved()
         guard let replica = replicas.removeValue(forKey: group) else { return }
-        dropStatusReads(of: replica)
         copies.remove(group)
         elections.window.end(group)
         endReconciliation(replica)
@@ -239,15 +253,14 @@ package final class Shard {
             apply(replica, budget: &budget)
             propose(replica)
             if replica.isReconciling { reconcile(replica) }
-            answerStatusReads(replica)
+            answerReads(replica)
             if group == .topology { metadataAdvanced() }
-            flushPort(replica)
-            if replica.refersToNothing && !(replica.leadership?.port.isPostponed ?? false) { dropUnneeded(replica) }
+            let hasOutputLeft = replica.machine?.flush() ?? false
+            if replica.refersToNothing && !hasOutputLeft { dropUnneeded(replica) }
             if replica.machine?.isUrgent ?? false, replica.raft.needsCommitBroadcast {
                 step(replica) { $0.broadcastCommit(into: &$1) }
             }
-            let isUnfinished =
-                (budget == 0 && replica.applied < replica.raft.commit) || replica.leadership?.port.isPostponed ?? false
+            let isUnfinished = (budget == 0 && replica.applied < replica.raft.commit) || hasOutputLeft
             if isUnfinished && !replica.listed.isQueued {
                 replica.listed.isQueued = true
                 postponed.append(group)
@@ -298,22 +311,23 @@ package final class Shard {
 
     /// The next moment at which `tick` has something to do.
     package var nextDeadline: Instant {
-        min(
-            min(agenda.next, heldRecords.until, timers.next), min(nextCampaign, elections.nextHandOver),
+        var next = min(
+            min(agenda.next, heldRecords.until), min(nextCampaign, elections.nextHandOver),
             min(readBack.next, absences.due.next), min(metadata.next, stores.next))
+        for (_, service) in services { next = min(next, service.nextDeadline) }
+        return next
     }
 
     /// Lets time pass: campaigns, retransmissions, expiries.
     package func tick(now: Instant) {
         self.now = now
         runCampaigns()
-        runExpiries()
         runReadRetries()
-        runImageExpiries()
+        for (_, service) in services { service.runTimers() }
         runTimeouts()
         runTopologyTimeouts()
         runSpares()
-        runEndings()
+        for (_, service) in services { service.runLateTimers() }
         runAbsences()
         runLeaderReturns()
         runStoreLook()

@@ -1,6 +1,5 @@
 #if TEST_HOOKS
     import Primitives
-    package import QuorumQueue
     package import Raft
 #endif
 
@@ -8,8 +7,6 @@
 package enum ShardBug: Sendable {
     /// Any data directory of a node is accepted as that node's member of a group.
     case acceptsAnyStore
-    /// An auto-delete or expiring queue accepts consumers until the metadata delete it.
-    case endsLeasesUnsealed
     /// After the loss of a majority, survivors that have not reported yet count as having empty logs.
     case skipsSurvivorReports
     /// Nodes link without comparing the histories of the data directories.
@@ -21,11 +18,6 @@ package enum ShardBug: Sendable {
         /// Activates a bug in every existing replica.
         package func plant(_ bug: RaftBug) {
             for group in groups { replicas[group]?.raft.planted.activeBug = bug }
-        }
-
-        /// Activates a bug in the state machine of every existing queue.
-        package func plant(_ bug: QueueBug) {
-            for group in groups { replicas[group]?.queue?.machine.planted.activeBug = bug }
         }
 
         /// Activates a bug in the shard itself.

@@ -1,5 +1,4 @@
 package import Primitives
-import Topology
 
 /// The timing and the bounds of a shard.
 package struct ShardConfiguration: Sendable {
@@ -68,9 +67,6 @@ package struct ShardConfiguration: Sendable {
     package var readAhead = 1 << 20
     /// A node's own topology command fails when it was not applied for this long.
     package var topologyTimeout = Interval.seconds(10)
-    /// The state machines of the groups that are no queues. The metadata give out numbers from 1 on, and take a group
-    /// below their last one for a deleted queue.
-    package var machines: [GroupID: any GroupState.Type] = [.topology: Topology.self]
 
     /// The defaults.
     package init() {}

@@ -1,6 +1,5 @@
 package import LogStore
 package import Primitives
-package import QueueClient
 package import Raft
 package import Topology
 
@@ -20,9 +19,6 @@ package struct ShardOutput: Sendable {
     package var ticket: UInt64 = 0
     /// Payloads for peers; those of one peer are in order.
     package var payloads: [(to: NodeID, payload: Bytes)] = []
-    /// Messages of leaders, here or elsewhere, for the queue clients of this node: those of one event loop, or of all
-    /// of them when `to` is nil.
-    package var leaderMessages: [(group: GroupID, from: NodeID, to: UInt16?, message: LeaderMessage)] = []
     /// Groups whose leader changed, as far as this node knows.
     package var leaderChanges: [(group: GroupID, leader: NodeID?, term: Term)] = []
     /// What the local copy of the topology applied.
@@ -37,12 +33,8 @@ package struct ShardOutput: Sendable {
     package var metadataInquiries: [MetadataInquiry] = []
     /// Messages of other nodes' brokers for an event loop of this one.
     package var gatewayMessages: [(from: NodeID, to: UInt16, payload: Bytes)] = []
-    /// Queues led here whose dead letters nobody takes.
-    package var deadLettersWaiting: [GroupID] = []
     /// Entries to read back; each is answered by `Shard.readCompleted`.
     package var reads: [ReadRequest] = []
-    /// Answers about images, by the numbers of the questions.
-    package var images: [(question: UInt64, answer: QueueImageAnswer)] = []
     /// States to encode or decode; each is answered by `Shard.snapshotWorked`.
     package var snapshotWork: [SnapshotWork] = []
     /// Places in the node log whose entries are not needed any more.
@@ -55,10 +47,10 @@ package struct ShardOutput: Sendable {
 
     /// Nothing to do.
     package var isEmpty: Bool {
-        records.isEmpty && payloads.isEmpty && leaderMessages.isEmpty && leaderChanges.isEmpty
+        records.isEmpty && payloads.isEmpty && leaderChanges.isEmpty
             && topologyApplied.isEmpty && topologyExpired.isEmpty && gatewayMessages.isEmpty && reads.isEmpty
-            && images.isEmpty && snapshotWork.isEmpty && releases.isEmpty && events.isEmpty
-            && deadLettersWaiting.isEmpty && metadataAnswers.isEmpty && metadataInquiries.isEmpty
+            && snapshotWork.isEmpty && releases.isEmpty && events.isEmpty
+            && metadataAnswers.isEmpty && metadataInquiries.isEmpty
     }
 }
 

@@ -9,6 +9,7 @@ import NIOCore
 import NIOPosix
 import PeerLink
 import Primitives
+import QueueHost
 import Replication
 import ServiceLifecycle
 import Settings
@@ -165,7 +166,8 @@ final class RunningNode {
         onEnd: @escaping @Sendable (NodeEnd) -> Void
     ) throws {
         let others = loops.makeIterator().filter { $0 !== main }
-        replication = ReplicationNode(store: store, eventLoop: main, otherLoops: others, logger: logger)
+        replication = ReplicationNode(
+            store: store, services: [QueueService.self], eventLoop: main, otherLoops: others, logger: logger)
         let record = NodeRecord(
             id: own.id, name: "\(own.name)@\(own.address.host)", store: replication.shard.store,
             peerAddress: "\(own.address)",

@@ -2,6 +2,7 @@ import AMQP
 import Gateway
 import LogStore
 import Primitives
+import QueueHost
 import QuorumQueue
 import Replication
 import Testing

@@ -3,6 +3,7 @@ import Gateway
 import NIOCore
 import NIOPosix
 import Primitives
+import QueueHost
 import QuorumQueue
 import Replication
 import Testing

@@ -4,6 +4,7 @@ import NIOCore
 import NIOEmbedded
 import Primitives
 import QueueClient
+import QueueHost
 import QuorumQueue
 import Replication
 import Topology
@@ -26,7 +27,6 @@ final class FakeCluster {
         var isCold = false
         /// Bytes of bodies after which the leader gives its gateways a turn.
         var byteLimit = Int.max
-        /// Bytes of bodies that the leader has sent to gateways.
         var sentBytes = 0
     }
 

@@ -2,6 +2,7 @@ import AMQP
 import AMQPServer
 import Gateway
 import Primitives
+import QueueHost
 import Replication
 import Testing
 import Topology

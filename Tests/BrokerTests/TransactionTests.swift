@@ -2,6 +2,7 @@ import AMQP
 import Gateway
 import Primitives
 import QueueClient
+import QueueHost
 import QuorumQueue
 import Replication
 import Testing

@@ -5,6 +5,7 @@ import NIOEmbedded
 import PeerLink
 import Primitives
 import QueueClient
+import QueueHost
 import QuorumQueue
 import Replication
 import Topology
@@ -53,6 +54,7 @@ final class CostNode {
         reader = EntryReader(disk: disk)
         shard = Shard(
             node: id, peers: nodes.filter { $0 != id }, recovered: recovered, configuration: limits,
+            services: [QueueService.self],
             seed: random.next(), now: cluster.now)
         broker = BrokerLoop(
             node: self, configuration: configuration,
@@ -141,7 +143,7 @@ final class CostNode {
             default: break
             }
         }
-        output.forEachNews { news in
+        output.forEachNews(with: shard.queues.takeOutput()) { news in
             broker.take(news)
             guard case .topologyApplied(let applied) = news else { return }
             for one in applied where one.request.node == nodeID {
@@ -195,11 +197,7 @@ extension CostNode: BrokerNode {
     func commandRoom(to node: NodeID) -> Int? { shard.commandRoom(to: node) }
 
     func send(_ message: ClientMessage, group: GroupID, to node: NodeID) {
-        if node == nodeID {
-            shard.receive(message, group: group, now: cluster.now)
-        } else {
-            shard.forward(message, group: group, to: node)
-        }
+        shard.queues.send(message, group: group, to: node, now: cluster.now)
         needsFlush = true
     }
 
@@ -211,7 +209,7 @@ extension CostNode: BrokerNode {
     }
 
     func sendToGateway(_ gateway: GatewayID, _ payload: Bytes) {
-        shard.sendToGateway(gateway, payload)
+        shard.sendToGateway(of: gateway.node, loop: gateway.shard, payload)
         needsFlush = true
     }
 

@@ -2,6 +2,7 @@ import AMQP
 import Gateway
 import Glibc
 import Primitives
+import QueueHost
 import QuorumQueue
 import Replication
 import Topology
@@ -59,7 +60,7 @@ final class GrowthBench {
         let limited = node.topology.queues.filter { $0.arguments["x-max-length"] != nil }
         try client.ask(limited.map { .queueDelete(QueueDelete(queue: $0.name)) })
         try pass(.seconds(1))
-        let filled = node.topology.queues.filter { !(node.shard.machine(of: $0.group)?.isEmpty ?? true) }
+        let filled = node.topology.queues.filter { !(node.shard.queues.machine(of: $0.group)?.isEmpty ?? true) }
         try client.ask(filled.map { .queuePurge(QueuePurge(queue: $0.name)) })
         try pass(.seconds(5))
         return (heap.growth, node.topology.queues.count, node.topology.bindings(vhost: "/").count)
@@ -121,7 +122,7 @@ final class GrowthBench {
 
     /// Returns the number of messages that are ready in a queue, or nil if there is no such queue.
     func ready(in queue: String) -> Int? {
-        node.topology.queue(queue, vhost: "/").flatMap { node.shard.status(of: $0.group)?.messagesReady }
+        node.topology.queue(queue, vhost: "/").flatMap { node.shard.queues.status(of: $0.group)?.messagesReady }
     }
 
     /// Waits until a queue has this number of ready messages.

@@ -1,4 +1,5 @@
 import Primitives
+import QueueHost
 import QuorumQueue
 import Replication
 import Testing
@@ -36,29 +37,66 @@ extension Counter {
     }
 }
 
+/// A replica of a counter. It has no clients, so the defaults of `HostedMachine` suffice.
+private final class HostedCounter: HostedMachine {
+    let replica: ReplicaHandle
+    private(set) var counter = Counter.initial
+
+    init(_ replica: ReplicaHandle) { self.replica = replica }
+
+    var state: any GroupState { counter }
+
+    func apply(_ entry: Entry, now: Instant) {
+        var effects: [Never] = []
+        counter.apply(entry, into: &effects)
+    }
+
+    func restore(_ state: any GroupState, at index: LogIndex) {
+        if let restored = state as? Counter { counter = restored }
+    }
+}
+
+private final class CounterService: MachineService {
+    static let kind = GroupKind(200)
+    static var stateType: any GroupState.Type { Counter.self }
+    private(set) var counters: [GroupID: HostedCounter] = [:]
+
+    init(host: MachineHost) {}
+
+    func makeMachine(for replica: ReplicaHandle) -> any HostedMachine {
+        let counter = HostedCounter(replica)
+        counters[replica.group] = counter
+        return counter
+    }
+}
+
 /// A state machine that the module does not know, beside a queue.
 @Suite struct CounterTests {
     private let group = GroupID(1 << 40)
+    private let founding = GroupDescriptor(
+        members: ToyNodes.members, preferredLeader: NodeID(1), kind: CounterService.kind)
+
+    private func counter(on shard: Shard) -> HostedCounter? {
+        (shard.service(for: CounterService.kind) as? CounterService)?.counters[group]
+    }
 
     private func add(_ count: Int, _ nodes: ToyNodes) {
         for _ in 0..<count {
-            for shard in nodes.shards { shard.propose(batch("\u{2}"), to: group) }
+            for shard in nodes.shards { counter(on: shard)?.replica.propose(batch("\u{2}")) }
             nodes.advance(milliseconds: 1)
         }
         nodes.advance(milliseconds: 600)
     }
 
-    private func sums(_ nodes: ToyNodes) -> [UInt64?] { nodes.shards.map { ($0.state(of: group) as? Counter)?.sum } }
+    private func sums(_ nodes: ToyNodes) -> [UInt64?] { nodes.shards.map { counter(on: $0)?.counter.sum } }
 
     @Test(arguments: [0, 1 << 20])
     func aCounterIsReplicatedSnapshottedAndRecovered(inlineStateLimit: Int) throws {
         var configuration = ToyNodes.snapshotsOften
         configuration.inlineStateLimit = inlineStateLimit
-        configuration.machines[group] = Counter.self
-        let nodes = ToyNodes(configuration)
+        let nodes = ToyNodes(configuration, services: [QueueService.self, CounterService.self])
         nodes.found()
-        let founding = GroupDescriptor(members: ToyNodes.members, preferredLeader: NodeID(1))
-        for shard in nodes.shards { shard.create(group, founding, now: nodes.now) }
+        for shard in nodes.shards { try shard.create(group, founding, now: nodes.now) }
         _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: "v")), now: nodes.now)
         nodes.advance(milliseconds: 50)
         let queue = try #require(nodes.declareQueue())
@@ -85,9 +123,37 @@ extension Counter {
         nodes.advance(milliseconds: 500)
         add(1, nodes)
         #expect(sums(nodes) == [52, 52, 52])
-        #expect(nodes.shards.map { $0.machine(of: queue.group)?.messagesReady } == [1, 1, 1])
+        #expect(nodes.shards.map { $0.queues.machine(of: queue.group)?.messagesReady } == [1, 1, 1])
 
         nodes.advance(milliseconds: 5_000)
         #expect(sums(nodes) == [0, 0, 0])
+    }
+
+    @Test func aGroupOfAnUnregisteredKindIsNotCreated() {
+        let nodes = ToyNodes.registered()
+        let error = #expect(throws: UnknownGroupKind.self) { try nodes[1].create(group, founding, now: nodes.now) }
+        #expect(error?.description == "group \(group.rawValue) is of kind 200, which this release does not support")
+        #expect(nodes[1].replicaState(of: group) == nil)
+    }
+
+    @Test func aStoredGroupOfAnUnregisteredKindIsRefusedAndKept() throws {
+        let nodes = ToyNodes(services: [QueueService.self, CounterService.self])
+        nodes.found()
+        for shard in nodes.shards { try shard.create(group, founding, now: nodes.now) }
+        nodes.advance(milliseconds: 50)
+        add(3, nodes)
+
+        nodes.services = [QueueService.self]
+        nodes.restart()
+        nodes.readAll()
+        nodes.advance(milliseconds: 500)
+        #expect(nodes[1].unknownGroups.map(\.group) == [group])
+        #expect(nodes[1].replicaState(of: group) == nil && nodes[1].queues.machine(of: group) == nil)
+
+        nodes.services = [QueueService.self, CounterService.self]
+        nodes.restart()
+        nodes.readAll()
+        nodes.advance(milliseconds: 500)
+        #expect(nodes[1].unknownGroups.isEmpty && sums(nodes) == [6, 6, 6])
     }
 }

@@ -2,6 +2,7 @@ import LogStore
 import PeerLink
 import Primitives
 import QueueClient
+import QueueHost
 import QuorumQueue
 import Replication
 import Testing
@@ -40,7 +41,7 @@ import Topology
         nodes.cut(NodeID(1))
         nodes.advance(milliseconds: 500)
         #expect([2, 3].contains { nodes[$0].replicaState(of: queue.group)?.isServing ?? false })
-        #expect(nodes.shards.map(\.departures.quorum.purged) == [1, 0, 0])
+        #expect(nodes.shards.map(\.queues.departures.quorum.purged) == [1, 0, 0])
     }
 
     @Test func aStartDoesNotCountAgainWhatItReplays() throws {
@@ -54,7 +55,7 @@ import Topology
         nodes.readAll()
         nodes.advance(milliseconds: 1_000)
         #expect(nodes.shards.contains { $0.replicaState(of: queue.group)?.isServing ?? false })
-        #expect(nodes.shards.map(\.departures.quorum.purged) == [0, 0, 0])
+        #expect(nodes.shards.map(\.queues.departures.quorum.purged) == [0, 0, 0])
     }
 
     /// Somebody sets the clocks of all nodes back.
@@ -65,12 +66,12 @@ import Topology
         let client = ToyClient(queue, nodes)
         client.publish("a")
         nodes.advance(milliseconds: 500)
-        #expect(nodes[1].machine(of: queue.group)?.messagesReady == 1)
+        #expect(nodes[1].queues.machine(of: queue.group)?.messagesReady == 1)
         nodes.clockStart = 0
         nodes.advance(milliseconds: 400)
-        #expect(nodes[1].machine(of: queue.group)?.messagesReady == 1)
+        #expect(nodes[1].queues.machine(of: queue.group)?.messagesReady == 1)
         nodes.advance(milliseconds: 200)
-        #expect(nodes[1].machine(of: queue.group)?.messagesReady == 0)
+        #expect(nodes[1].queues.machine(of: queue.group)?.messagesReady == 0)
     }
 
     /// Both changes of the metadata are applied before the queue has heard of the first.
@@ -88,7 +89,7 @@ import Topology
         nodes.release(NodeID(2))
         nodes.release(NodeID(3))
         for body in ["a", "b", "c"] { client.publish(body) }
-        #expect(nodes[1].machine(of: queue.group)?.messagesReady == 3)
+        #expect(nodes[1].queues.machine(of: queue.group)?.messagesReady == 3)
     }
 
     // MARK: One member
@@ -102,7 +103,7 @@ import Topology
         let client = ToyClient(queue, nodes)
         client.publish("a")
         client.publish("b")
-        #expect(nodes[2].machine(of: queue.group)?.messagesReady == 2)
+        #expect(nodes[2].queues.machine(of: queue.group)?.messagesReady == 2)
         #expect(client.client.unansweredCommands == 0)
         nodes.advance(milliseconds: 150)
         nodes.release(NodeID(2))

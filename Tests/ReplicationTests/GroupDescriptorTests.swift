@@ -71,4 +71,20 @@ import Testing
             }
         }
     }
+
+    @Test func onlyKindsOtherThanQueuesAreWritten() throws {
+        var descriptor = GroupDescriptor(members: ToyNodes.members, preferredLeader: NodeID(1))
+        let implied = descriptor.encoded().toArray()
+        #expect(implied.first == 1)
+        #expect(try GroupDescriptor(decoding: descriptor.encoded()).kind == .queue)
+
+        descriptor.kind = GroupKind(7)
+        #expect(descriptor.encoded().toArray() == [5, 7] + implied)
+        #expect(try GroupDescriptor(decoding: descriptor.encoded()) == descriptor)
+        // The kinds that are implied have no second encoding, and the prefix cannot be repeated.
+        for prefix: [UInt8] in [[5, 0], [5, 1], [5, 7, 5, 7]] {
+            let bytes = (prefix + implied).withUnsafeBytes { Bytes(copying: $0) }
+            #expect(throws: DecodingFailure.self) { try GroupDescriptor(decoding: bytes) }
+        }
+    }
 }

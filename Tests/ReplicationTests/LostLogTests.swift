@@ -1,5 +1,6 @@
 import LogStore
 import Primitives
+import QueueHost
 import Raft
 import Replication
 import Testing
@@ -228,6 +229,7 @@ import Topology
                 groups: [group], removedGroups: [])
             let shard = Shard(
                 node: NodeID(3), peers: [NodeID(1), NodeID(2)], recovered: store, configuration: configuration,
+                services: [QueueService.self],
                 seed: 1, now: nodes.now)
             let records = shard.flush(now: nodes.now, wall: .zero).records
             let doubts = records.compactMap { record -> LogDoubt? in
@@ -262,7 +264,8 @@ import Topology
             storeID: ToyNodes.store(NodeID(3)), incarnation: Incarnation(2), isFresh: false, mayVote: true,
             groups: [topology], removedGroups: [])
         let shard = Shard(
-            node: NodeID(3), peers: [NodeID(1), NodeID(2)], recovered: store, configuration: configuration, seed: 1,
+            node: NodeID(3), peers: [NodeID(1), NodeID(2)], recovered: store, configuration: configuration,
+            services: [QueueService.self], seed: 1,
             now: nodes.now)
         #expect(shard.replicaGroups.isEmpty)
         shard.found(members: ToyNodes.members, now: nodes.now)

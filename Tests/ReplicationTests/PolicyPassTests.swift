@@ -1,4 +1,5 @@
 import Primitives
+import QueueHost
 import QuorumQueue
 import Replication
 import Testing
@@ -25,7 +26,7 @@ import Topology
         nodes.settle()
     }
 
-    private var rules: [QueueRules?] { queues.map { nodes[1].machine(of: $0.group)?.rules } }
+    private var rules: [QueueRules?] { queues.map { nodes[1].queues.machine(of: $0.group)?.rules } }
 
     @Test func oneTickConfiguresOnlySomeQueues() {
         let before = rules[0]
@@ -51,7 +52,7 @@ import Topology
         for body in ["b", "c", "d"] { client.publish(body) }
         let early = ToyClient(queues[0], nodes)
         for body in ["a", "b", "c", "d"] { early.publish(body) }
-        let ready = [0, 599].map { nodes[1].machine(of: queues[$0].group)?.messagesReady ?? 0 }
+        let ready = [0, 599].map { nodes[1].queues.machine(of: queues[$0].group)?.messagesReady ?? 0 }
         #expect(ready[0] == ready[1] && ready[1] < 4)
     }
 }

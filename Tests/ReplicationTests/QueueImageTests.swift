@@ -1,5 +1,6 @@
 import LogStore
 import Primitives
+import QueueHost
 import Replication
 import Testing
 import Topology
@@ -22,7 +23,7 @@ import Topology
 
     /// Opens an image at a node; nil when it has none to give.
     private func open(at node: UInt16, _ queue: QueueRecord, _ nodes: ToyNodes) -> (id: UInt64, count: Int)? {
-        let id = nodes[node].openImage(of: queue.group, now: nodes.now)
+        let id = nodes[node].queues.openImage(of: queue.group, now: nodes.now)
         nodes.settle()
         guard case .opened(_, let count)? = nodes.images[id] else { return nil }
         return (id, count)
@@ -32,7 +33,7 @@ import Topology
         var bodies: [String] = []
         var place: Int? = 0
         while let from = place {
-            let question = nodes[1].readImage(id, of: queue.group, from: from, now: nodes.now)
+            let question = nodes[1].queues.readImage(id, of: queue.group, from: from, now: nodes.now)
             nodes.settle()
             guard case .part(let part)? = nodes.images[question] else {
                 Issue.record("no part from \(from) on")
@@ -80,7 +81,7 @@ import Topology
             client.publish("after \(number)")
             nodes.advance(milliseconds: 20)
         }
-        let question = nodes[1].readImage(image.id, of: queue.group, from: 0, now: nodes.now)
+        let question = nodes[1].queues.readImage(image.id, of: queue.group, from: 0, now: nodes.now)
         nodes.settle()
         guard case .gone? = nodes.images[question] else {
             Issue.record("the image is still there")

@@ -5,6 +5,7 @@ import NIOCore
 import NIOPosix
 import PeerLink
 import Primitives
+import QueueHost
 import Replication
 import Testing
 
@@ -34,7 +35,7 @@ import Testing
         let logger = Logger(label: "test", factory: { _ in SwiftLogNoOpLogHandler() })
         let store = try OpenedStore(configuration: configuration, logger: logger)
         let node = try await loop.submit {
-            let node = ReplicationNode(store: store, eventLoop: loop, logger: logger)
+            let node = ReplicationNode(store: store, services: [QueueService.self], eventLoop: loop, logger: logger)
             try node.start()
             return NIOLoopBound(node, eventLoop: loop)
         }.get()

@@ -2,6 +2,7 @@ import LogStore
 import PeerLink
 import Primitives
 import QueueClient
+import QueueHost
 import QuorumQueue
 import Raft
 import Replication
@@ -132,16 +133,16 @@ import Topology
     /// What it said last comes into the queue when it is not heard any more.
     @Test func aSessionThatBeginsAsItsNodeEndsIsSuspended() throws {
         let (nodes, queue, client) = try attaching()
-        #expect(nodes[2].machine(of: queue.group)?.consumerCount == 0)
+        #expect(nodes[2].queues.machine(of: queue.group)?.consumerCount == 0)
         nodes.cut(NodeID(1))
         nodes.release(NodeID(2))
         nodes.release(NodeID(3))
         nodes.advance(milliseconds: 100)
-        #expect(nodes[2].machine(of: queue.group)?.consumerCount == 1)
-        #expect(nodes[2].machine(of: queue.group)?.suspendedNodes == [NodeID(1)])
+        #expect(nodes[2].queues.machine(of: queue.group)?.consumerCount == 1)
+        #expect(nodes[2].queues.machine(of: queue.group)?.suspendedNodes == [NodeID(1)])
         nodes.heal(NodeID(1))
         client.run()
-        #expect(nodes[2].machine(of: queue.group)?.suspendedNodes == [])
+        #expect(nodes[2].queues.machine(of: queue.group)?.suspendedNodes == [])
     }
 
     /// The same, and it is heard again before its session is in the queue.
@@ -154,8 +155,8 @@ import Topology
         nodes.release(NodeID(2))
         nodes.release(NodeID(3))
         nodes.advance(milliseconds: 100)
-        #expect(nodes[2].machine(of: queue.group)?.consumerCount == 1)
-        #expect(nodes[2].machine(of: queue.group)?.suspendedNodes == [])
+        #expect(nodes[2].queues.machine(of: queue.group)?.consumerCount == 1)
+        #expect(nodes[2].queues.machine(of: queue.group)?.suspendedNodes == [])
     }
 
     /// The leader's word that it is back comes into the queue when it has gone again.
@@ -170,14 +171,14 @@ import Topology
         nodes.cut(NodeID(1))
         nodes.advance(milliseconds: 2_000)
         let leader = try #require(nodes[2].leader(of: queue.group).node).rawValue
-        #expect(nodes[leader].machine(of: queue.group)?.suspendedNodes == [NodeID(1)])
+        #expect(nodes[leader].queues.machine(of: queue.group)?.suspendedNodes == [NodeID(1)])
         nodes.stalled = [NodeID(2), NodeID(3)]
         nodes[leader].nodeUp(NodeID(1), Incarnation(1), now: nodes.now)
         nodes.settle()
         nodes[leader].nodeSuspected(NodeID(1), now: nodes.now)
         for node in [NodeID(2), NodeID(3)] { nodes.release(node) }
         nodes.advance(milliseconds: 100)
-        #expect(nodes[leader].machine(of: queue.group)?.suspendedNodes == [NodeID(1)])
+        #expect(nodes[leader].queues.machine(of: queue.group)?.suspendedNodes == [NodeID(1)])
     }
 
     /// A vote that is not on disk is not given.
@@ -308,10 +309,10 @@ import Topology
         nodes.found()
         #expect(nodes[1].commandRoom(to: NodeID(1)) == Int.max)
         #expect(nodes[1].commandRoom(to: NodeID(2)) == 1_000)
-        nodes[1].sendToGateway(GatewayID(node: NodeID(2), shard: 0), Bytes([UInt8](repeating: 1, count: 600)))
+        nodes[1].sendToGateway(of: NodeID(2), loop: 0, Bytes([UInt8](repeating: 1, count: 600)))
         let left = try #require(nodes[1].commandRoom(to: NodeID(2)))
         #expect(left > 300 && left < 400)
-        nodes[1].sendToGateway(GatewayID(node: NodeID(2), shard: 0), Bytes([UInt8](repeating: 1, count: 600)))
+        nodes[1].sendToGateway(of: NodeID(2), loop: 0, Bytes([UInt8](repeating: 1, count: 600)))
         #expect(nodes[1].commandRoom(to: NodeID(2)) == 0)
         #expect(nodes[1].commandRoom(to: NodeID(3)) == 1_000)
         nodes.settle()
@@ -333,7 +334,7 @@ import Topology
         var rooms: [Int?] = []
         for _ in 0..<4 {
             // As if by commands.
-            nodes[1].sendToGateway(GatewayID(node: NodeID(2), shard: 0), Bytes([UInt8](repeating: 1, count: 1_000)))
+            nodes[1].sendToGateway(of: NodeID(2), loop: 0, Bytes([UInt8](repeating: 1, count: 1_000)))
             _ = nodes[1].flush(now: nodes.now, wall: .zero)
             rooms.append(nodes[1].commandRoom(to: NodeID(2)))
         }

@@ -1,5 +1,5 @@
 import Primitives
-import QuorumQueue
+import Replication
 
 func entry(_ index: UInt64, term: UInt64 = 1, group: UInt64 = 5, size: Int = 8) -> Entry {
     let body = [UInt8](repeating: UInt8(truncatingIfNeeded: index), count: size)
@@ -10,6 +10,6 @@ func entry(_ index: UInt64, term: UInt64 = 1, group: UInt64 = 5, size: Int = 8) 
     }
 }
 
-func batch(_ headers: String, _ bodies: String = "", commands: Int = 1) -> CommandBatch {
-    CommandBatch(headers: Bytes(headers), bodies: Bytes(bodies), commandCount: commands)
+func batch(_ headers: String, _ bodies: String = "", commands: Int = 1) -> Proposal {
+    Proposal(headers: Bytes(headers), bodies: Bytes(bodies), commandCount: commands)
 }

@@ -1,5 +1,6 @@
 import LogStore
 import Primitives
+import QueueHost
 import Replication
 import Testing
 import Topology
@@ -90,7 +91,7 @@ import Topology
             recovered: RecoveredStore(
                 storeID: ToyNodes.store(NodeID(2)), incarnation: Incarnation(2), isFresh: false, mayVote: true,
                 groups: groups, removedGroups: []),
-            configuration: configuration, seed: 1, now: nodes.now)
+            configuration: configuration, services: [QueueService.self], seed: 1, now: nodes.now)
         #expect(again.replicaGroups == [.topology])
         let records = again.flush(now: nodes.now, wall: .zero).records
         #expect(

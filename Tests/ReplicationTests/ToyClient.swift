@@ -1,6 +1,7 @@
 import PeerLink
 import Primitives
 import QueueClient
+import QueueHost
 import QuorumQueue
 import Replication
 import Topology
@@ -40,11 +41,7 @@ final class ToyClient {
             messages.removeAll()
             client.flush(into: &messages)
             for (node, message) in messages {
-                if node == NodeID(1) {
-                    nodes[1].receive(message, group: client.group, now: nodes.now)
-                } else {
-                    nodes[1].forward(message, group: client.group, to: node)
-                }
+                nodes[1].queues.send(message, group: client.group, to: node, now: nodes.now)
             }
             nodes.settle()
         } while !messages.isEmpty

@@ -1,4 +1,5 @@
 import Primitives
+import QueueHost
 import Replication
 import Testing
 import Topology
@@ -35,5 +36,7 @@ extension ToyNodes {
         shards.first { !cut.contains($0.node) && $0.replicaState(of: queue.group)?.isServing == true }?.node.rawValue
     }
 
-    func messages(in queue: QueueRecord, on node: UInt16) -> Int? { self[node].status(of: queue.group)?.messagesReady }
+    func messages(in queue: QueueRecord, on node: UInt16) -> Int? {
+        self[node].queues.status(of: queue.group)?.messagesReady
+    }
 }

@@ -2,6 +2,7 @@ import LogStore
 import PeerLink
 import Primitives
 import QueueClient
+import QueueHost
 import Raft
 import Replication
 import Topology
@@ -51,6 +52,8 @@ final class ToyNodes {
     /// Whoever listens to the leaders.
     var onLeaderMessage: (LeaderMessage, GroupID, NodeID) -> Void = { _, _, _ in }
     private let configuration: ShardConfiguration
+    /// The services that shards are created with from now on.
+    var services: [any MachineService.Type]
     /// The store and the start of each node.
     private(set) var identities: [NodeID: PeerIdentity] = [:]
 
@@ -59,7 +62,11 @@ final class ToyNodes {
     static let members = nodes.map { GroupDescriptor.Member(node: $0, store: store($0)) }
 
     /// - Parameter groups: what the nodes' stores held.
-    init(_ configuration: ShardConfiguration = ShardConfiguration(), groups: [NodeID: [RecoveredGroup]] = [:]) {
+    init(
+        _ configuration: ShardConfiguration = ShardConfiguration(), groups: [NodeID: [RecoveredGroup]] = [:],
+        services: [any MachineService.Type] = [QueueService.self]
+    ) {
+        self.services = services
         self.configuration = configuration
         for node in ToyNodes.nodes {
             shards.append(makeShard(node, ToyNodes.store(node), Incarnation(1), groups[node]))
@@ -78,7 +85,8 @@ final class ToyNodes {
         recovered.lastFrame = UInt64(groups == nil ? 0 : records[node]?.count ?? 0)
         return Shard(
             node: node, peers: ToyNodes.nodes.filter { $0 != node }, recovered: recovered,
-            configuration: configuration, seed: UInt64(node.rawValue) + UInt64(incarnation.rawValue - 1) << 16, now: now
+            configuration: configuration, services: services,
+            seed: UInt64(node.rawValue) + UInt64(incarnation.rawValue - 1) << 16, now: now
         )
     }
 
@@ -281,14 +289,15 @@ final class ToyNodes {
             for shard in shards {
                 let wall = WallTime(milliseconds: clockStart + now.nanoseconds / 1_000_000)
                 let output = shard.flush(now: now, wall: wall)
-                guard !output.isEmpty || shard.hasPostponedWork else { continue }
+                let queueOutput = shard.queues.takeOutput()
+                guard !output.isEmpty || !queueOutput.isEmpty || shard.hasPostponedWork else { continue }
                 isBusy = true
-                perform(output, of: shard)
+                perform(output, queueOutput, of: shard)
             }
         }
     }
 
-    private func perform(_ output: ShardOutput, of shard: Shard) {
+    private func perform(_ output: ShardOutput, _ queueOutput: QueueOutput, of shard: Shard) {
         events[shard.node, default: []] += output.events
         applied[shard.node, default: []] += output.topologyApplied
         for request in output.reads {
@@ -312,8 +321,8 @@ final class ToyNodes {
             bytesReceived[to, default: 0] += payload.count
             _ = shards[Int(to.rawValue) - 1].receive(payload, from: shard.node, now: now)
         }
-        for (group, leader, _, message) in output.leaderMessages { onLeaderMessage(message, group, leader) }
-        for (question, answer) in output.images { images[question] = answer }
+        for (group, leader, _, message) in queueOutput.leaderMessages { onLeaderMessage(message, group, leader) }
+        for (question, answer) in queueOutput.images { images[question] = answer }
         for (question, isSo) in output.metadataAnswers { metadataAnswers[question] = isSo }
         for inquiry in output.metadataInquiries { shard.answer(inquiry) }
         for work in output.snapshotWork { shard.snapshotWorked(work.id, work.run(), now: now) }

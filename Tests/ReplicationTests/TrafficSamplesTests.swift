@@ -1,4 +1,5 @@
 import Primitives
+import QueueHost
 import QuorumQueue
 import Replication
 import Testing

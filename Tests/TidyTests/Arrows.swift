@@ -3,11 +3,10 @@ enum Arrows {
     /// The targets from the bottom up: one may import those before it.
     static let order = [
         "CCrypto", "CHeap", "CLZ4", "CPCRE2", "CPlatform", "CRelease", "Primitives", "AMQP", "Messages", "STOMP",
-        "Raft",
-        "QuorumQueue", "QueueClient", "Topology", "LogStore", "PeerLink", "Replication", "Gateway", "AMQPServer",
-        "STOMPServer", "Settings", "History", "CConsoleFiles", "ManagementFormat", "Management", "ManagementClient",
-        "AMQPClient",
-        "Bench", "FaultProbes", "SimulatorArguments", "warren", "Simulation", "Simulator",
+        "Raft", "QuorumQueue", "QueueClient", "Topology", "LogStore", "PeerLink", "Replication", "QueueHost", "Gateway",
+        "AMQPServer", "STOMPServer", "Settings", "History", "CConsoleFiles", "ManagementFormat", "Management",
+        "ManagementClient", "AMQPClient", "Bench", "FaultProbes", "SimulatorArguments", "warren", "Simulation",
+        "Simulator",
     ]
 
     /// Targets that see a broker from outside only, and what of ours they may import.
@@ -18,10 +17,13 @@ enum Arrows {
         "FaultProbes": ["Primitives", "AMQP", "AMQPClient", "Bench"],
     ]
 
+    /// Imports that the order would allow, but that would tie a target to one state machine.
+    static let forbidden: [String: Set<String>] = ["Replication": ["QuorumQueue", "QueueClient"]]
+
     /// No clock, no randomness, no I/O, no threads, no event loop: time and entropy come in as arguments.
     static let pure: Set = [
-        "Primitives", "AMQP", "Messages", "STOMP", "Raft", "QuorumQueue", "QueueClient", "Topology", "AMQPServer",
-        "STOMPServer", "Settings", "History",
+        "Primitives", "AMQP", "Messages", "STOMP", "Raft", "QuorumQueue", "QueueClient", "Topology", "QueueHost",
+        "AMQPServer", "STOMPServer", "Settings", "History",
     ]
     /// Pure but for the files in their `Shell` folder.
     static let pureCore: Set = ["LogStore", "PeerLink", "Replication", "Gateway"]
@@ -64,6 +66,7 @@ enum Arrows {
 
     static func allows(_ imported: String, in file: SourceFile) -> Bool {
         guard let place = order.firstIndex(of: file.module) else { return false }
+        if forbidden[file.module]?.contains(imported) ?? false { return false }
         if let other = order.firstIndex(of: imported) {
             return clientSide[file.module]?.contains(imported) ?? (other < place)
         }

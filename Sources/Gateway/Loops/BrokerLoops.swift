@@ -1,7 +1,8 @@
 package import Logging
 package import Primitives
 import QueueClient
-package import Replication
+package import QueueHost
+import Replication
 
 /// The brokers of all event loops of a node, for what the node learns on the main one: the broker there hears of it at
 /// once, the others at the end of the tick, in the same order.

@@ -1,6 +1,7 @@
 import Logging
 import Primitives
 import QueueClient
+import QueueHost
 import QuorumQueue
 import Replication
 import Topology

@@ -4,6 +4,7 @@ package import Logging
 package import NIOCore
 package import Primitives
 package import QueueClient
+package import QueueHost
 package import QuorumQueue
 package import Replication
 package import Topology
@@ -15,6 +16,9 @@ package import Topology
 package final class NodeBroker {
     /// The replication underneath.
     package let replication: ReplicationNode
+    let queues: QueueService
+    /// The callbacks that wait for answers about images, by request number.
+    var imageRequests: [UInt64: (QueueImageAnswer) -> Void] = [:]
     /// The front adapter on the main event loop; nil only while it is being put together.
     package var loop: BrokerLoop? { brokers?.main }
     private(set) var brokers: BrokerLoops?
@@ -61,6 +65,7 @@ package final class NodeBroker {
         onFailure: @escaping (String) -> Void, onRestart: @escaping (String) -> Void
     ) {
         self.replication = replication
+        queues = replication.shard.queues
         self.record = record
         configuredName = configuration.clusterName
         self.defaults = defaults
@@ -133,7 +138,8 @@ extension NodeBroker: BrokerNode {
     package func commandRoom(to node: NodeID) -> Int? { replication.shard.commandRoom(to: node) }
 
     package func send(_ message: ClientMessage, group: GroupID, to node: NodeID) {
-        replication.send(message, group: group, to: node)
+        queues.send(message, group: group, to: node, now: .now)
+        setNeedsFlush()
     }
 
     package func propose(
@@ -149,7 +155,7 @@ extension NodeBroker: BrokerNode {
             brokers?.take(.gatewayMessage(payload, from: nodeID, loop: gateway.shard))
             setNeedsFlush()
         } else {
-            replication.sendToGateway(gateway, payload)
+            replication.sendToGateway(of: gateway.node, loop: gateway.shard, payload)
         }
     }
 
@@ -184,6 +190,14 @@ extension NodeBroker: ReplicationNodeDelegate {
 
     /// The other event loops hear what the tick brought.
     package func flushed() { brokers?.flushed() }
+
+    package func deliver(_ output: ShardOutput) {
+        let queueOutput = queues.takeOutput()
+        for (id, answer) in queueOutput.images { imageRequests.removeValue(forKey: id)?(answer) }
+        output.forEachNews(with: queueOutput) { take($0) }
+    }
+
+    package func observe(_ event: NodeEvent) { take(NodeNews(event)) }
 
     /// Tells the brokers, and announces this node until the cluster knows it.
     package func take(_ news: NodeNews) {

@@ -1,6 +1,7 @@
 import Gateway
 import ManagementFormat
 import Primitives
+import QueueHost
 import Replication
 import Topology
 
@@ -78,7 +79,9 @@ extension NodeView {
     ) async throws -> [HeldMessagesQuestion.Part] {
         let queues = try await lookAtQueues { queue, broker -> HeldMessagesQuestion.Part? in
             let shard = broker.replication.shard
-            guard let status = shard.status(of: queue.group), isMeant(shard.node, status.leader) else { return nil }
+            guard let status = shard.queues.status(of: queue.group), isMeant(shard.node, status.leader) else {
+                return nil
+            }
             return HeldMessagesQuestion.Part(vhost: queue.vhost, held: HeldMessages(status))
         }
         return sum(queues).map { HeldMessagesQuestion.Part(vhost: String(decoding: $0.key), held: $0.value) }

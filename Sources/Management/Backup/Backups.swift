@@ -3,6 +3,7 @@ import Hummingbird
 import ManagementFormat
 import NIOCore
 import Primitives
+import QueueHost
 import QuorumQueue
 import Replication
 import Topology
@@ -61,7 +62,7 @@ struct Backups {
 
     private func open(_ queue: QueueRecord) async throws -> Image {
         try await view.ask(within: NodeView.changeLimit) { broker, done in
-            broker.replication.openImage(of: queue.group) { answer in
+            broker.openImage(of: queue.group) { answer in
                 guard case .opened(let id, let count) = answer else {
                     return done(.failure(Backups.notLeading(queue)))
                 }
@@ -79,7 +80,7 @@ struct Backups {
 
     private func read(_ id: UInt64, from place: Int, of queue: QueueRecord) async throws -> ByteBuffer {
         let part: QueueImagePart = try await view.ask(within: NodeView.changeLimit) { broker, done in
-            broker.replication.readImage(id, of: queue.group, from: place) { answer in
+            broker.readImage(id, of: queue.group, from: place) { answer in
                 switch answer {
                 case .part(let part): done(.success(part))
                 case .gone: done(.failure(HTTPError(.gone, message: Backups.lostImage)))

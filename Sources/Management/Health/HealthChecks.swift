@@ -159,7 +159,7 @@ struct HealthChecks {
     ///   - visitor: is told the names of queues that he may see.
     private static func quorum(_ broker: NodeBroker, _ nodes: [NodeStatus], _ visitor: Principal) -> HealthVerdict {
         let topology = broker.topology
-        let members = broker.replication.shard.status(of: .topology)?.members ?? topology.nodes.map(\.id)
+        let members = broker.replication.shard.progress(of: .topology)?.members ?? topology.nodes.map(\.id)
         if members.count <= 1 {
             var verdict = HealthVerdict()
             verdict.reason = "single node cluster"

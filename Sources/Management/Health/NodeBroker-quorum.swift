@@ -6,7 +6,7 @@ import Topology
 extension NodeBroker {
     /// The cluster's nodes, sorted. Configured members that have never registered are included.
     var clusterMembers: [NodeID] {
-        Set(topology.nodes.map(\.id) + (replication.shard.status(of: .topology)?.members ?? [])).sorted()
+        Set(topology.nodes.map(\.id) + (replication.shard.progress(of: .topology)?.members ?? [])).sorted()
     }
 
     /// Whether this node reaches a majority of the nodes that vote, counting itself.

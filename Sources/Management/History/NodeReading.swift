@@ -1,6 +1,7 @@
 import Gateway
 import History
 import Primitives
+import QueueHost
 import QuorumQueue
 import Replication
 import Topology
@@ -54,7 +55,7 @@ extension NodeView {
                 isMetadataCurrent: shard.isMetadataCurrent, events: shard.journal.records(after: sequence),
                 resources: broker.loop?.resources(of: broker.nodeID)?.reading,
                 bytesWritten: broker.replication.logTotals.bytes, commitTimes: shard.times.commits, loops: loops)
-            return (reading, shard.hostedGroups)
+            return (reading, shard.replicaGroups)
         }
         reading.descriptors = DescriptorCount().open ?? 0
         for start in stride(from: 0, to: groups.count, by: NodeView.activityPortion) {
@@ -63,7 +64,7 @@ extension NodeView {
                 let shard = broker.replication.shard
                 return portion.compactMap { group in
                     let isDue = (group.rawValue &+ round) % NodeView.restingRounds == 0
-                    return shard.activity(of: group, since: moment, isWantedAtRest: isDue)
+                    return shard.queues.activity(of: group, since: moment, isWantedAtRest: isDue)
                 }
             }
         }

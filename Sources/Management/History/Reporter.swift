@@ -2,6 +2,7 @@ import Gateway
 import History
 import PeerLink
 import Primitives
+import QueueHost
 import QuorumQueue
 import Replication
 import Topology

@@ -2,6 +2,7 @@ import Foundation
 import Gateway
 import PeerLink
 import Primitives
+import QueueHost
 import QuorumQueue
 import Replication
 import Topology
@@ -70,7 +71,8 @@ struct NodeFigures: Sendable {
         directory = replication.configuration.directory
         repairs = shard.repairs
         endings = [
-            ("rabbit_quorum_queue", shard.departures.quorum), ("rabbit_classic_queue", shard.departures.classic),
+            ("rabbit_quorum_queue", shard.queues.departures.quorum),
+            ("rabbit_classic_queue", shard.queues.departures.classic),
         ]
         clockError = shard.clockError
         leaderlessGroups = shard.leaderlessGroups

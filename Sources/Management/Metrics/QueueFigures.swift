@@ -1,5 +1,6 @@
 import Gateway
 import Primitives
+import QueueHost
 import Replication
 import Topology
 
@@ -25,12 +26,12 @@ extension NodeView {
     func queueFigures(_ sizes: QueueFigures.MessageSizes = .summed) async throws -> [QueueFigures] {
         try await lookAtQueues { queue, broker in
             let shard = broker.replication.shard
-            guard let status = shard.status(of: queue.group) else { return nil }
+            guard let status = shard.queues.status(of: queue.group) else { return nil }
             let isLeader = status.leader == shard.node
             return QueueFigures(
                 name: queue.name, vhost: queue.vhost, isTransient: queue.isTransient,
                 isLeader: isLeader, status: status,
-                details: isLeader && sizes == .summed ? shard.details(of: queue.group, readsHead: false) : nil,
+                details: isLeader && sizes == .summed ? shard.queues.details(of: queue.group, readsHead: false) : nil,
                 isCritical: status.members.count > 1
                     && status.members.count(where: broker.isUp) <= status.members.count / 2 + 1)
         }

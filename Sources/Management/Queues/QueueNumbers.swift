@@ -4,6 +4,7 @@ import Gateway
 import ManagementFormat
 import Messages
 import Primitives
+import QueueHost
 import QuorumQueue
 import Replication
 
@@ -37,7 +38,9 @@ struct QueueNumbers: Codable, Sendable {
     /// Nil without a replica here.
     init?(of group: GroupID, _ broker: NodeBroker) {
         let shard = broker.replication.shard
-        guard let status = shard.status(of: group), let details = shard.details(of: group) else { return nil }
+        guard let status = shard.queues.status(of: group), let details = shard.queues.details(of: group) else {
+            return nil
+        }
         if details.isReading { broker.replication.setNeedsFlush() }
         self.group = group.rawValue
         messages_ready = status.messagesReady
@@ -101,7 +104,7 @@ struct QueuesQuestion: PeerQuestion {
     func answer(_ view: NodeView) async throws -> [QueueNumbers] {
         try await view.inPortions(groups) { group, broker -> QueueNumbers? in
             let shard = broker.replication.shard
-            return shard.status(of: GroupID(group))?.leader == shard.node
+            return shard.queues.status(of: GroupID(group))?.leader == shard.node
                 ? QueueNumbers(of: GroupID(group), broker) : nil
         }.compactMap(\.self)
     }

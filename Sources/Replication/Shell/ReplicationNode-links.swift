@@ -228,7 +228,7 @@ extension ReplicationNode: PeerLinksDelegate {
         formation?.forget(node)
         if let process = shard.process(on: node) { hearFrames(of: process) }
         shard.linkDown(node, now: .now)
-        delegate?.take(.linkReset(node))
+        delegate?.observe(.linkReset(node))
         setNeedsFlush()
     }
 
@@ -241,7 +241,7 @@ extension ReplicationNode: PeerLinksDelegate {
     /// A link that had too much to send can take more.
     package func linkDrained(_ node: NodeID) {
         shard.setBackedUp(node, false, now: .now)
-        delegate?.take(.linkDrained(node))
+        delegate?.observe(.linkDrained(node))
         setNeedsFlush()
     }
 
@@ -252,11 +252,11 @@ extension ReplicationNode: PeerLinksDelegate {
             case .up(let node, let incarnation):
                 shard.journal.note(.nodeUp(node, incarnation), at: .now)
                 shard.nodeUp(node, incarnation, now: .now)
-                delegate?.take(.nodeUp(node))
+                delegate?.observe(.nodeUp(node))
             case .suspected(let node, let reason):
                 shard.journal.note(.nodeSuspected(node, reason), at: .now)
                 shard.nodeSuspected(node, hasEnded: reason.isEnd, now: .now)
-                delegate?.take(.nodeDown(node))
+                delegate?.observe(.nodeDown(node))
             case .stalled(let time):
                 shard.journal.note(.stoodStill(time), at: .now)
                 shard.nodeStalled(now: .now)

@@ -16,11 +16,15 @@ package enum NodeStartFailure: Error, CustomStringConvertible {
     case clusterUnknown(directory: String)
     /// The data directory is another node's: the numbers of the configuration are the nodes' identity.
     case otherNode(directory: String, owner: NodeID, configured: NodeID)
+    /// The data directory holds a group whose state machine this release does not have.
+    case unknownKind(directory: String, UnknownGroupKind)
 
     /// For the operator.
     package var description: String {
         switch self {
         case .store(let directory, let failure): "cannot use the data directory \(directory): \(failure)"
+        case .unknownKind(let directory, let unknown):
+            "cannot use the data directory \(directory): \(unknown). Start the newer release that wrote it"
         case .peers(let reason): "cannot listen for peer connections: \(reason)"
         case .clusterUnknown(let directory):
             "the data directory \(directory) has lost its cluster record. If the other nodes have all their "
@@ -155,9 +159,12 @@ package struct OpenedStore: Sendable {
 extension ReplicationNode {
     /// Puts a node together. Called on the event loop; `start` sets it going.
     ///
-    /// - Parameter otherLoops: the node's event loops besides, to be watched for stalls.
+    /// - Parameters:
+    ///   - services: the kinds of state machines that the node can host.
+    ///   - otherLoops: the node's other event loops, which are watched for stalls.
     package convenience init(
-        store: OpenedStore, eventLoop: any EventLoop, otherLoops: [any EventLoop] = [], logger: Logger
+        store: OpenedStore, services: [any MachineService.Type], eventLoop: any EventLoop,
+        otherLoops: [any EventLoop] = [], logger: Logger
     ) {
         eventLoop.preconditionInEventLoop()
         let inbox = LogInbox(eventLoop: eventLoop)
@@ -170,7 +177,7 @@ extension ReplicationNode {
         self.init(
             configuration: store.configuration, opening: store.opening, found: store.found,
             knownStores: store.knownStores, recovered: store.recovered, disk: store.log.disk, writer: writer,
-            reader: reader,
+            reader: reader, services: services,
             eventLoop: eventLoop, otherLoops: otherLoops, logger: logger, seed: .random(in: .min ... .max))
         inbox.node.withLock { $0 = UncheckedReference(self) }
         if store.isCopy { shard.startsOnUnverifiedCopy() }
@@ -185,6 +192,7 @@ extension ReplicationNode {
         if let owner = shard.storeOwner, owner != configuration.node {
             throw .otherNode(directory: configuration.directory, owner: owner, configured: configuration.node)
         }
+        if let unknown = shard.unknownGroups.first { throw .unknownKind(directory: configuration.directory, unknown) }
         reportDamage()
         var link = PeerLinkConfiguration(
             identity: PeerIdentity(node: configuration.node, store: shard.store, incarnation: shard.incarnation),

@@ -4,22 +4,7 @@ package import NIOCore
 import NIOPosix
 package import PeerLink
 package import Primitives
-package import QueueClient
-package import QuorumQueue
 import Topology
-
-/// What the owner of a `ReplicationNode` is told; every call is made on the node's event loop.
-package protocol ReplicationNodeDelegate: AnyObject {
-    /// The end of a tick: hand over what was collected, by calls of the node.
-    func flush(now: Instant)
-    /// The tick is over, and everything was told that it brought.
-    func flushed()
-    func take(_ news: NodeNews)
-    /// The node cannot go on: its disk failed, or its store does not belong to the cluster. The process must end.
-    func failed(_ reason: String)
-    /// The node goes on when its process is started anew, which finds on the disk what to do.
-    func restart(_ reason: String)
-}
 
 /// The thin shell around a shard: gives it time, the node log, the peer links and the loop's ticks.
 ///
@@ -56,9 +41,6 @@ package final class ReplicationNode {
     var applications: [NodeID: Instant] = [:]
     static let applicationInterval = Interval.seconds(2)
 
-    /// Who waits for answers about images.
-    var imageQuestions: [UInt64: (QueueImageAnswer) -> Void] = [:]
-
     /// When this start of the node began.
     package let startedAt = Instant.now
     /// What the log says only once.
@@ -82,7 +64,7 @@ package final class ReplicationNode {
     init(
         configuration: NodeConfiguration, opening: StoreOpening, found: StoreMark?,
         knownStores: [StoreID: ProcessFrame], recovered: RecoveredStore,
-        disk: FileDisk, writer: LogWriter, reader: LogReader,
+        disk: FileDisk, writer: LogWriter, reader: LogReader, services: [any MachineService.Type],
         eventLoop: any EventLoop, otherLoops: [any EventLoop], logger: Logger, seed: UInt64
     ) {
         self.configuration = configuration
@@ -98,7 +80,7 @@ package final class ReplicationNode {
         self.digests = DigestBoard()
         self.shard = Shard(
             node: configuration.node, peers: configuration.peers.map(\.node), recovered: recovered,
-            configuration: configuration.shard, seed: seed, now: .now)
+            configuration: configuration.shard, services: services, seed: seed, now: .now)
         shard.remember(knownStores)
         if found == nil { shard.startsOnAcceptedCopy() }
         isLost = shard.founders.isEmpty && !recovered.isFresh
@@ -153,10 +135,9 @@ package final class ReplicationNode {
         if !output.releases.isEmpty { writer.release(output.releases) }
         for (peer, payload) in output.payloads { links?.send(payload, to: peer) }
         for request in output.reads { read(request) }
-        for (question, answer) in output.images { imageQuestions.removeValue(forKey: question)?(answer) }
         for work in output.snapshotWork { perform(work) }
         for event in output.events { report(event) }
-        if let delegate { output.forEachNews { delegate.take($0) } }
+        delegate?.deliver(output)
     }
 
     private func read(_ request: ReadRequest) {
@@ -217,7 +198,7 @@ package final class ReplicationNode {
                 "the disk is full: this node stores nothing until space is freed",
                 metadata: metadata)
         }
-        delegate?.take(.logSpaceChanged(space))
+        delegate?.observe(.logSpaceChanged(space))
         setNeedsFlush()
     }
 
@@ -260,7 +241,7 @@ package final class ReplicationNode {
     }
 
     private func ticked() {
-        delegate?.take(.tick(.now))
+        delegate?.observe(.tick(.now))
         if configuration.mayHaveJoiners { watchJoiners() }
         if !isTold.waiting, let formation, Instant.now - startedAt >= ReplicationNode.formationPatience {
             isTold.waiting = true
@@ -368,25 +349,15 @@ package final class ReplicationNode {
 
     // MARK: Calls of the owner
 
-    /// Sends a queue client's message to the node that leads the group.
-    package func send(_ message: ClientMessage, group: GroupID, to node: NodeID) {
-        if node == shard.node {
-            shard.receive(message, group: group, now: .now)
-        } else {
-            shard.forward(message, group: group, to: node)
-        }
-        setNeedsFlush()
-    }
-
-    /// Proposes a change of the metadata; the answer is `NodeNews.topologyApplied` or `topologyExpired`.
+    /// Proposes a change of the metadata; the answer is in `ShardOutput.topologyApplied` or `topologyExpired`.
     func propose(_ command: TopologyCommand) -> TopologyRequestID {
         defer { setNeedsFlush() }
         return shard.propose(command, now: .now)
     }
 
     /// Sends bytes to the broker of another node's event loop; lost with the link.
-    package func sendToGateway(_ gateway: GatewayID, _ payload: Bytes) {
-        shard.sendToGateway(gateway, payload)
+    package func sendToGateway(of peer: NodeID, loop: UInt16, _ payload: Bytes) {
+        shard.sendToGateway(of: peer, loop: loop, payload)
         setNeedsFlush()
     }
 

@@ -73,7 +73,7 @@ extension ShardEvent {
             let (leader, term) = shard.leader(of: group)
             var metadata = shard.logMetadata(of: group, in: term)
             metadata["index"] = "\(index)"
-            metadata["members"] = "\(shard.status(of: group)?.members ?? [])"
+            metadata["members"] = "\(shard.progress(of: group)?.members ?? [])"
             logger.log(level: leader == shard.node ? .info : .debug, "members changed", metadata: metadata)
         case .replicaCreated(let group): logger.debug("replica created", metadata: ["group": "\(group)"])
         case .replicaRemoved(let group): logger.debug("replica removed", metadata: ["group": "\(group)"])

@@ -1,5 +1,6 @@
 import LogStore
 import Primitives
+import QueueHost
 import QuorumQueue
 import Replication
 import Topology
@@ -19,7 +20,8 @@ extension Checker {
                 } else if let index = process.shard.missingEntries(of: group).first(where: { isLive($0, in: group) }) {
                     fail("live entries", "\(process.node) needs \(index) of \(group) and does not have it")
                 } else if let model = models[group], model.applied == state.applied,
-                    let machine = process.shard.machine(of: group), machine.stateHash() != model.machine.stateHash()
+                    let machine = process.shard.queues.machine(of: group),
+                    machine.stateHash() != model.machine.stateHash()
                 {
                     fail("equal states", "\(group) of \(process.node) differs at \(state.applied)")
                 }

@@ -1,6 +1,7 @@
 import Gateway
 import PeerLink
 import Primitives
+import QueueHost
 import QuorumQueue
 import Raft
 import Replication
@@ -147,12 +148,14 @@ extension PlantedBug {
     var shardBug: ShardBug? {
         switch self {
         case .emptyStoreVotes: .acceptsAnyStore
-        case .leaseNotSealed: .endsLeasesUnsealed
         case .survivorsNotHeard: .skipsSurvivorReports
         case .historiesMerged, .olderCopyTrusted, .lostRecordsVote: .mergesHistories
         default: nil
         }
     }
+
+    /// The corresponding bug of the queues' leaders, if there is one.
+    var queueHostBug: QueueHostBug? { self == .leaseNotSealed ? .endsLeasesUnsealed : nil }
 
     /// The corresponding bug of the peer links, if there is one.
     var linkBug: LinkBug? { self == .lateConnectionOpens ? .opensLateConnections : nil }

@@ -1,6 +1,7 @@
 import LogStore
 import PeerLink
 import Primitives
+import QueueHost
 import Replication
 import Topology
 
@@ -359,6 +360,7 @@ extension Simulation {
         guard let (log, recovered, _) = open(node) else { return }
         let shard = Shard(
             node: other, peers: nodes.filter { $0 != other }, recovered: recovered, configuration: plan.shard,
+            services: [QueueService.self],
             seed: random.next(), now: now)
         // A copy that was put back may be from before the disk was taken in.
         if shard.storeOwner != node && (shard.storeOwner != nil || !strays.putBack.contains(store)) {

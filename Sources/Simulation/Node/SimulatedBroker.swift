@@ -2,6 +2,7 @@ import Gateway
 import Logging
 import Primitives
 import QueueClient
+import QueueHost
 import QuorumQueue
 import Replication
 import Topology
@@ -93,7 +94,7 @@ extension SimulatedBroker: BrokerNode {
         if gateway.node == nodeID {
             brokers.take(.gatewayMessage(payload, from: nodeID, loop: gateway.shard))
         } else {
-            process.shard.sendToGateway(gateway, payload)
+            process.shard.sendToGateway(of: gateway.node, loop: gateway.shard, payload)
         }
         process.setNeedsFlush()
     }

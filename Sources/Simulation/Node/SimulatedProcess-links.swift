@@ -1,6 +1,7 @@
 import Gateway
 import PeerLink
 import Primitives
+import QueueHost
 import Replication
 import Topology
 

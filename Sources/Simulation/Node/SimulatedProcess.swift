@@ -3,6 +3,7 @@ import LogStore
 import PeerLink
 import Primitives
 import QueueClient
+import QueueHost
 import Replication
 import Topology
 
@@ -98,6 +99,7 @@ final class SimulatedProcess {
         startedAt = now
         shard = Shard(
             node: node, peers: peers, recovered: recovered, configuration: simulation.plan.shard,
+            services: [QueueService.self],
             seed: self.random.next(), now: now)
         shard.remember(simulation.volume(of: node).knownStores)
         liveness = NodeLiveness(configuration: LivenessConfiguration(), nodes: peers, now: now)
@@ -223,11 +225,13 @@ final class SimulatedProcess {
 
     private func plantBugs() {
         if let bug = simulation.plant?.raftBug { shard.plant(bug) }
-        if let bug = simulation.plant?.queueBug(of: node) { shard.plant(bug) }
+        if let bug = simulation.plant?.queueBug(of: node) { shard.queues.plant(bug) }
+        if let bug = simulation.plant?.queueHostBug { shard.queues.plant(bug) }
         if let bug = simulation.plant?.shardBug { shard.plant(bug) }
     }
 
     func perform(_ output: ShardOutput) {
+        let queueOutput = shard.queues.takeOutput()
         if !output.records.isEmpty { submit(output.records, ticket: output.ticket) }
         if !output.releases.isEmpty { log.release(output.releases) }
         for (peer, payload) in output.payloads {
@@ -239,7 +243,7 @@ final class SimulatedProcess {
         if output.leaderChanges.contains(where: { $0.group == .topology }) { announce() }
         for applied in output.topologyApplied { topologyApplied(applied) }
         for counter in output.topologyExpired { topologyEnded(counter, isDone: false) }
-        output.forEachNews { broker.take($0) }
+        output.forEachNews(with: queueOutput) { broker.take($0) }
         for event in output.events { heed(event) }
     }
 
@@ -297,11 +301,7 @@ final class SimulatedProcess {
 
     /// Sends a queue client's message to the node that leads the group.
     func send(_ message: ClientMessage, group: GroupID, to leader: NodeID) {
-        if leader == node {
-            shard.receive(message, group: group, now: now)
-        } else {
-            shard.forward(message, group: group, to: leader)
-        }
+        shard.queues.send(message, group: group, to: leader, now: now)
     }
 
     // MARK: Liveness

@@ -1,5 +1,4 @@
 package import Primitives
-package import QuorumQueue
 package import Topology
 
 /// The state machine of a group: all that a shard has to know of it to replicate it, keep its log short and recover it.
@@ -13,7 +12,7 @@ package protocol GroupState: Sendable {
     /// The state of a group that was just created.
     static var initial: Self { get }
     /// Commands that do nothing but bring the time.
-    static var tick: CommandBatch { get }
+    static var tick: Proposal { get }
     init(snapshot: Bytes) throws(DecodingFailure)
 
     /// Applies a committed entry. All come, in order, those without commands too.
@@ -35,7 +34,7 @@ package protocol GroupState: Sendable {
 }
 
 extension GroupState {
-    package static var tick: CommandBatch { CommandBatch(headers: Bytes(), bodies: Bytes(), commandCount: 1) }
+    package static var tick: Proposal { Proposal(headers: Bytes(), bodies: Bytes(), commandCount: 1) }
     package var liveIndices: [ClosedRange<LogIndex>] { [] }
     package var time: WallTime { .zero }
     package var nextTimeout: WallTime? { nil }
@@ -61,20 +60,6 @@ enum SnapshotLimits {
     static let size = 256 << 20
     /// The same, compressed: LZ4 makes what cannot be compressed a little longer.
     static let compressedSize = size + size / 200
-}
-
-extension QueueMachine: GroupState {
-    package static var initial: QueueMachine { QueueMachine() }
-
-    package static var tick: CommandBatch {
-        var encoder = CommandEncoder()
-        encoder.tick()
-        return encoder.take()
-    }
-
-    package init(snapshot: Bytes) throws(DecodingFailure) {
-        try self.init(snapshot: snapshot, settings: QueueSettings())
-    }
 }
 
 extension Topology: GroupState {

@@ -1,6 +1,7 @@
 package import LogStore
 package import Primitives
 package import QueueClient
+package import Replication
 package import Topology
 
 /// What a node tells its event loops, in the order in which it learned it.
@@ -33,21 +34,32 @@ package enum NodeNews: Sendable {
     case linkDrained(NodeID)
     /// The node log begins or ceases to lack space.
     case logSpaceChanged(LogSpace)
+
+    package init(_ event: NodeEvent) {
+        switch event {
+        case .tick(let now): self = .tick(now)
+        case .nodeUp(let node): self = .nodeUp(node)
+        case .nodeDown(let node): self = .nodeDown(node)
+        case .linkReset(let node): self = .linkReset(node)
+        case .linkDrained(let node): self = .linkDrained(node)
+        case .logSpaceChanged(let space): self = .logSpaceChanged(space)
+        }
+    }
 }
 
 extension ShardOutput {
-    /// What the tick brought for the event loops.
-    package func forEachNews(_ take: (NodeNews) -> Void) {
+    /// Passes what a tick of the shard and its queues has produced to the event loops.
+    package func forEachNews(with queues: QueueOutput, _ take: (NodeNews) -> Void) {
         for (group, leader, term) in leaderChanges { take(.leaderChanged(group, leader, term)) }
         if !topologySteps.isEmpty { take(.topologyStepped(topologySteps)) }
         if !topologyApplied.isEmpty { take(.topologyApplied(topologyApplied)) }
         for counter in topologyExpired { take(.topologyExpired(counter)) }
         for (question, isSo) in metadataAnswers { take(.metadataAnswer(question: question, isSo: isSo)) }
         for inquiry in metadataInquiries { take(.metadataInquiry(inquiry)) }
-        for (group, node, loop, message) in leaderMessages {
+        for (group, node, loop, message) in queues.leaderMessages {
             take(.leaderMessage(message, group: group, from: node, loop: loop))
         }
         for (node, loop, payload) in gatewayMessages { take(.gatewayMessage(payload, from: node, loop: loop)) }
-        for group in deadLettersWaiting { take(.deadLettersWait(group)) }
+        for group in queues.deadLettersWaiting { take(.deadLettersWait(group)) }
     }
 }

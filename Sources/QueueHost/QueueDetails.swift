@@ -1,6 +1,7 @@
 import LogStore
 package import Primitives
 package import QuorumQueue
+import Replication
 
 /// What monitors are told about a queue besides its `GroupStatus`.
 package struct QueueDetails: Sendable {
@@ -39,14 +40,18 @@ struct QueueHead {
     }
 }
 
-extension Shard {
+extension QueueService {
     /// Nil without a replica of that queue.
     package func details(of group: GroupID, readsHead: Bool = true) -> QueueDetails? {
-        guard let replica = replicas[group], let queue = replica.queue else { return nil }
+        guard let queue = queues[group] else { return nil }
+        let now = host.now
         let (contents, version, consumers) = inPlace(&queue.machine) { ($0.contents, $0.version, $0.consumerCount) }
-        if readsHead { updateHead(of: replica, queue, to: contents.head) }
+        if readsHead { updateHead(of: queue, to: contents.head) }
         // Earlier versions of the machine do not record lengths.
-        let bytes = version >= 5 ? contents.readyBytes + contents.unacknowledgedBytes : neededBytes(of: group)
+        let bytes =
+            version >= 5
+            ? contents.readyBytes + contents.unacknowledgedBytes
+            : queue.replica.byteCount(in: queue.machine.liveIndices)
         return QueueDetails(
             contents: contents, messageBytes: bytes,
             consumerCapacity: consumers == 0 ? 0 : queue.samples.capacity(at: now, isBacklogged: queue.isBacklogged),
@@ -54,14 +59,14 @@ extension Shard {
             isReading: queue.head.awaited != nil)
     }
 
-    private func updateHead(of replica: Replica, _ queue: HostedQueue, to id: MessageID?) {
+    private func updateHead(of queue: HostedQueue, to id: MessageID?) {
         guard let id else { return queue.head = QueueHead() }
         guard id != queue.head.message, queue.head.awaited == nil else { return }
-        if let entry = replica.entry(at: id.index, for: .delivery) {
+        if let entry = queue.replica.entry(at: id.index) {
             queue.head.take(id, from: entry)
-        } else if let location = replica.locations[id.index] {
+        } else if let location = queue.replica.location(of: id.index) {
             queue.head.awaited = id
-            request([location], of: replica.group, for: .head)
+            queue.headReads.insert(queue.replica.read([location]))
         }
     }
 }

@@ -1,6 +1,6 @@
 package import Primitives
 package import QuorumQueue
-import Raft
+import Replication
 
 /// What this node knows of one group.
 package struct GroupStatus: Hashable, Sendable {
@@ -42,26 +42,22 @@ package struct GroupStatus: Hashable, Sendable {
     package var commitTime: Interval
 }
 
-extension Shard {
-    /// The state of a group's replica here; nil when there is none.
+extension QueueService {
+    /// Returns the state of a group's replica on this node; nil if there is none.
     package func status(of group: GroupID) -> GroupStatus? {
-        guard let replica = replicas[group] else { return nil }
-        let deadLettered = replica.queue?.machine.deadLettersInFlight ?? 0
-        let sample = replica.queue?.sample ?? QueueSample()
+        guard let log = host.progress(of: group) else { return nil }
+        let queue = queues[group]
+        let deadLettered = queue?.machine.deadLettersInFlight ?? 0
+        let sample = queue?.sample ?? QueueSample()
         return GroupStatus(
-            group: group, leader: replica.knownLeader, members: replica.descriptor.members.map(\.node),
-            term: replica.raft.term, lastIndex: replica.raft.lastIndex, commit: replica.raft.commit,
-            applied: replica.applied, messagesReady: replica.queue?.machine.messagesReady ?? 0,
-            messagesUnacknowledged: (replica.queue?.machine.messagesUnacknowledged ?? 0) - deadLettered,
-            messagesDelayed: replica.queue?.machine.messagesDelayed ?? 0,
-            messagesDead: (replica.queue?.machine.messagesDead ?? 0) + deadLettered,
-            consumers: replica.queue?.machine.consumerCount ?? 0,
-            deliveryLimit: replica.queue?.machine.rules.deliveryLimit.map { Int($0) },
-            traffic: sample.traffic, rates: replica.queue?.samples.rates(at: now, sample) ?? QueueRates(),
-            durable: replica.raft.durableIndex, snapshot: replica.locations.base,
-            commitTime: replica.leadership?.commitTime ?? .zero)
+            group: group, leader: log.leader, members: log.members, term: log.term, lastIndex: log.lastIndex,
+            commit: log.commit, applied: log.applied, messagesReady: queue?.machine.messagesReady ?? 0,
+            messagesUnacknowledged: (queue?.machine.messagesUnacknowledged ?? 0) - deadLettered,
+            messagesDelayed: queue?.machine.messagesDelayed ?? 0,
+            messagesDead: (queue?.machine.messagesDead ?? 0) + deadLettered,
+            consumers: queue?.machine.consumerCount ?? 0,
+            deliveryLimit: queue?.machine.rules.deliveryLimit.map { Int($0) }, traffic: sample.traffic,
+            rates: queue?.samples.rates(at: host.now, sample) ?? QueueRates(), durable: log.durable,
+            snapshot: log.snapshot, commitTime: log.commitTime)
     }
-
-    /// The nodes that are heard, this one included, ascending.
-    package var liveNodes: [NodeID] { ([node] + peerNodes.filter { peers[$0]?.isUp ?? false }).sorted() }
 }

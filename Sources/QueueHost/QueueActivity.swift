@@ -1,5 +1,6 @@
 package import Primitives
 package import QuorumQueue
+import Replication
 
 /// A copy of a queue at one moment, for whoever keeps its history.
 package struct QueueActivity: Sendable {
@@ -18,16 +19,13 @@ package struct QueueActivity: Sendable {
     package var consumers: Int
 }
 
-extension Shard {
-    /// The groups that have a copy here, ascending.
-    package var hostedGroups: [GroupID] { groups }
-
-    /// Of a queue in which something has happened since `moment`, or that this node has come to lead since.
+extension QueueService {
+    /// Returns the activity of a queue that has been used since `moment`, or whose leader this node has become since.
     ///
-    /// - Parameter isWantedAtRest: also of one that this node leads, and in which nothing has.
+    /// - Parameter isWantedAtRest: also return that of an idle queue that this node leads.
     package func activity(of group: GroupID, since moment: Instant, isWantedAtRest: Bool) -> QueueActivity? {
-        guard let replica = replicas[group], let queue = replica.queue, !replica.isCatchingUp else { return nil }
-        let elected = replica.isServing ? replica.leadership?.since : nil
+        guard let queue = queues[group], !queue.replica.isReplaying else { return nil }
+        let elected = queue.replica.isServing ? queue.replica.leaderSince : nil
         let isWanted = elected.map { $0 >= moment || isWantedAtRest } ?? false
         guard isWanted || queue.samples.lastActivity >= moment else { return nil }
         let earlier = queue.samples.lastActivity == .zero ? nil : queue.samples.earlier.traffic

@@ -1,0 +1,19 @@
+package import Primitives
+package import QueueHost
+import Replication
+
+extension NodeBroker {
+    /// Takes an image of a queue's messages, if this node leads it; see `QueueService.openImage`.
+    package func openImage(of group: GroupID, _ answer: @escaping (QueueImageAnswer) -> Void) {
+        imageRequests[queues.openImage(of: group, now: .now)] = answer
+        setNeedsFlush()
+    }
+
+    /// Reads a part of an image; see `QueueService.readImage`.
+    package func readImage(
+        _ id: UInt64, of group: GroupID, from place: Int, _ answer: @escaping (QueueImageAnswer) -> Void
+    ) {
+        imageRequests[queues.readImage(id, of: group, from: place, now: .now)] = answer
+        setNeedsFlush()
+    }
+}

@@ -1,0 +1,124 @@
+import LogStore
+package import Primitives
+import QuorumQueue
+import Replication
+
+extension QueueService {
+    /// Takes an image of a queue's messages once the followers have confirmed that this node leads it. The image
+    /// replaces an earlier one.
+    ///
+    /// - Returns: the number of the image, and of the answer in `QueueOutput.images`.
+    package func openImage(of group: GroupID, now: Instant) -> UInt64 {
+        host.now = now
+        guard let queue = queues[group], queue.replica.isServing else { return refuseImage(host.nextRequestID()) }
+        return queue.beginRead(.image)
+    }
+
+    /// Reads a part of an image.
+    ///
+    /// - Parameter place: 0, or `next` of the previous part.
+    /// - Returns: the number of the answer in `QueueOutput.images`.
+    package func readImage(_ id: UInt64, of group: GroupID, from place: Int, now: Instant) -> UInt64 {
+        host.now = now
+        let question = host.nextRequestID()
+        guard let queue = queues[group], let image = queue.image, image.id == id, 0...image.stretches.count ~= place
+        else { return refuseImage(question) }
+        queue.read(image, from: place, question: question)
+        return question
+    }
+
+    /// Answers that the image does not exist, and returns the number of the request.
+    @discardableResult
+    func refuseImage(_ question: UInt64) -> UInt64 {
+        output.images.append((question, .gone))
+        return question
+    }
+}
+
+extension HostedQueue {
+    /// Takes an image. Every message that was confirmed before the request has been applied.
+    func takeImage(id: UInt64) {
+        dropImage()
+        let stretches = machine.liveStretches
+        image = QueueImage(id: id, stretches: stretches, logSize: replica.logByteCount, lastUse: host.now)
+        service.timers.images.insert(replica.group, at: host.now + QueueImage.idleTimeout)
+        service.output.images.append((id, .opened(id, messages: stretches.reduce(0) { $0 + Int($1.count) })))
+    }
+
+    fileprivate func read(_ image: QueueImage, from place: Int, question: UInt64) {
+        guard image.reading == nil else { return service.output.images.append((question, .unreadable)) }
+        var reading = QueueImage.Reading(question: question, stretches: place..<place, entries: [:])
+        var locations: [EntryLocation] = []
+        var last = LogIndex.zero
+        var size = 0
+        for stretch in image.stretches[place...] {
+            if stretch.index != last {
+                guard size < QueueImage.partSize else { break }
+                last = stretch.index
+                if let entry = replica.cachedEntry(at: last) {
+                    reading.entries[last] = entry
+                    size += entry.bytes.count
+                } else if let location = replica.location(of: last) {
+                    locations.append(location)
+                    size += Int(location.length)
+                }
+            }
+            reading.stretches = place..<reading.stretches.upperBound + 1
+        }
+        self.image?.lastUse = host.now
+        self.image?.reading = reading
+        if locations.isEmpty {
+            imageRead(nil, .success([]))
+        } else {
+            self.image?.reading?.read = replica.read(locations)
+        }
+    }
+
+    /// Completes a part with the entries that had to be read from disk, as far as they could be read.
+    ///
+    /// - Parameter read: the number of the disk read. A read for an earlier image is ignored.
+    func imageRead(_ read: UInt64?, _ result: Result<[Entry], EntryReadFailure>) {
+        guard let image, var reading = image.reading, reading.read == read else { return }
+        self.image?.reading = nil
+        self.image?.lastUse = host.now
+        switch result {
+        case .success(let entries): for entry in entries { reading.entries[entry.index] = entry }
+        // Other members are asked for what is damaged; what has moved is found when it is asked for again.
+        case .failure(.damaged(let location)): replica.reportDamage(at: location)
+        case .failure: break
+        }
+        var part = QueueImagePart()
+        var place = reading.stretches.lowerBound
+        for stretch in image.stretches[reading.stretches] {
+            guard let entry = reading.entries[stretch.index] else { break }
+            let table = table(of: entry)
+            for ordinal in stretch.ordinals {
+                guard let location = table[ordinal] else { continue }
+                part.messages.append(QueueImagePart.Message(body: entry.bodies[location.range], due: stretch.due))
+            }
+            place += 1
+        }
+        let isStuck = place == reading.stretches.lowerBound && place < image.stretches.count
+        if place < image.stretches.count { part.next = place }
+        service.output.images.append((reading.question, isStuck ? .unreadable : .part(part)))
+    }
+
+    /// The entries of an image have to stay in the log while the image is being read.
+    func pinsLog() -> Bool {
+        guard let image else { return false }
+        if replica.logByteCount - image.logSize < QueueImage.growthLimit { return true }
+        dropImage()
+        return false
+    }
+
+    func imageTimerFired() {
+        guard let image else { return }
+        let end = image.lastUse + QueueImage.idleTimeout
+        if end <= host.now { dropImage() } else { service.timers.images.insert(replica.group, at: end) }
+    }
+
+    func dropImage() {
+        if let reading = image?.reading { service.refuseImage(reading.question) }
+        image = nil
+    }
+}

@@ -1,0 +1,136 @@
+import Primitives
+import QuorumQueue
+import Replication
+import Topology
+
+// Auto-delete and expiring queues. The leader observes whether the queue is used and asks the metadata to delete it. A
+// new leader restarts the expiry.
+extension HostedQueue {
+    /// Updates the lease when the leader begins to serve or the queue's record or policies change.
+    func renewLease() {
+        guard replica.isServing, let leadership, let record else { return }
+        let isSealing = leadership.lease?.end == .sealing && !machine.isSealed
+        var lease = QueueLease(
+            of: record, host.topology.effectiveArguments(of: record), isSealed: machine.isSealed, now: host.now)
+        if let former = leadership.lease { lease?.continueUse(of: former) }
+        // The departure of these consumers will count as a use.
+        if machine.consumerCount > 0 { lease?.hadConsumers = true }
+        leadership.lease = lease
+        guard isSealing, lease != nil else { return considerDeletion() }
+        leadership.lease?.end = .sealing
+        setLeaseTimer(at: retryTime)
+    }
+
+    /// When to try again if neither the members nor the metadata answer.
+    private var retryTime: Instant { host.now + service.configuration.topologyTimeout }
+
+    /// Updates the lease after an entry with these effects has been applied.
+    func noteUse(_ effects: [QueueEffect]) {
+        guard let leadership else { return }
+        if machine.isSealed && leadership.lease?.end != .deleting { return renewLease() }
+        let stays = effects.contains(.stays)
+        if stays {
+            leadership.lease?.end = .open
+            // A declaration may have been waiting for the outcome.
+            replica.setNeedsFlush()
+        }
+        guard let lease = leadership.lease else { return }
+        let hasConsumers = machine.consumerCount > 0
+        leadership.lease?.hadConsumers = hasConsumers
+        if hasConsumers { leadership.lease?.lettersSince = nil }
+        if lease.expiry != nil, hasConsumers || lease.hadConsumers || effects.contains(where: \.isAnswerToGet) {
+            leadership.lease?.lastUse = host.now
+        }
+        if lease.isAutoDelete && !hasConsumers || stays { considerDeletion() }
+    }
+
+    /// Whether the queue is sealed, or is an auto-delete queue whose last consumer has left. Clients see such a queue
+    /// as deleted, although the metadata may not have deleted it yet.
+    var isAbandoned: Bool {
+        if machine.isSealed { return true }
+        guard let lease = leadership?.lease, lease.isAutoDelete else { return false }
+        return machine.attachments > 0 && machine.consumerCount == 0
+    }
+
+    /// Starts the deletion if it is due, and otherwise sets the timer to when it may be.
+    private func considerDeletion() {
+        guard let leadership, let lease = leadership.lease, lease.end == .open else { return }
+        let now = host.now
+        if !isAbandoned {
+            guard let expiry = lease.expiry else { return }
+            let end = (machine.consumerCount > 0 ? now : lease.lastUse) + expiry
+            if end > now { return setLeaseTimer(at: end) }
+        }
+        if awaitsDeadLetters() { return setLeaseTimer(at: now + QueueLease.letterPause) }
+        defer {
+            if self.leadership?.lease?.end != .open { setLeaseTimer(at: retryTime) }
+        }
+        if !machine.isSealed && host.topology.isEnabled(.sealedAutoDeletion) && !service.planted(.endsLeasesUnsealed) {
+            leadership.lease?.end = .sealing
+            return propose { $0.sealUnused() }
+        }
+        guard let record, machine.isSealed || confirmLeadership() else { return }
+        leadership.lease?.end = .deleting
+        host.propose(.deleteQueue(vhost: record.vhost, name: record.name, expected: record.id))
+    }
+
+    /// Whether the deletion has to wait for dead letters in flight. An expired queue waits as long as they need.
+    private func awaitsDeadLetters() -> Bool {
+        guard !machine.isSealed, machine.leavingLetters > 0 else { return false }
+        guard isAbandoned else { return true }
+        let since = leadership?.lease?.lettersSince ?? host.now
+        leadership?.lease?.lettersSince = since
+        return host.now - since < QueueLease.deadLetterTimeout
+    }
+
+    /// Returns whether the followers have just confirmed this leader, and asks them otherwise. This node may have been
+    /// paused while another took over.
+    private func confirmLeadership() -> Bool {
+        guard !replica.isVolatile, let lease = leadership?.lease else { return true }
+        switch lease.claim {
+        case .asked: return false
+        case .confirmed:
+            leadership?.lease?.claim = .assumed
+            return true
+        case .assumed:
+            let id = host.nextRequestID()
+            leadership?.lease?.claim = .asked(id)
+            replica.confirmLeadership(id: id)
+            return false
+        }
+    }
+
+    /// Takes the followers' answer to `confirmLeadership`; `index` is nil if the request has failed.
+    func leadershipAnswered(_ id: UInt64, index: LogIndex?) {
+        guard leadership?.lease?.claim == .asked(id) else { return }
+        // An unapplied entry may attach a consumer.
+        let isConfirmed = index.map { $0 <= replica.applied } ?? false
+        leadership?.lease?.claim = isConfirmed ? .confirmed : .assumed
+        setLeaseTimer(at: index == nil ? retryTime : host.now)
+    }
+
+    private func setLeaseTimer(at time: Instant) {
+        if let next = leadership?.lease?.nextLook, next <= time { return }
+        leadership?.lease?.nextLook = time
+        service.timers.leases.insert(replica.group, at: time)
+    }
+
+    func leaseTimerFired() {
+        // The timer may have been superseded by a later one.
+        guard let due = leadership?.lease?.nextLook, due <= host.now else { return }
+        leadership?.lease?.nextLook = nil
+        leadership?.lease?.end = .open
+        if replica.isServing { considerDeletion() }
+        // A declaration may have been waiting for the outcome.
+        replica.setNeedsFlush()
+    }
+}
+
+extension QueueEffect {
+    fileprivate var isAnswerToGet: Bool {
+        switch self {
+        case .outcome(_, _, .got), .outcome(_, _, .getEmpty): true
+        default: false
+        }
+    }
+}

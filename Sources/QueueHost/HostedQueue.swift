@@ -1,0 +1,301 @@
+import LogStore
+import Primitives
+import QueueClient
+import QuorumQueue
+import Replication
+import Topology
+
+/// The state of a queue that exists only while its replica leads.
+final class QueueLeadership {
+    /// The leader's side of the queue clients.
+    var port = LeaderPort()
+    /// Nil for a queue that is never deleted automatically.
+    var lease: QueueLease?
+    /// The rules and the machine version that this leader proposed last.
+    var proposedRules: QueueRules?
+    var proposedVersion: UInt32 = 0
+    /// The traffic whose departures have been counted, by this leader or an earlier one.
+    var counted: QueueTraffic
+
+    init(term: Term, traffic: QueueTraffic) {
+        counted = traffic
+        port.lead(term: term)
+    }
+}
+
+/// One replica of a queue: applies entries to the `QueueMachine` and, on the leader, serves the queue's clients.
+final class HostedQueue: HostedMachine {
+    let replica: ReplicaHandle
+    let host: MachineHost
+    unowned let service: QueueService
+    var machine = QueueMachine()
+    private(set) var leadership: QueueLeadership?
+    private(set) var samples = TrafficSamples()
+    var head = QueueHead()
+    /// The disk reads for `head` that have not completed.
+    var headReads: Set<UInt64> = []
+    /// The image that a backup is reading.
+    var image: QueueImage?
+    /// Linearizable reads that have not been answered. A confirmed read outlives the leadership.
+    private var reads: [UInt64: Read] = [:]
+    /// When the leader last requested a dead-letter publisher; nil once one is attached.
+    private var lastDeadLetterCall: Instant?
+    /// The message table of the entry that was last delivered from.
+    private var lastTable: (index: LogIndex, term: Term, table: MessageTable)?
+
+    enum Read {
+        case counts(GatewayID, requestID: UInt64)
+        case image
+    }
+
+    init(_ replica: ReplicaHandle, service: QueueService) {
+        self.replica = replica
+        self.service = service
+        host = service.host
+        // A replica without a readable snapshot can be elected before it has a machine.
+        if replica.leaderSince != nil { leadership = QueueLeadership(term: replica.term, traffic: QueueTraffic()) }
+    }
+
+    // MARK: State
+
+    var state: any GroupState { machine }
+    var refersToNothing: Bool { inPlace(&machine) { $0.isEmpty } }
+    var nextTimeout: WallTime? { inPlace(&machine) { $0.nextTimeout } }
+    var servesOtherNodes: Bool { true }
+
+    /// The queue's record in the local metadata.
+    var record: QueueRecord? { host.topology.queue(group: replica.group) }
+    /// Whether messages are waiting although the queue has consumers.
+    var isBacklogged: Bool { inPlace(&machine) { $0.consumerCount > 0 && $0.messagesReady > 0 } }
+
+    var sample: QueueSample {
+        QueueSample(
+            traffic: machine.traffic, ready: machine.messagesReady, unacknowledged: machine.messagesUnacknowledged)
+    }
+
+    func apply(_ entry: Entry, now: Instant) {
+        let service = service
+        service.effects.removeAll(keepingCapacity: true)
+        // Replayed entries are not current traffic.
+        if entry.header.kind == .commands && !replica.isReplaying {
+            samples.noteActivity(at: now, isBacklogged: isBacklogged, sample)
+        }
+        machine.apply(entry, into: &service.effects)
+        // Followers drop the effects.
+        if let leadership {
+            leadership.port.perform(service.effects)
+            if machine.traffic.ended != leadership.counted.ended { countDepartures(leadership) }
+            proposePortCommands(leadership)
+            if leadership.lease != nil || machine.isSealed { noteUse(service.effects) }
+        }
+        if lastTable != nil && refersToNothing { lastTable = nil }
+    }
+
+    func restore(_ state: any GroupState, at index: LogIndex) {
+        guard let restored = state as? QueueMachine else { preconditionFailure("not the state of a queue") }
+        machine = restored
+    }
+
+    func willBeRemoved() {
+        if replica.isServing {
+            let waiting = machine.messagesReady + machine.messagesDelayed + machine.messagesDead
+            let left = waiting + machine.messagesUnacknowledged
+            service.countDepartures(of: replica) { $0.deleted += UInt64(left) }
+        }
+        dropImage()
+        for id in reads.keys.sorted() {
+            if case .image? = reads[id] { service.refuseImage(id) }
+        }
+        service.remove(replica.group)
+    }
+
+    /// Counts the messages that have left the queue since the last call.
+    private func countDepartures(_ leadership: QueueLeadership) {
+        let traffic = machine.traffic
+        if replica.isServing {
+            service.countDepartures(of: replica) { $0.add(traffic.endings, since: leadership.counted.endings) }
+        } else if !replica.isReplaying {
+            return
+        }
+        // Replayed departures were counted when they happened.
+        leadership.counted = traffic
+    }
+
+    // MARK: Leading
+
+    func didBecomeLeader() {
+        leadership = QueueLeadership(term: replica.term, traffic: machine.traffic)
+        // The rules have to precede all commands of clients.
+        proposeVersionAndRules()
+    }
+
+    func startServing() {
+        guard let leadership else { return }
+        proposeVersionAndRules()
+        leadership.port.caughtUp(machine: machine)
+        proposePortCommands(leadership)
+        renewLease()
+        replica.announceLeadership()
+        let gateways = machine.gatewayNodes.map(\.node)
+        for gateway in gateways + host.peerNodes.filter({ !gateways.contains($0) }) { reconcileSessions(of: gateway) }
+    }
+
+    func didStepDown() {
+        var farewells: [(GatewayID, LeaderMessage)] = []
+        leadership?.port.stepDown(term: replica.term, hint: replica.leader, into: &farewells)
+        service.deliver(farewells, group: replica.group)
+        leadership = nil
+    }
+
+    /// Handles a message of a queue client.
+    func receive(_ message: ClientMessage, _ leadership: QueueLeadership) {
+        if case .status(let gateway, let requestID) = message {
+            // Every declaration asks for the counts, and counts as a use of the queue.
+            leadership.lease?.lastUse = host.now
+            beginRead(.counts(gateway, requestID: requestID))
+            return
+        }
+        let service = service
+        service.refreshRules(of: self)
+        var answers: [(GatewayID, LeaderMessage)] = []
+        let action = inPlace(&machine) { leadership.port.receive(message, machine: $0, into: &answers) }
+        if case .propose(let batch) = action { replica.propose(Proposal(batch)) } else { replica.setNeedsFlush() }
+        service.deliver(answers, group: replica.group)
+        proposePortCommands(leadership)
+    }
+
+    /// Sends the deliveries and answers that the port has collected, as far as the bodies are in memory and the links
+    /// have room.
+    func flush() -> Bool {
+        guard let leadership else { return false }
+        if leadership.port.needsFlush {
+            let service = service
+            var source = QueueBodies(queue: self)
+            var messages: [(GatewayID, LeaderMessage)] = []
+            leadership.port.flush(
+                from: &source, isBackedUp: { self.host.isBackedUp($0) },
+                byteLimit: service.configuration.tickBytesLimit, into: &messages)
+            service.deliver(messages, group: replica.group)
+        }
+        return leadership.port.isPostponed
+    }
+
+    /// Proposes commands of the leader itself.
+    func propose(_ build: (inout CommandEncoder) -> Void) {
+        var encoder = CommandEncoder()
+        build(&encoder)
+        replica.propose(Proposal(encoder.take()))
+    }
+
+    private func proposePortCommands(_ leadership: QueueLeadership) {
+        var encoder = CommandEncoder()
+        inPlace(&machine) { leadership.port.ownCommands(machine: $0, into: &encoder) }
+        if !encoder.isEmpty { replica.propose(Proposal(encoder.take())) }
+    }
+
+    // MARK: Version and rules
+
+    /// Proposes the newest machine version that all nodes support, and the rules that follow from the queue's arguments
+    /// and policies, unless the machine has them already.
+    func proposeVersionAndRules() {
+        guard let leadership else { return }
+        let topology = host.topology
+        if topology.isEnabled(.orderedQueueCommands) {
+            var newest: UInt32 =
+                topology.isEnabled(.deadLettersBeforeDeletion) ? 4 : topology.isEnabled(.sealedAutoDeletion) ? 3 : 2
+            if topology.isEnabled(.queueBacklogBytes) { newest = 5 }
+            if max(machine.version, leadership.proposedVersion) < newest {
+                leadership.proposedVersion = newest
+                propose { $0.upgrade(to: newest) }
+            }
+        }
+        guard host.isMetadataCurrent, let record else { return }
+        let rules = QueueRules(topology.effectiveArguments(of: record), of: record)
+        guard leadership.proposedRules ?? machine.rules != rules else { return }
+        leadership.proposedRules = rules
+        propose { $0.configure(rules, asOf: topology.lastApplied) }
+    }
+
+    // MARK: Timer
+
+    /// How often the leader requests a dead-letter publisher while it has none.
+    private static let deadLetterCallInterval = Interval.seconds(1)
+
+    func checkIn(now: Instant) -> Instant {
+        guard inPlace(&machine, { $0.lacksDeadLetterConsumer }) else {
+            lastDeadLetterCall = nil
+            return .distantFuture
+        }
+        // The publisher routes by the metadata, so it has to be current.
+        if host.isMetadataCurrent, lastDeadLetterCall.map({ now - $0 >= HostedQueue.deadLetterCallInterval }) ?? true {
+            lastDeadLetterCall = now
+            service.output.deadLettersWaiting.append(replica.group)
+        }
+        return now + HostedQueue.deadLetterCallInterval
+    }
+
+    func timerFired() { service.refreshRules(of: self) }
+
+    // MARK: Reads
+
+    /// Starts a linearizable read and returns its number.
+    @discardableResult
+    func beginRead(_ read: Read) -> UInt64 {
+        let id = host.nextRequestID()
+        reads[id] = read
+        replica.beginRead(id: id)
+        return id
+    }
+
+    func readIndexAnswered(_ id: UInt64, index: LogIndex?) {
+        leadershipAnswered(id, index: index)
+        guard index == nil, let read = reads.removeValue(forKey: id) else { return }
+        switch read {
+        case .counts(let gateway, let requestID):
+            service.refuse(.status(gateway: gateway, requestID: requestID), group: replica.group)
+        case .image: service.refuseImage(id)
+        }
+    }
+
+    func answerRead(_ id: UInt64) -> Bool {
+        switch reads[id] {
+        case .counts(let gateway, let requestID)?:
+            // If the queue is about to be deleted, the deletion answers the request.
+            guard !isAbandoned, leadership?.lease?.end ?? .open == .open else { return false }
+            service.deliver([(gateway, .status(requestID: requestID, of: machine))], group: replica.group)
+        case .image?: takeImage(id: id)
+        case nil: break
+        }
+        reads[id] = nil
+        return true
+    }
+
+    func entriesRead(_ id: UInt64, _ result: Result<[Entry], EntryReadFailure>) {
+        if headReads.remove(id) != nil { head.finishReading(try? result.get().first) } else { imageRead(id, result) }
+    }
+
+    func table(of entry: Entry) -> MessageTable {
+        if let lastTable, lastTable.index == entry.index, lastTable.term == entry.term { return lastTable.table }
+        // The table outlives the entry, and a slice of the headers would keep the bodies in memory too.
+        let headers = entry.header.kind == .commands ? entry.headers.withUnsafeBytes { Bytes(copying: $0) } : Bytes()
+        let table = MessageTable(headers: headers, bodiesLength: entry.header.bodiesLength)
+        lastTable = (entry.index, entry.term, table)
+        return table
+    }
+}
+
+/// Finds message bodies in the entries in memory, and has the other entries read.
+private struct QueueBodies: MessageBodySource {
+    let queue: HostedQueue
+
+    mutating func bodies(of delivery: Delivery) -> MessageBodies? {
+        guard let entry = queue.replica.entry(at: delivery.index) else {
+            queue.replica.prefetch(from: delivery.index)
+            return nil
+        }
+        let first = Int(delivery.firstOrdinal)
+        return MessageBodies(first..<first + Int(delivery.count), of: queue.table(of: entry), in: entry.bodies)
+    }
+
+    func isGone(_ delivery: Delivery) -> Bool { queue.replica.isGone(delivery.index) }
+}

@@ -1,0 +1,22 @@
+#if TEST_HOOKS
+    import Primitives
+    package import QuorumQueue
+#endif
+
+/// A rule of the queues' leaders that the simulator breaks on purpose.
+package enum QueueHostBug: Sendable {
+    /// An auto-delete or expiring queue accepts consumers until the metadata deletes it.
+    case endsLeasesUnsealed
+}
+
+#if TEST_HOOKS
+    extension QueueService {
+        /// Activates a bug in the state machine of every existing queue.
+        package func plant(_ bug: QueueBug) {
+            for queue in queues.values { queue.machine.planted.activeBug = bug }
+        }
+
+        /// Activates a bug in the leaders of all queues.
+        package func plant(_ bug: QueueHostBug) { planted.activeBug = bug }
+    }
+#endif

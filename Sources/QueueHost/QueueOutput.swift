@@ -1,0 +1,14 @@
+package import Primitives
+package import QueueClient
+
+/// What the queues of a shard have produced in a tick for this node's event loops.
+package struct QueueOutput: Sendable {
+    /// Messages from leaders, on any node, for the queue clients of one event loop, or of all loops if `to` is nil.
+    package var leaderMessages: [(group: GroupID, from: NodeID, to: UInt16?, message: LeaderMessage)] = []
+    /// Queues led by this node that have dead letters and no dead-letter publisher.
+    package var deadLettersWaiting: [GroupID] = []
+    /// Answers to requests about images.
+    package var images: [(question: UInt64, answer: QueueImageAnswer)] = []
+
+    package var isEmpty: Bool { leaderMessages.isEmpty && deadLettersWaiting.isEmpty && images.isEmpty }
+}

@@ -1,0 +1,195 @@
+package import Primitives
+package import QueueClient
+package import QuorumQueue
+package import Replication
+package import Topology
+
+/// Runs the queues of a shard: routes the messages of queue clients to the leaders, and holds the timers, counters and
+/// output that all queues share.
+package final class QueueService: MachineService {
+    package static let kind = GroupKind.queue
+    package static var stateType: any GroupState.Type { QueueMachine.self }
+
+    let host: MachineHost
+    let configuration: ShardConfiguration
+    /// The queues that have a replica with a state on this node. No behaviour may depend on their order.
+    private(set) var queues: [GroupID: HostedQueue] = [:]
+    var timers = QueueTimers()
+    var output = QueueOutput()
+    /// The effects of the entry that was applied last. All queues share the buffer.
+    var effects: [QueueEffect] = []
+    private var rules = RulePass()
+    /// Messages that left the queues led by this node other than by an acknowledgement.
+    package private(set) var departures = (quorum: QueueEndings(), classic: QueueEndings())
+    /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
+    var planted = BugSwitch<QueueHostBug>()
+
+    package init(host: MachineHost) {
+        self.host = host
+        configuration = host.configuration
+    }
+
+    package func makeMachine(for replica: ReplicaHandle) -> any HostedMachine {
+        let queue = HostedQueue(replica, service: self)
+        queues[replica.group] = queue
+        return queue
+    }
+
+    func remove(_ group: GroupID) { queues[group] = nil }
+
+    /// Returns a copy of a queue's state machine.
+    package func machine(of group: GroupID) -> QueueMachine? { queues[group]?.machine }
+
+    /// Returns what the queues have produced since the last call. To be called after each `Shard.flush`.
+    package func takeOutput() -> QueueOutput {
+        defer { output = QueueOutput() }
+        return output
+    }
+
+    // MARK: Clients
+
+    /// Passes a message of this node's queue client to the leader, on this node or another.
+    package func send(_ message: ClientMessage, group: GroupID, to leader: NodeID, now: @autoclosure () -> Instant) {
+        guard leader == host.node else {
+            return host.send(.client, group: group, to: leader, sizeHint: message.sizeHint) {
+                message.encode(into: &$0)
+            }
+        }
+        host.now = now()
+        receive(message, group: group)
+    }
+
+    package func receive(
+        _ kind: PeerMessageKind, _ content: Bytes, group: GroupID, from node: NodeID
+    ) throws(DecodingFailure) {
+        switch kind {
+        case .client: receive(try ClientMessage(decoding: content, from: node), group: group)
+        case .leader: output.leaderMessages.append((group, node, 0, try LeaderMessage(decoding: content)))
+        case .leaderToLoop:
+            let inner = try LoopContent(decoding: content)
+            output.leaderMessages.append((group, node, inner.shard, try LeaderMessage(decoding: inner.content)))
+        default: throw .invalid("peer message kind")
+        }
+    }
+
+    private func receive(_ message: ClientMessage, group: GroupID) {
+        guard let queue = queues[group], let leadership = queue.leadership else { return refuse(message, group: group) }
+        queue.receive(message, leadership)
+    }
+
+    /// Tells a client that this node does not lead the queue, or that the queue has been deleted.
+    func refuse(_ message: ClientMessage, group: GroupID) {
+        var answers: [(GatewayID, LeaderMessage)] = []
+        if !host.hasReplica(of: group) && host.topology.isDeleted(group) {
+            answers.append((message.gateway, .groupGone))
+        } else {
+            let leader = host.leaderHint(for: group)
+            LeaderPort.disown(message, term: leader.term, hint: leader.node, into: &answers)
+        }
+        deliver(answers, group: group)
+    }
+
+    /// Passes messages to the gateways: directly to those of this node, and over the links to the others.
+    func deliver(_ messages: [(GatewayID, LeaderMessage)], group: GroupID) {
+        for (gateway, message) in messages {
+            if gateway.node == host.node {
+                output.leaderMessages.append((group, gateway.node, gateway.shard, message))
+            } else {
+                let isFirst = gateway.shard == 0
+                host.send(
+                    isFirst ? .leader : .leaderToLoop, group: group, to: gateway.node, sizeHint: message.sizeHint
+                ) {
+                    if !isFirst { $0.write(gateway.shard) }
+                    message.encode(into: &$0)
+                }
+            }
+        }
+    }
+
+    /// Updates the departure counters of a queue's type.
+    func countDepartures(of replica: ReplicaHandle, _ change: (inout QueueEndings) -> Void) {
+        // The history of an exchange holds only copies of messages that its queues received.
+        if host.topology.queue(group: replica.group)?.isHistory ?? false { return }
+        if replica.isVolatile { change(&departures.classic) } else { change(&departures.quorum) }
+    }
+
+    // MARK: Metadata
+
+    package func metadataChanged(_ change: TopologyChange) {
+        switch change {
+        // After a start, a queue may have a leader before the metadata has replayed its declaration.
+        case .queueCreated(let record): queues[record.group]?.renewLease()
+        case .queueDeleted(let record): output.leaderMessages.append((record.group, host.node, nil, .groupGone))
+        case .policySet(let policy), .policyCleared(let policy): policiesChanged(in: policy.vhost)
+        case .featureLevelRaised, .replaced: policiesChanged()
+        case .nodeIncarnation(host.node, let incarnation) where incarnation == host.incarnation(of: host.node):
+            policiesChanged()
+        default: break
+        }
+    }
+
+    /// Begins to refresh the queues that this node leads. A few queues are refreshed at once, many over several ticks.
+    ///
+    /// - Parameter vhost: the virtual host whose policies have changed; nil when any queue may be affected.
+    private func policiesChanged(in vhost: String? = nil) {
+        let wasUnderWay = rules.isUnderWay
+        rules.noteChange(in: vhost)
+        if !wasUnderWay { continueRulePass() }
+    }
+
+    private func continueRulePass() {
+        while let cursor = rules.cursor, rules.hasWorkLeft(at: host.now) {
+            guard let group = host.firstGroup(from: cursor) else {
+                rules.endRound()
+                continue
+            }
+            let work = queues[group].map { refreshRules(of: $0) } ?? 0
+            rules.advance(past: group, work: 1 + work)
+        }
+    }
+
+    /// Brings a queue up to date if the pass under way has not reached it yet.
+    ///
+    /// - Returns: the work done, in the units of `RulePass`.
+    @discardableResult
+    func refreshRules(of queue: HostedQueue) -> Int {
+        guard rules.isUnderWay, queue.replica.isServing, let record = queue.record,
+            rules.takeStale(queue.replica.group, in: record.vhost)
+        else { return 0 }
+        queue.proposeVersionAndRules()
+        queue.renewLease()
+        return RulePass.refreshCost + host.topology.policyCount(vhost: record.vhost)
+    }
+
+    // MARK: Timers
+
+    package var nextDeadline: Instant { min(timers.next, rules.next) }
+
+    package func runTimers() {
+        let now = host.now
+        while timers.next <= now, let expiry = timers.sessions.pop(due: now) {
+            queues[expiry.group]?.expireSessions(of: expiry.node)
+        }
+        while timers.next <= now, let group = timers.images.pop(due: now) { queues[group]?.imageTimerFired() }
+        continueRulePass()
+    }
+
+    package func runLateTimers() {
+        let now = host.now
+        while timers.next <= now, let group = timers.leases.pop(due: now) {
+            guard let queue = queues[group] else { continue }
+            refreshRules(of: queue)
+            queue.leaseTimerFired()
+        }
+    }
+}
+
+extension Shard {
+    /// The shard's queues. `QueueService` must have been registered with the shard.
+    package var queues: QueueService {
+        guard let queues = service(for: .queue) as? QueueService else {
+            preconditionFailure("the shard was created without QueueService")
+        }
+        return queues
+    }
+}

@@ -1,0 +1,16 @@
+import Primitives
+import Replication
+
+/// The timers of all queues of a shard.
+struct QueueTimers {
+    /// When the suspended sessions of a node are closed.
+    var sessions = DeadlineQueue<(group: GroupID, node: NodeID)>() { didSet { update() } }
+    /// When queues may expire or be deleted automatically.
+    var leases = DeadlineQueue<GroupID>() { didSet { update() } }
+    /// When to check whether an image is still being read.
+    var images = DeadlineQueue<GroupID>() { didSet { update() } }
+    /// The earliest deadline. It is stored because the shard asks for it after every tick.
+    private(set) var next = Instant.distantFuture
+
+    private mutating func update() { next = min(sessions.next, leases.next, images.next) }
+}

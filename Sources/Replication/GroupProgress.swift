@@ -1,0 +1,31 @@
+package import Primitives
+import Raft
+
+/// The leader, the members and the log positions of a group, as its replica on this node knows them.
+package struct GroupProgress: Hashable, Sendable {
+    package var leader: NodeID?
+    /// All members, ascending.
+    package var members: [NodeID]
+    package var term: Term
+    package var lastIndex: LogIndex
+    package var commit: LogIndex
+    package var applied: LogIndex
+    /// The last index that is on this node's disk.
+    package var durable: LogIndex
+    /// The last index that the newest snapshot covers.
+    package var snapshot: LogIndex
+    /// How long the last timed entry took to commit; zero on followers.
+    package var commitTime: Interval
+}
+
+extension Shard {
+    /// Returns nil if the group has no replica on this node.
+    package func progress(of group: GroupID) -> GroupProgress? {
+        guard let replica = replicas[group] else { return nil }
+        return GroupProgress(
+            leader: replica.knownLeader, members: replica.descriptor.members.map(\.node), term: replica.raft.term,
+            lastIndex: replica.raft.lastIndex, commit: replica.raft.commit, applied: replica.applied,
+            durable: replica.raft.durableIndex, snapshot: replica.locations.base,
+            commitTime: replica.leadership?.commitTime ?? .zero)
+    }
+}

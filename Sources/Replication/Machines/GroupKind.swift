@@ -1,0 +1,23 @@
+package import Primitives
+
+/// Identifies the state machine that a group runs. The number is stored with the group; see `GroupDescriptor.kind`.
+package struct GroupKind: Hashable, Sendable {
+    package let rawValue: UInt8
+
+    package init(_ rawValue: UInt8) { self.rawValue = rawValue }
+
+    /// The cluster's metadata. Only `GroupID.topology` has this kind.
+    package static let metadata = GroupKind(0)
+    /// A group that a queue record of the metadata creates.
+    package static let queue = GroupKind(1)
+}
+
+/// A group has a kind for which no `MachineService` is registered.
+package struct UnknownGroupKind: Error, Hashable, CustomStringConvertible {
+    package let group: GroupID
+    package let kind: GroupKind
+
+    package var description: String {
+        "group \(group.rawValue) is of kind \(kind.rawValue), which this release does not support"
+    }
+}

@@ -1,0 +1,95 @@
+package import LogStore
+package import Primitives
+
+/// The state machine of one replica, together with the logic that its leader runs.
+///
+/// The shard calls a machine at most once per entry or tick, never once per message. The machine acts through its
+/// `ReplicaHandle`.
+package protocol HostedMachine: AnyObject {
+    // MARK: State
+
+    /// A copy of the state. Copying is too slow for the message path.
+    var state: any GroupState { get }
+    /// Whether the state needs none of the applied entries.
+    var refersToNothing: Bool { get }
+    /// See `GroupState.nextTimeout`.
+    var nextTimeout: WallTime? { get }
+    /// Whether clients wait for their local replica, so that all followers need entries and commits without delay.
+    var isUrgent: Bool { get }
+    /// Whether nodes without a replica send requests to the leader, and so have to be told who leads.
+    var servesOtherNodes: Bool { get }
+
+    /// Applies the next committed entry.
+    func apply(_ entry: Entry, now: Instant)
+    /// Replaces the state by that of a snapshot, which has the type that the machine's service registered.
+    func restore(_ state: any GroupState, at index: LogIndex)
+    /// Returns whether the log must not be compacted now, because the machine is reading old entries.
+    func pinsLog() -> Bool
+    /// The replica is about to be removed from this node. Its handle must not be used afterwards.
+    func willBeRemoved()
+
+    // MARK: Leading
+
+    /// The replica was elected. It may not have applied all committed entries yet.
+    func didBecomeLeader()
+    /// The leader has applied every entry that was committed before its term.
+    func startServing()
+    /// The replica no longer leads.
+    func didStepDown()
+    /// The state of another node has changed. Called on the leader only.
+    func peerChanged(_ peer: NodeID, _ change: PeerChange)
+    /// Sends what the tick has produced, and returns whether output is left for the next tick.
+    func flush() -> Bool
+
+    // MARK: Timers and reads
+
+    /// Called on a serving leader after each entry, and when its timer fires without a timeout being due.
+    ///
+    /// - Returns: the latest time at which the timer has to fire again.
+    func checkIn(now: Instant) -> Instant
+    /// The leader's timer has fired. The shard reads `nextTimeout` next.
+    func timerFired()
+    /// The followers have answered `ReplicaHandle.beginRead` or `confirmLeadership`.
+    ///
+    /// - Parameter index: the commit index that they confirmed; nil if the request has failed.
+    func readIndexAnswered(_ id: UInt64, index: LogIndex?)
+    /// The state now reflects everything that preceded a `ReplicaHandle.beginRead`.
+    ///
+    /// - Returns: false to be called again in the replica's next tick.
+    func answerRead(_ id: UInt64) -> Bool
+    /// Delivers the result of `ReplicaHandle.read`.
+    func entriesRead(_ id: UInt64, _ result: Result<[Entry], EntryReadFailure>)
+}
+
+/// A change in the state of another node.
+package enum PeerChange: Sendable {
+    /// The node is heard again, or has a new data connection.
+    case returned
+    /// The data connection is closed, and messages in flight are lost.
+    case linkLost
+    /// The node's heartbeats have stopped.
+    case suspected
+    /// The node's process has certainly ended.
+    case ended
+}
+
+// The defaults suit a machine that has no clients of its own.
+extension HostedMachine {
+    package var refersToNothing: Bool { state.liveIndices.isEmpty }
+    package var nextTimeout: WallTime? { state.nextTimeout }
+    package var isUrgent: Bool { false }
+    package var servesOtherNodes: Bool { false }
+
+    package func pinsLog() -> Bool { false }
+    package func willBeRemoved() {}
+    package func didBecomeLeader() {}
+    package func startServing() {}
+    package func didStepDown() {}
+    package func peerChanged(_ peer: NodeID, _ change: PeerChange) {}
+    package func flush() -> Bool { false }
+    package func checkIn(now: Instant) -> Instant { .distantFuture }
+    package func timerFired() {}
+    package func readIndexAnswered(_ id: UInt64, index: LogIndex?) {}
+    package func answerRead(_ id: UInt64) -> Bool { true }
+    package func entriesRead(_ id: UInt64, _ result: Result<[Entry], EntryReadFailure>) {}
+}

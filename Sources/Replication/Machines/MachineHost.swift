@@ -1,0 +1,82 @@
+package import Primitives
+import Raft
+package import Topology
+
+/// What a `MachineService` may use of its shard. It is valid as long as the shard exists.
+package final class MachineHost {
+    private unowned let shard: Shard
+    package let node: NodeID
+
+    init(_ shard: Shard) {
+        self.shard = shard
+        node = shard.node
+    }
+
+    package var configuration: ShardConfiguration { shard.configuration }
+    /// The time of the current input. A service sets it at the start of each input that does not come from the shard.
+    package var now: Instant {
+        get { shard.now }
+        set { shard.now = newValue }
+    }
+
+    /// Returns a number that no other request of this shard has.
+    package func nextRequestID() -> UInt64 { shard.nextQuestion() }
+
+    // MARK: Metadata
+
+    package var topology: Topology { shard.topology }
+    /// See `Shard.isMetadataCurrent`.
+    package var isMetadataCurrent: Bool { shard.isMetadataCurrent }
+
+    /// Proposes a change of the metadata. The proposal may be lost.
+    package func propose(_ command: TopologyCommand) { _ = shard.propose(command, now: shard.now) }
+
+    // MARK: Groups
+
+    /// Returns the lowest group with a replica on this node that is not below `group`.
+    package func firstGroup(from group: GroupID) -> GroupID? {
+        let place = shard.place(of: group)
+        return place < shard.groups.count ? shard.groups[place] : nil
+    }
+
+    package func hasReplica(of group: GroupID) -> Bool { shard.replicas[group] != nil }
+
+    /// Returns the leader to which a request for the group should be redirected, as far as this node has been told.
+    package func leaderHint(for group: GroupID) -> (node: NodeID?, term: Term) {
+        if let replica = shard.replicas[group] { return (replica.knownLeader, replica.raft.term) }
+        let distant = shard.elections.distantLeaders[group]
+        return (distant?.node, distant?.term ?? .zero)
+    }
+
+    /// See `Shard.progress(of:)`.
+    package func progress(of group: GroupID) -> GroupProgress? { shard.progress(of: group) }
+
+    // MARK: Peers
+
+    /// The other nodes of the cluster, ascending.
+    package var peerNodes: [NodeID] { shard.peerNodes }
+
+    /// Whether a node's heartbeats are heard; true for this node.
+    package func isUp(_ other: NodeID) -> Bool { shard.isUp(other) }
+
+    /// Whether the link to a peer has more data than it can take.
+    package func isBackedUp(_ peer: NodeID) -> Bool { shard.peers[peer]?.isBackedUp ?? false }
+
+    /// The incarnation of a node that was heard last.
+    package func incarnation(of other: NodeID) -> Incarnation? {
+        other == node ? shard.incarnation : shard.peers[other]?.incarnation
+    }
+
+    /// When a peer was lost; nil while it is heard.
+    package func downSince(_ peer: NodeID) -> Instant? { shard.peers[peer].flatMap { $0.isUp ? nil : $0.lostAt } }
+
+    /// Whether the process of a peer has certainly ended.
+    package func hasEnded(_ peer: NodeID) -> Bool { shard.peers[peer]?.end == .certain }
+
+    /// Sends a message to the same service on a peer. The message is lost if the link fails.
+    package func send(
+        _ kind: PeerMessageKind, group: GroupID, to peer: NodeID, sizeHint: Int, _ content: (inout ByteWriter) -> Void
+    ) {
+        shard.peers.outboxes[peer]?.outbox.append(kind, group: group, sizeHint: sizeHint, content)
+    }
+}

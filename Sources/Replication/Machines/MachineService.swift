@@ -1,0 +1,41 @@
+package import Primitives
+package import Topology
+
+/// Runs all state machines of one `GroupKind` on a shard, and holds what they share.
+///
+/// The owner of a shard registers the types of its services in `Shard.init`. The shard creates one instance of each.
+package protocol MachineService: AnyObject {
+    static var kind: GroupKind { get }
+    static var stateType: any GroupState.Type { get }
+
+    /// The shard has not restored its replicas yet.
+    init(host: MachineHost)
+
+    /// Creates the machine of a replica. It starts with the initial state; the shard calls `restore` next.
+    func makeMachine(for replica: ReplicaHandle) -> any HostedMachine
+    /// Handles a peer message whose `PeerMessageKind.groupKind` is this service's kind. The group may have no replica
+    /// on this node.
+    func receive(_ kind: PeerMessageKind, _ content: Bytes, group: GroupID, from node: NodeID) throws(DecodingFailure)
+    /// The local metadata has applied a change, and the shard has created or removed replicas accordingly.
+    func metadataChanged(_ change: TopologyChange)
+
+    /// The next time at which the service has work to do.
+    var nextDeadline: Instant { get }
+    /// Runs the timers that have to precede the machines' own timeouts.
+    func runTimers()
+    /// Runs the timers that have to follow the machines' own timeouts.
+    func runLateTimers()
+}
+
+extension MachineService {
+    package func receive(
+        _ kind: PeerMessageKind, _ content: Bytes, group: GroupID, from node: NodeID
+    ) throws(DecodingFailure) {
+        throw .invalid("peer message kind")
+    }
+
+    package func metadataChanged(_ change: TopologyChange) {}
+    package var nextDeadline: Instant { .distantFuture }
+    package func runTimers() {}
+    package func runLateTimers() {}
+}

@@ -1,0 +1,84 @@
+package import LogStore
+package import Primitives
+import Raft
+
+/// What a `HostedMachine` may use of its replica. It is valid until `HostedMachine.willBeRemoved` returns.
+package final class ReplicaHandle {
+    private unowned let shard: Shard
+    private unowned let replica: Replica
+    package let group: GroupID
+    /// See `GroupDescriptor.isVolatile`.
+    package let isVolatile: Bool
+
+    init(_ replica: Replica, in shard: Shard) {
+        self.shard = shard
+        self.replica = replica
+        group = replica.group
+        isVolatile = replica.isVolatile
+    }
+
+    // MARK: State
+
+    package var term: Term { replica.raft.term }
+    /// The leader of the current term, if the Raft core knows it.
+    package var leader: NodeID? { replica.raft.leader }
+    /// When this replica was elected; nil if it does not lead.
+    package var leaderSince: Instant? { replica.leadership?.since }
+    /// Whether this replica leads and has applied everything that was committed before its term.
+    package var isServing: Bool { replica.isServing }
+    /// Whether the replica is still applying the entries that it found on disk at start.
+    package var isReplaying: Bool { replica.isCatchingUp }
+    /// The last applied entry.
+    package var applied: LogIndex { replica.applied }
+    /// Whether commands have been proposed or appended that are not applied yet.
+    package var hasUnapplied: Bool { replica.hasPending || replica.applied < replica.raft.lastIndex }
+
+    // MARK: Leading
+
+    /// Queues commands for the next entry. They are dropped if this replica does not lead or loses the leadership.
+    package func propose(_ proposal: Proposal) { shard.submit(proposal, to: replica) }
+
+    /// Has the shard call `answerRead` and `flush` at the end of this tick.
+    package func setNeedsFlush() { shard.enqueue(replica) }
+
+    /// Tells the nodes without a replica that this node leads the group.
+    package func announceLeadership() { shard.announce(replica) }
+
+    /// Asks the followers to confirm the leadership. `readIndexAnswered` reports the result, possibly at once.
+    package func confirmLeadership(id: UInt64) { shard.askFollowers(replica, id) }
+
+    /// Starts a linearizable read: confirms the leadership, then calls `answerRead` once all earlier commands are
+    /// applied.
+    package func beginRead(id: UInt64) { shard.beginRead(id, of: replica, for: .machine) }
+
+    // MARK: Entries
+
+    /// The size of the log on disk.
+    package var logByteCount: Int { replica.locations.byteCount }
+
+    /// The size of the entries in these ranges.
+    package func byteCount(in ranges: [ClosedRange<LogIndex>]) -> Int { replica.locations.byteCount(in: ranges) }
+
+    /// Returns an entry that is recent or has been prefetched.
+    package func entry(at index: LogIndex) -> Entry? { replica.entry(at: index, for: .delivery) }
+
+    /// Returns an entry that is recent enough to be in the cache.
+    package func cachedEntry(at index: LogIndex) -> Entry? { replica.tail[index] }
+
+    /// Reads entries from `index` on for `entry(at:)`. The machine is flushed when they are in memory.
+    package func prefetch(from index: LogIndex) { shard.read(replica, from: index, for: .delivery) }
+
+    /// Whether an entry has left the log, and the state does not refer to it.
+    package func isGone(_ index: LogIndex) -> Bool {
+        replica.tail[index] == nil && replica.locations[index] == nil && !replica.refersTo(index)
+    }
+
+    /// Where a durable entry is stored.
+    package func location(of index: LogIndex) -> EntryLocation? { replica.locations[index] }
+
+    /// Reads entries from disk, and returns the number under which `entriesRead` delivers them.
+    package func read(_ locations: [EntryLocation]) -> UInt64 { shard.request(locations, of: group, for: .machine) }
+
+    /// Has an entry that could not be read fetched from another member.
+    package func reportDamage(at location: EntryLocation) { shard.noteDamage(replica, location) }
+}

@@ -1,0 +1,97 @@
+package import Primitives
+import Topology
+
+// Connects replicas to the state machines of their kind.
+extension Shard {
+    /// Returns the registered service of a kind.
+    package func service(for kind: GroupKind) -> (any MachineService)? {
+        for registered in services where registered.kind == kind { return registered.service }
+        return nil
+    }
+
+    /// Returns the state type of a kind; nil if the kind is not registered.
+    func stateType(of kind: GroupKind) -> (any GroupState.Type)? {
+        kind == .metadata ? Topology.self : service(for: kind).map { type(of: $0).stateType }
+    }
+
+    /// Gives a replica its first state, or that of a snapshot.
+    func put(_ state: any GroupState, at index: LogIndex, into replica: Replica) {
+        replica.groupTime.adjust(to: state.time, at: now)
+        if replica.machine == nil {
+            replica.machine =
+                replica.group == .topology
+                ? HostedMetadata(replica, in: self)
+                : service(for: replica.founding.kind)?.makeMachine(for: ReplicaHandle(replica, in: self))
+        }
+        replica.machine?.restore(state, at: index)
+    }
+
+    /// Creates this node's replica of a group that the metadata does not manage, unless it exists. Every member has to
+    /// do so with the same `founding`.
+    package func create(_ group: GroupID, _ founding: GroupDescriptor, now: Instant) throws(UnknownGroupKind) {
+        self.now = now
+        guard service(for: founding.kind) != nil else { throw UnknownGroupKind(group: group, kind: founding.kind) }
+        createReplica(group, founding)
+    }
+
+    /// Proposes commands to a group from outside its machine. They are dropped if this node does not lead the group.
+    package func propose(_ proposal: Proposal, to group: GroupID) {
+        if let replica = replicas[group] { submit(proposal, to: replica) }
+    }
+
+    /// The shortest time between two timeouts of a machine, so that deadlines in quick succession share one entry.
+    private static let leastTimeout = Interval.milliseconds(5)
+
+    /// Sets the timer of a serving leader to the next timeout of its machine.
+    func awaitTimeout(_ replica: Replica) {
+        guard replica.isServing, let machine = replica.machine else { return }
+        var deadline = Instant.distantFuture
+        if let due = machine.nextTimeout {
+            let present = time(of: replica).milliseconds
+            let rest = Interval(
+                nanoseconds: min(due.milliseconds - min(present, due.milliseconds), 1 << 40) * 1_000_000)
+            deadline = now + max(rest, Shard.leastTimeout)
+        }
+        deadline = min(deadline, machine.checkIn(now: now))
+        guard deadline < replica.listed.timeoutAt else { return }
+        replica.listed.timeoutAt = deadline
+        agenda.timeouts.insert(replica.group, at: deadline)
+    }
+
+    func runTimeouts() {
+        while let group = agenda.timeouts.pop(due: now) {
+            guard let replica = replicas[group], replica.listed.timeoutAt <= now else { continue }
+            replica.listed.timeoutAt = .distantFuture
+            guard replica.isServing else { continue }
+            replica.machine?.timerFired()
+            if let due = replica.machine?.nextTimeout, due <= time(of: replica) {
+                // Applying the entry sets the timer again.
+                submit(replica.stateType.tick, to: replica)
+            } else {
+                awaitTimeout(replica)
+            }
+        }
+    }
+}
+
+/// The machine of the metadata group. The shard holds the state, because it needs it before the group exists.
+private final class HostedMetadata: HostedMachine {
+    private unowned let shard: Shard
+    private unowned let replica: Replica
+
+    init(_ replica: Replica, in shard: Shard) {
+        self.shard = shard
+        self.replica = replica
+    }
+
+    var state: any GroupState { shard.topology }
+    var isUrgent: Bool { true }
+
+    func apply(_ entry: Entry, now: Instant) { shard.applyTopology(entry) }
+    func startServing() { shard.startServingTopology(replica) }
+
+    func restore(_ state: any GroupState, at index: LogIndex) {
+        guard let topology = state as? Topology else { preconditionFailure("not the state of the metadata") }
+        shard.replaceTopology(by: topology, at: index)
+    }
+}

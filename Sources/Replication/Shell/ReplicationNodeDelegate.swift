@@ -1,0 +1,31 @@
+package import LogStore
+package import Primitives
+
+/// The owner of a `ReplicationNode`. Every call is made on the node's event loop.
+package protocol ReplicationNodeDelegate: AnyObject {
+    /// A tick is ending: the owner passes the commands that it has collected to the node.
+    func flush(now: Instant)
+    /// The shard has been flushed. The node has started the disk and network work that `output` asks for.
+    func deliver(_ output: ShardOutput)
+    /// The tick is over, and all of its output has been delivered.
+    func flushed()
+    func observe(_ event: NodeEvent)
+    /// The node cannot go on: its disk failed, or its store does not belong to the cluster. The process must end.
+    func failed(_ reason: String)
+    /// The process has to be restarted. The data directory tells the next start what to do.
+    func restart(_ reason: String)
+}
+
+/// An event of the clock, the peer links or the disk.
+package enum NodeEvent: Sendable {
+    /// The periodic timer has fired.
+    case tick(Instant)
+    case nodeUp(NodeID)
+    case nodeDown(NodeID)
+    /// The link to a node is closed, and messages in flight are lost.
+    case linkReset(NodeID)
+    /// The link to a node can take more data again.
+    case linkDrained(NodeID)
+    /// The node log has begun or ceased to lack space.
+    case logSpaceChanged(LogSpace)
+}
