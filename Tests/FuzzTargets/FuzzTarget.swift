@@ -10,7 +10,9 @@ package struct FuzzTarget: Sendable {
     package var seeds: @Sendable () -> [[UInt8]]
     package var run: @Sendable (UnsafeRawBufferPointer) -> Void
 
-    package static let all: [FuzzTarget] = [.amqp, .peer, .log, .snapshot, .message, .configuration]
+    package static let all: [FuzzTarget] = [
+        .amqp, .peer, .log, .snapshot, .message, .configuration, .stomp, .transport,
+    ]
 }
 
 /// Ends the process, with a reason, unless the promise is kept.
