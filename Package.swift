@@ -155,7 +155,7 @@ let package = Package(
             name: "FuzzTargets",
             dependencies: [
                 "AMQP", "Gateway", "LogStore", "Messages", "PeerLink", "Primitives", "QueueClient", "QuorumQueue",
-                "Raft", "Replication", "Settings", "Topology",
+                "Raft", "Replication", "STOMP", "Settings", "Topology",
             ], path: "Tests/FuzzTargets", swiftSettings: settings),
 
         .executableTarget(
@@ -177,7 +177,7 @@ let package = Package(
             "BrokerTests",
             [
                 "AMQP", "AMQPServer", "Gateway", "LogStore", "Primitives", "QueueClient", "QueueHost", "QuorumQueue",
-                "Replication",
+                "Replication", "STOMP", "STOMPServer",
                 "Topology", nioCore, nioEmbedded, nioPosix, logging,
             ]),
         tests("SettingsTests", ["Settings", "Gateway", "Primitives", "Replication", "Topology"]),
@@ -205,6 +205,7 @@ let package = Package(
                 nioCore, nioPosix, logging,
             ]),
         tests("SimulationTests", ["Simulation", "SimulatorArguments", "Primitives"]),
+        tests("STOMPTests", ["STOMP", "Primitives"]),
         tests("TidyTests", []),
         tests("TopologyTests", ["Topology", "Primitives"]),
     ],

@@ -51,7 +51,7 @@ package final class ClientConnection: ProtocolAdapter {
         tuning = ConnectionTuning(
             frameMax: broker.configuration.frameMax, channelMax: broker.configuration.channelMax,
             heartbeat: broker.configuration.heartbeatSeconds)
-        let mechanisms = broker.configuration.authenticationMechanisms.sorted().filter {
+        let mechanisms = broker.configuration.logins.mechanisms.sorted().filter {
             $0 != .external || gateway.endpoints.isEncrypted
         }
         handshake = Handshake(offer: tuning, mechanisms: mechanisms)

@@ -31,14 +31,8 @@ package struct BrokerConfiguration: Sendable {
     package var consumerTimeout = Interval.seconds(30 * 60)
     /// Consumers that a channel may have; nil for any number.
     package var consumersPerChannel: Int?
-    /// How clients may prove who they are; `external` over TLS only.
-    package var authenticationMechanisms: Set<AuthenticationMechanism> = [.plain, .amqplain]
-    /// The backends that check credentials, in the order in which they are asked.
-    package var authenticators: [any Authenticator] = [InternalAuthenticator()]
-    /// Whose name a client's certificate gives.
-    package var certificateLogin = CertificateLogin.distinguishedName
-    /// Users that may only connect from the loopback interface.
-    package var loopbackUsers: Set<String> = ["guest"]
+    /// How clients log in.
+    package var logins = LoginOptions()
     /// Members of a new quorum queue when `x-quorum-initial-group-size` does not say.
     package var groupSize = 3
     /// The type of queues whose declaration names none, where their virtual host has no default.

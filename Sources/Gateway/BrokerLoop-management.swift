@@ -5,9 +5,6 @@ package import Topology
 
 /// What operators ask of a broker, besides the snapshots.
 extension BrokerLoop {
-    /// Users that may only come from the loopback interface.
-    package var loopbackUsers: Set<String> { configuration.loopbackUsers }
-
     /// The type of queues that are declared in a virtual host without one.
     package func defaultQueueType(in vhost: String) -> QueueType {
         node.topology.virtualHost(vhost).flatMap { QueueType(rawValue: $0.defaultQueueType) }

@@ -21,7 +21,8 @@ package final class BrokerLoop {
     package private(set) var now: Instant
     private var lastSweep = Instant.zero
     private var random: SeededRandom
-    private var lastNumber: UInt64 = 0
+    /// The last serial number, and the last generation of a queue client.
+    private var last: (serial: UInt64, generation: UInt32) = (0, 0)
     /// Grows whenever the topology has changed: cached routes hold for one value.
     var topologyGeneration: UInt64 = 1
     /// All nodes take messages whose key and properties are any bytes; see `checkText`.
@@ -53,7 +54,6 @@ package final class BrokerLoop {
     #if TEST_HOOKS
         let sabotage: Sabotage?
     #endif
-    private var nextClientGeneration: UInt32 = 0
     package var mail = GatewayMail()
     /// Changes of the topology that must happen and could not be proposed yet.
     var cleanups: [TopologyCommand] = []
@@ -262,8 +262,8 @@ package final class BrokerLoop {
 
     /// A number that this loop never gave before.
     func nextNumber() -> UInt64 {
-        lastNumber += 1
-        return lastNumber
+        last.serial += 1
+        return last.serial
     }
 
     /// A number never given before on this node in this incarnation; see `GatewayID.init(of:on:)`.
@@ -283,8 +283,8 @@ package final class BrokerLoop {
     /// The queue's client on this loop, made when it is first needed.
     func handle(for group: GroupID) -> QueueHandle {
         if let known = queues[group] { return known }
-        nextClientGeneration += 1
-        let handle = QueueHandle(group: group, broker: self, generation: nextClientGeneration)
+        last.generation += 1
+        let handle = QueueHandle(group: group, broker: self, generation: last.generation)
         queues[group] = handle
         let (leader, term) = node.leader(of: group)
         handle.client.leaderChanged(to: leader, term: term)

@@ -1,7 +1,7 @@
 import Primitives
 
-/// The receipt IDs of SEND frames that wait for their confirms, in the order of their publish numbers. The IDs share one
-/// buffer, so that a receipt allocates nothing.
+/// The receipt IDs of SEND frames that wait for their confirms, in the order of their publish numbers. The IDs share
+/// one buffer, so that a receipt allocates nothing.
 struct PendingReceipts: ~Copyable {
     private var entries = Ring<(tag: UInt64, length: Int)>()
     private var ids = ByteWriter()

@@ -93,7 +93,7 @@ extension ServerConfiguration {
         if !log.console.isOn && log.filePath == nil {
             warnings.append(located("log.console: logging is off, so only fatal errors are printed").description)
         }
-        if broker.authenticationMechanisms.isEmpty {
+        if broker.logins.mechanisms.isEmpty {
             problems.append(
                 located("auth_mechanisms: none of these mechanisms is supported, so no client could log in"))
         }

@@ -11,7 +11,7 @@ extension ServerConfiguration {
         "proxy_protocol": flag(\.listeners.amqp.expectsProxyHeader),
         "ssl_cert_login_from": { configuration, value in
             guard let name = CertificateLogin(rawValue: value) else { return "common_name or distinguished_name" }
-            configuration.broker.certificateLogin = name
+            configuration.broker.logins.certificateName = name
             return nil
         },
         "heartbeat": number(\.broker.heartbeatSeconds, 0...65_535),
@@ -44,7 +44,7 @@ extension ServerConfiguration {
         },
         "loopback_users": { configuration, value in
             guard value == "none" else { return "none, or loopback_users.USER = true|false" }
-            configuration.broker.loopbackUsers = []
+            configuration.broker.logins.loopbackUsers = []
             return nil
         },
     ]
@@ -102,8 +102,8 @@ extension ServerConfiguration {
             let user = String(key.dropFirst("loopback_users.".count))
             return { configuration, value in
                 switch flag(value) {
-                case true?: configuration.broker.loopbackUsers.insert(user)
-                case false?: configuration.broker.loopbackUsers.remove(user)
+                case true?: configuration.broker.logins.loopbackUsers.insert(user)
+                case false?: configuration.broker.logins.loopbackUsers.remove(user)
                 case nil: return "true or false"
                 }
                 return nil
@@ -118,14 +118,14 @@ extension ServerConfiguration {
                 guard mechanism != nil || value == "ANONYMOUS" else {
                     return AuthenticationMechanism.allCases.map(\.rawValue).joined(separator: ", ")
                 }
-                if !configuration.hasMechanisms { configuration.broker.authenticationMechanisms = [] }
+                if !configuration.hasMechanisms { configuration.broker.logins.mechanisms = [] }
                 configuration.hasMechanisms = true
                 guard let mechanism else {
                     configuration.warnings.append(
                         "\(key) = ANONYMOUS has no effect: anonymous logins are not supported")
                     return nil
                 }
-                configuration.broker.authenticationMechanisms.insert(mechanism)
+                configuration.broker.logins.mechanisms.insert(mechanism)
                 return nil
             }
         },

@@ -84,8 +84,8 @@ import Topology
 
     @Test func aCertificateLogsIn() throws {
         var configuration = BrokerConfiguration()
-        configuration.certificateLogin = .commonName
-        configuration.authenticationMechanisms = [.external]
+        configuration.logins.certificateName = .commonName
+        configuration.logins.mechanisms = [.external]
         let ann = CertificateTests.certificate([CertificateTests.attribute([0x55, 4, 3], Array("ann".utf8))])
         let refusal =
             "connection.close 403 ACCESS_REFUSED - Login was refused using authentication mechanism EXTERNAL. For "
@@ -96,7 +96,7 @@ import Topology
             login(configuration, CertificateSubject(certificate: CertificateTests.name))
                 == ["connection.start", refusal])
         #expect(login(configuration, nil) == ["connection.start", refusal])
-        configuration.certificateLogin = .distinguishedName
+        configuration.logins.certificateName = .distinguishedName
         #expect(login(configuration, CertificateSubject(certificate: ann)) == ["connection.start", refusal])
     }
 }

@@ -14,7 +14,7 @@ import Testing
 
     init() throws {
         var configuration = BrokerConfiguration()
-        configuration.loopbackUsers = []
+        configuration.logins.loopbackUsers = []
         cluster = FakeCluster(configuration: configuration)
         channel = EmbeddedChannel()
         try ListenerDescription(ListenAddress(host: "127.0.0.1", port: 5_672), ClientConnection.self).addHandlers(

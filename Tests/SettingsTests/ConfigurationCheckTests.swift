@@ -70,7 +70,6 @@ import Testing
     }
 
     @Test(arguments: [
-        ("proxy_protocol = true", "the PROXY protocol is not supported"),
         ("auth_backends.1 = ldap", "only its internal user database"),
         ("auth_backends.2.authn = http", "only its internal user database"),
         ("cluster_formation.peer_discovery_backend = dns", "cluster_formation.classic_config.nodes"),

@@ -27,7 +27,7 @@ import Testing
 
     @Test func aDotWithinANameHasABackslash() throws {
         let configuration = try load("loopback_users.ops\\.admin = true")
-        #expect(configuration.broker.loopbackUsers == ["guest", "ops.admin"])
+        #expect(configuration.broker.logins.loopbackUsers == ["guest", "ops.admin"])
     }
 
     @Test func countsTheLinesOfLongValues() throws {

@@ -89,9 +89,9 @@ import Testing
                 && configuration.listeners.amqp.encrypted.addresses == [everywhere(5_671)])
         #expect(configuration.tls.verifiesPeer && configuration.tls.requiresCertificate)
         #expect(configuration.tls.versions == [.tls13])
-        #expect(configuration.broker.authenticationMechanisms == [.external, .plain])
-        #expect(configuration.broker.certificateLogin == .commonName)
-        #expect(configuration.broker.loopbackUsers == ["ann"])
+        #expect(configuration.broker.logins.mechanisms == [.external, .plain])
+        #expect(configuration.broker.logins.certificateName == .commonName)
+        #expect(configuration.broker.logins.loopbackUsers == ["ann"])
         #expect(configuration.broker.consumerTimeout == .seconds(5))
     }
 
@@ -184,7 +184,7 @@ import Testing
         #expect(try configuration.ownNode().id == NodeID(1))
         #expect(configuration.listeners.amqp.plain.addresses == [everywhere(5_672)])
         #expect(configuration.management == everywhere(15_672))
-        #expect(configuration.broker.loopbackUsers == ["guest"])
+        #expect(configuration.broker.logins.loopbackUsers == ["guest"])
     }
 
     @Test func findsDefinitionsByAllOfTheirKeys() throws {
@@ -298,10 +298,10 @@ import Testing
     }
 
     @Test func opensGuestToTheNetworkOnlyWhenToldTo() throws {
-        #expect(try load("loopback_users = none").broker.loopbackUsers.isEmpty)
-        #expect(try load("loopback_users.guest = false").broker.loopbackUsers.isEmpty)
+        #expect(try load("loopback_users = none").broker.logins.loopbackUsers.isEmpty)
+        #expect(try load("loopback_users.guest = false").broker.logins.loopbackUsers.isEmpty)
         let both = try load("loopback_users = none", "loopback_users.guest = true")
-        #expect(both.broker.loopbackUsers.isEmpty && both.warnings.count == 1)
+        #expect(both.broker.logins.loopbackUsers.isEmpty && both.warnings.count == 1)
     }
 
     @Test(arguments: [

@@ -30,7 +30,7 @@ extension GatewayConnection {
             return done(refusal("", "connection peer presented no TLS (x.509) certificate"))
         }
         let name: String? =
-            switch broker.configuration.certificateLogin {
+            switch broker.configuration.logins.certificateName {
             case .commonName: subject.commonName
             case .distinguishedName: subject.distinguishedName
             }

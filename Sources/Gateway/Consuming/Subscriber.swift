@@ -42,7 +42,7 @@ package struct SubscriptionOptions {
     package var isExclusive = false
     /// `x-priority` and `x-consumer-timeout` are understood.
     package var arguments = FieldTable()
-    /// Whether the client can be told that its subscription has ended. If not, a late acknowledgement fails the channel.
+    /// Whether the client can be told that its subscription has ended. If not, a timeout fails the channel.
     package var supportsCancellation = false
 
     package init(tag: String, acknowledgement: Acknowledgement) {

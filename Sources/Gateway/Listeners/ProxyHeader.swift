@@ -15,7 +15,7 @@ package struct ProxyHeader: Hashable, Sendable {
 
     /// The length of the header in bytes.
     package var length: Int
-    /// Both are nil if the balancer speaks for itself, as in a health check, or forwards a client without an IP address.
+    /// Both are nil if the balancer speaks for itself, as in a health check, or its client has no IP address.
     package var source: Address?
     package var destination: Address?
 

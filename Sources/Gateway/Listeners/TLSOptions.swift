@@ -46,22 +46,3 @@ package enum TLSVersionName: String, CaseIterable, Comparable, Sendable {
     /// By age.
     package static func < (a: TLSVersionName, b: TLSVersionName) -> Bool { a.rawValue < b.rawValue }
 }
-
-/// How clients may prove who they are: the SASL mechanisms of `auth_mechanisms`.
-package enum AuthenticationMechanism: String, CaseIterable, Comparable, Sendable {
-    case plain = "PLAIN"
-    case amqplain = "AMQPLAIN"
-    /// By the certificate of a TLS connection.
-    case external = "EXTERNAL"
-
-    /// In the order in which they are offered.
-    package static func < (a: AuthenticationMechanism, b: AuthenticationMechanism) -> Bool {
-        allCases.firstIndex(of: a) ?? 0 < allCases.firstIndex(of: b) ?? 0
-    }
-}
-
-/// `ssl_cert_login_from`: what of a client's certificate is the user's name.
-package enum CertificateLogin: String, CaseIterable, Sendable {
-    case distinguishedName = "distinguished_name"
-    case commonName = "common_name"
-}

@@ -1,7 +1,7 @@
 package import Primitives
 import Topology
 
-/// A backend that checks credentials. ``BrokerConfiguration/authenticators`` lists the backends in the order in which
+/// A backend that checks credentials. ``LoginOptions/backends`` lists the backends in the order in which
 /// they are asked.
 package protocol Authenticator: Sendable {
     /// Checks credentials without blocking the event loop.

@@ -16,10 +16,11 @@ extension BrokerLoop {
         let conclude: LoginAnswer = { [self] result in
             answer(
                 result.flatMap {
-                    isLoopback || !configuration.loopbackUsers.contains($0.name) ? .success($0) : .failure(.notLoopback)
+                    isLoopback || !configuration.logins.loopbackUsers.contains($0.name)
+                        ? .success($0) : .failure(.notLoopback)
                 })
         }
-        let backends = configuration.authenticators[...]
+        let backends = configuration.logins.backends[...]
         guard case .password(let user, let password) = credentials else { return ask(backends, credentials, conclude) }
         guard node.topology.isBootstrapped else { return answer(.failure(.noUsers)) }
         if let pause = connectionCount.logins.withLock({ $0.pause(user: user, host: host, now: now) }) {

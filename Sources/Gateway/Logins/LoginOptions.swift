@@ -1,0 +1,30 @@
+/// The settings that decide how clients log in.
+package struct LoginOptions: Sendable {
+    /// The backends that check credentials, in the order in which they are asked.
+    package var backends: [any Authenticator] = [InternalAuthenticator()]
+    /// The SASL mechanisms that are offered. `external` is offered only over TLS.
+    package var mechanisms: Set<AuthenticationMechanism> = [.plain, .amqplain]
+    /// The part of a client's certificate that is the user's name.
+    package var certificateName = CertificateLogin.distinguishedName
+    /// The users that may connect only from this machine.
+    package var loopbackUsers: Set<String> = ["guest"]
+}
+
+/// The SASL mechanisms of `auth_mechanisms`.
+package enum AuthenticationMechanism: String, CaseIterable, Comparable, Sendable {
+    case plain = "PLAIN"
+    case amqplain = "AMQPLAIN"
+    /// Uses the certificate of a TLS connection.
+    case external = "EXTERNAL"
+
+    /// The order in which mechanisms are offered.
+    package static func < (a: AuthenticationMechanism, b: AuthenticationMechanism) -> Bool {
+        allCases.firstIndex(of: a) ?? 0 < allCases.firstIndex(of: b) ?? 0
+    }
+}
+
+/// The values of `ssl_cert_login_from`.
+package enum CertificateLogin: String, CaseIterable, Sendable {
+    case distinguishedName = "distinguished_name"
+    case commonName = "common_name"
+}

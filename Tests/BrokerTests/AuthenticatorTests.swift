@@ -1,0 +1,98 @@
+import AMQP
+import Gateway
+import Primitives
+import Testing
+import Topology
+
+/// Logins through a backend that answers later, and whose users are not in the metadata.
+@Suite struct AuthenticatorTests {
+    /// Accepts the passwords `reader`, `none` and `expired`, which name what the user may do.
+    private struct SlowBackend: Authenticator {
+        func authenticate(
+            _ credentials: Credentials, on broker: BrokerLoop,
+            _ answer: @escaping (Result<Principal, LoginRefusal>) -> Void
+        ) {
+            guard case .password(let user, let bytes) = credentials else { return answer(.failure(.unknownUser)) }
+            let token = String(decoding: bytes, as: UTF8.self)
+            let permissions = Permissions(
+                user: user, vhost: "/", configure: "", write: "", read: token == "none" ? "" : "^q$")
+            let principal = Principal(
+                name: user, tags: [], grants: .issued([permissions], topics: []),
+                expiry: WallTime(milliseconds: token == "expired" ? 1 : 1 << 50))
+            broker.node.schedule(after: .milliseconds(300)) {
+                answer(["reader", "none", "expired"].contains(token) ? .success(principal) : .failure(.wrongPassword))
+            }
+        }
+    }
+
+    private let cluster: FakeCluster
+
+    init() {
+        var configuration = BrokerConfiguration()
+        configuration.logins.backends.append(SlowBackend())
+        cluster = FakeCluster(configuration: configuration)
+        TestClient.open(cluster).send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
+    }
+
+    private func stompClient(_ user: String, _ token: String) -> STOMPTestClient {
+        let client = STOMPTestClient(cluster)
+        client.send("CONNECT", "login:\(user)", "passcode:\(token)")
+        return client
+    }
+
+    private func amqpClient(_ token: String) -> TestClient {
+        let client = TestClient(cluster)
+        client.sendBytes(ProtocolHeader.octets)
+        client.send(
+            .connectionStartOk(
+                ConnectionStartOk(
+                    clientProperties: ["capabilities": .table(["consumer_cancel_notify": true])],
+                    response: Bytes("\0ann\0\(token)"))), channel: 0)
+        #expect(client.hear() == ["connection.start"])
+        cluster.tick(300)
+        client.send(.connectionTuneOk(ConnectionTuneOk(channelMax: 9, frameMax: 131_072)), channel: 0)
+        client.send(.connectionOpen(ConnectionOpen()), channel: 0)
+        client.send(.channelOpen(ChannelOpen()))
+        #expect(client.hear() == ["connection.tune", "connection.open-ok", "channel.open-ok"])
+        return client
+    }
+
+    @Test func aPendingLoginHoldsBackOnlyItsOwnConnection() {
+        let (ann, guest, wrong) = (stompClient("ann", "reader"), stompClient("guest", "guest"), stompClient("bob", "x"))
+        ann.send("SUBSCRIBE", "id:1", "destination:/amq/queue/q", "receipt:r")
+        #expect([ann, guest, wrong].map { $0.hear() } == [[], ["CONNECTED"], []])
+        cluster.tick(300)
+        #expect([ann, wrong].map { $0.hear() } == [["CONNECTED", "RECEIPT r"], ["ERROR Bad CONNECT"]])
+    }
+
+    @Test func aStoredUserOfTheSameNameLendsNoPermissions() {
+        let client = stompClient("guest", "reader")
+        cluster.tick(300)
+        client.send("SEND", "destination:/amq/queue/q")
+        #expect(client.hear() == ["CONNECTED", "ERROR access_refused"])
+    }
+
+    @Test func aClientMayLeaveDuringItsLogin() {
+        stompClient("ann", "reader").disconnect()
+        cluster.tick(300)
+        #expect(cluster[1].broker.connectionSnapshots().map(\.user) == ["guest"])
+    }
+
+    @Test func expiredCredentialsCloseTheConnection() {
+        let client = amqpClient("expired")
+        cluster.tick(500)
+        #expect(
+            client.hear() == ["connection.close 320 CONNECTION_FORCED - the credentials of user 'ann' have expired"])
+    }
+
+    @Test func aNewSecretReplacesThePermissions() {
+        let client = amqpClient("reader")
+        client.send(.basicConsume(BasicConsume(queue: "q", consumerTag: "c")))
+        client.send(.connectionUpdateSecret(ConnectionUpdateSecret(newSecret: Bytes("none"), reason: "")), channel: 0)
+        cluster.tick(300)
+        #expect(client.hear() == ["consume-ok c", "cancel c", "connection.update-secret-ok"])
+        client.send(.connectionUpdateSecret(ConnectionUpdateSecret(newSecret: Bytes("wrong"), reason: "")), channel: 0)
+        cluster.tick(300)
+        #expect(client.hear() == ["connection.close 530 NOT_ALLOWED - the new secret was refused for user 'ann'"])
+    }
+}

@@ -1,0 +1,69 @@
+import AMQP
+import Gateway
+import Primitives
+import QuorumQueue
+import Testing
+
+/// Subscriptions whose client grants credit instead of setting a prefetch count.
+@Suite struct CreditTests {
+    private final class Receiver: Subscriber {
+        var bodies: [String] = []
+
+        func deliver(_ run: inout DeliveryRun) {
+            while let message = run.next() { bodies.append(String(decoding: message.body, as: UTF8.self)) }
+        }
+
+        func subscriptionEnded(_ subscription: Subscription, _ reason: SubscriptionEnd) { bodies.append("\(reason)") }
+    }
+
+    private let cluster = FakeCluster(nodes: 3)
+    private let receiver = Receiver()
+    private let channel: GatewayChannel
+
+    init() throws {
+        let publisher = TestClient.open(cluster)
+        publisher.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
+        for number in 1...10 { publisher.publish("\(number)", key: "q") }
+        let ends = ConnectionEndpoints(peerHost: "::1", peerPort: 1, host: "::1", port: 2, isLoopback: true)
+        let connection = try #require(cluster[2].broker.accept(.http, endpoints: ends))
+        try connection.open("/", as: Principal(name: "guest", tags: []))
+        channel = try connection.openChannel()
+    }
+
+    private func subscribe(credit: UInt64) throws -> Subscription {
+        var options = SubscriptionOptions(tag: "c", acknowledgement: .individual)
+        options.credit = credit
+        Operations(on: channel) { true }.subscribe(to: "q", options, for: receiver) { _ in }
+        cluster.run()
+        return try #require(channel.subscriptions["c"])
+    }
+
+    @Test func creditIsExactAcrossSettlementsAndFailovers() throws {
+        let (subscription, group) = (try subscribe(credit: 0), try #require(cluster.group("q")))
+        #expect(receiver.bodies.isEmpty)
+        subscription.setCredit(3)
+        cluster.run()
+        channel.subscriptions.settle(tags: 1...3, .settle)
+        cluster.run()
+        #expect(receiver.bodies == ["1", "2", "3"] && subscription.remainingCredit == 0)
+        cluster.depose(group)
+        subscription.setCredit(7)
+        cluster.elect(NodeID(3), group)
+        cluster.run()
+        #expect(receiver.bodies == (1...7).map { "\($0)" })
+    }
+
+    @Test func withdrawnCreditStopsMessagesThatAreOnTheirWay() throws {
+        let subscription = try subscribe(credit: 2)
+        subscription.setCredit(9)
+        subscription.setCredit(4)
+        cluster.run()
+        #expect(receiver.bodies == ["1", "2", "3", "4"])
+    }
+
+    @Test func cancellingRequeuesWhatWaitedForCredit() throws {
+        channel.subscriptions.cancel(try subscribe(credit: 0)) {}
+        cluster.run()
+        #expect(receiver.bodies.isEmpty && cluster.queue("q")?.machine.messagesReady == 10)
+    }
+}

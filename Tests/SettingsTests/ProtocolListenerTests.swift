@@ -1,0 +1,60 @@
+import Gateway
+import Settings
+import Testing
+
+@Suite struct ProtocolListenerTests {
+    private func load(_ lines: String..., plugins: String = "") throws -> ServerConfiguration {
+        let file = try ConfigurationFile.parse(lines.joined(separator: "\n"), name: "f")
+        return try ServerConfiguration(
+            [EnabledPlugins.setting(Array(plugins.utf8), origin: "p")].compactMap(\.self) + file)
+    }
+
+    /// The listeners besides AMQP's own.
+    private func optional(_ configuration: ServerConfiguration) -> [String] {
+        configuration.clientListeners.filter { !$0.isRequired }.map {
+            "\($0.webSocket == nil ? "" : "web ")\($0.clientProtocol) \($0.address.port)\($0.tls == nil ? "" : " tls")"
+        }
+    }
+
+    @Test func aPortOpensOnlyWhenItIsAskedFor() throws {
+        #expect(
+            optional(try load("stomp.default_user = ann", "web_stomp.ws_path = /s", plugins: "[rabbitmq_mqtt].")) == [])
+        let all = try load("stomp.listeners.tcp.1 = 1", "web_stomp.tcp.port = 2", "web_amqp.tcp.listener = [::1]:3")
+        #expect(optional(all) == ["stomp 1", "web stomp 2", "web amqp091 3"] && all.warnings.isEmpty)
+    }
+
+    @Test func pluginsOpenRabbitMQsPorts() throws {
+        let plugins = "\u{FEFF}% rabbitmq_web_amqp\r\n['rabbitmq_management',\r\n rabbitmq_web_stomp].\r\n"
+        #expect(optional(try load(plugins: plugins)) == ["stomp 61613", "web stomp 15674"])
+        #expect(
+            optional(try load("stomp.listeners.tcp = none", "web_stomp.port = 9", plugins: plugins)) == ["web stomp 9"])
+        #expect(optional(try load("web_stomp.tcp.listener = none", plugins: plugins)) == ["stomp 61613"])
+    }
+
+    @Test func webListenersInheritTheTLSSettings() throws {
+        let configuration = try load(
+            "web_stomp.ssl.certfile = own", "web_stomp.ssl.port = 2", "stomp.listeners.ssl.1 = 1",
+            "ssl_options.certfile = c",
+            "ssl_options.keyfile = k")
+        #expect(optional(configuration) == ["stomp 1 tls", "web stomp 2 tls"])
+        #expect(
+            configuration.clientListeners.compactMap(\.tls).map { [$0.certificateFile, $0.keyFile] } == [
+                ["c", "k"], ["own", "k"],
+            ])
+    }
+
+    /// Earlier releases started with these lines.
+    @Test(arguments: [
+        ("stomp.ssl_cert_login = perhaps", [], "expected true or false; STOMP stays off"),
+        ("stomp.default_pass = encrypted:abc", [], "stomp.default_pass = ********: expected the plain password"),
+        ("web_stomp.allow_origins.1 = example.com", ["stomp 61613"], "Web STOMP stays off"),
+        ("stomp.listeners.ssl.1 = 61614", ["stomp 61613", "web stomp 15674"], "needs ssl_options.certfile"),
+        ("web_stomp.ssl.port = 15673", ["stomp 61613", "web stomp 15674"], "needs web_stomp.ssl.certfile"),
+        ("stomp.tcp_listen_options.backlog = 9", ["stomp 61613", "web stomp 15674"], "has no effect"),
+    ])
+    func aBadSettingIsAWarningAndClosesWhatDependsOnIt(line: String, open: [String], warning: String) throws {
+        let configuration = try load(line, plugins: "[rabbitmq_web_stomp].")
+        #expect(optional(configuration) == open)
+        #expect(configuration.warnings.map { $0.contains(warning) } == [true], "\(configuration.warnings)")
+    }
+}
