@@ -60,6 +60,12 @@ enum HeaderMapping {
             if writer.count == start { writer.write(UInt32(0)) }
             writer.write(UInt8(name.count))
             writer.write(name)
+            // The gateway deduplicates only by an integer, and STOMP headers are all text.
+            if name.equals("x-publishing-id"), let id: Int64 = try frame.number("x-publishing-id") {
+                writer.write(UInt8(ascii: "l"))
+                writer.writeBigEndian(id)
+                continue
+            }
             writer.write(UInt8(ascii: "S"))
             writer.writeBigEndian(UInt32(value.count))
             writer.write(value)
