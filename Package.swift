@@ -144,7 +144,7 @@ let package = Package(
             "Simulation",
             [
                 "AMQP", "AMQPServer", "Gateway", "LogStore", "Messages", "PeerLink", "Primitives", "QueueClient",
-                "QueueHost", "QuorumQueue", "Raft", "Replication", "Topology", logging,
+                "QueueHost", "QuorumQueue", "Raft", "Replication", "STOMP", "STOMPServer", "Topology", logging,
             ]),
         .executableTarget(
             name: "Simulator",

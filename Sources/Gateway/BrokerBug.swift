@@ -14,4 +14,8 @@ package enum BrokerBug: Sendable {
     case answersAlone
     /// A node reports that it has applied a metadata change before its other event loops have.
     case reportsForMainLoop
+    /// The STOMP adapter writes the receipt of a SEND without waiting for its confirm.
+    case writesReceiptsEarly
+    /// A subscription's cumulative acknowledgement also settles the deliveries of the channel's other subscriptions.
+    case settlesOtherSubscriptions
 }

@@ -132,7 +132,9 @@ final class STOMPSession: AdapterChannel {
             }
             firstRefused = (answer.tags.lowerBound, reason.description)
         }
-        receipts.take(below: min(publisher.oldestUnconfirmed, firstRefused?.tag ?? .max), connection.writeReceipt)
+        let isEarly = connection.gateway.broker.planted(.writesReceiptsEarly)
+        let limit = isEarly ? publisher.nextNumber : publisher.oldestUnconfirmed
+        receipts.take(below: min(limit, firstRefused?.tag ?? .max), connection.writeReceipt)
         return firstRefused
     }
 

@@ -58,6 +58,9 @@ package enum CoveragePoint: String, CaseIterable, Sendable {
     case transaction = "transactions that moved messages"
     case reconnection = "clients that reconnected after their node died"
     case resentMessage = "unconfirmed messages sent again after reconnecting"
+    case stompConfirm = "messages confirmed by STOMP receipts"
+    case stompDelivery = "messages delivered over STOMP"
+    case stompError = "STOMP connections that ended with an error"
     case metadataRound = "metadata created and deleted through other nodes"
 }
 

@@ -16,6 +16,7 @@ package struct BugName: ExpressibleByArgument, Sendable {
         "incarnation-reused", "away-disk-retired", "survivors-not-heard", "own-clock-counts", "old-metadata-trusted",
         "refusal-forgotten", "settled-before-stored", "buried-early", "deletion-not-sealed", "lease-not-sealed",
         "answered-by-one", "histories-merged", "late-connection-opens", "answered-for-main-loop",
+        "receipt-before-confirm", "ack-across-subscriptions",
     ]
 
     package static var defaultCompletionKind: CompletionKind { .list(allValueStrings) }

@@ -59,6 +59,18 @@ import Testing
         Issue.record("120 seeds have not reached \(points.filter { coverage[$0] == 0 })")
     }
 
+    @Test func stompClientsPublishConsumeAndReconnect() {
+        let points: [CoveragePoint] = [.stompConfirm, .stompDelivery, .reconnection]
+        var coverage = Coverage()
+        for seed in stride(from: 4 as UInt64, through: 120, by: 4) {
+            let result = Simulation(SimulationOptions(seed: seed, duration: .seconds(10))).run()
+            #expect(result.failure == nil)
+            coverage.add(result.coverage)
+            if points.allSatisfy({ coverage[$0] > 0 }) { return }
+        }
+        Issue.record("30 seeds have not reached \(points.filter { coverage[$0] == 0 })")
+    }
+
     /// `Tests/run simulation` has every planted bug caught; this checks what counts as a catch.
     @Test func aPlantedBugIsCaughtOnlyByItsOwnInvariant() throws {
         let failures = (1...120 as ClosedRange<UInt64>).lazy.compactMap { seed in

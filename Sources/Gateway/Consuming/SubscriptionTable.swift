@@ -180,7 +180,8 @@ package final class SubscriptionTable {
             try settle(tag: tag, multiple: false, settlement)
             return subscription
         }
-        settle(tags: min(subscription.settledThrough + 1, tag)...tag, of: subscription, settlement)
+        let scope = broker.planted(.settlesOtherSubscriptions) ? nil : subscription
+        settle(tags: min(subscription.settledThrough + 1, tag)...tag, of: scope, settlement)
         subscription.settledThrough = max(subscription.settledThrough, tag)
         return subscription
     }

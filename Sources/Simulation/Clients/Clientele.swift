@@ -10,6 +10,7 @@ final class Clientele {
     var simulation: Simulation { process.simulation }
     var random: SeededRandom
     private var connections: [SimulatedConnection] = []
+    private var stompClients: [SimulatedSTOMPClient] = []
     private var users: [QueueUser] = []
     private var movers: [QueueMover] = []
     /// Declares and deletes.
@@ -37,6 +38,7 @@ final class Clientele {
             connection.socket.read()
             connection.leave()
         }
+        for client in stompClients { client.crash() }
         for user in users { user.nodeDied() }
     }
 
@@ -44,6 +46,7 @@ final class Clientele {
     var isSettled: Bool {
         openCounts == 0 && steward?.isSettled ?? true && users.allSatisfy(\.isSettled)
             && movers.allSatisfy(\.isSettled) && connections.allSatisfy(\.isConfirmed)
+            && stompClients.allSatisfy(\.isSettled)
     }
     /// What is not settled, in words.
     var unsettled: String {
@@ -51,13 +54,17 @@ final class Clientele {
         let changes = steward?.isSettled ?? true ? [] : ["a change of the metadata"]
         let held = connections.contains(where: \.socket.isBlocked) ? ["a connection is not read"] : []
         let publishers = connections.allSatisfy(\.isConfirmed) ? [] : ["a publisher to a new queue"]
+        let closing = stompClients.allSatisfy(\.isSettled) ? [] : ["a STOMP connection does not finish closing"]
         let own = users.filter { !$0.isSettled }.map(\.description)
-        return (held + counts + changes + publishers + own).joined(separator: ", ")
+        return (held + counts + changes + publishers + closing + own).joined(separator: ", ")
     }
     /// The first queue that has not answered.
     var unsettledGroup: GroupID? { users.first { !$0.isSettled }?.queue.group }
     /// No delivery waits for a client's answer.
-    var isIdle: Bool { users.allSatisfy(\.isIdle) && connections.allSatisfy(\.socket.hasReadAll) }
+    var isIdle: Bool {
+        users.allSatisfy(\.isIdle) && connections.allSatisfy(\.socket.hasReadAll)
+            && stompClients.allSatisfy(\.socket.hasReadAll)
+    }
 
     func forget(_ user: QueueUser) { users.removeAll { $0 === user } }
     func forget(_ mover: QueueMover) { movers.removeAll { $0 === mover } }
@@ -125,11 +132,20 @@ final class Clientele {
     }
 
     /// Connects a new user of `queue`; nil before the node serves clients.
-    @discardableResult func open(_ queue: QueueRecord) -> QueueUser? {
-        guard let channel = openChannel() else { return nil }
-        let user = QueueUser(self, SimulatedAMQPClient(channel), queue)
+    @discardableResult func open(_ queue: QueueRecord, speaksSTOMP: Bool = false) -> QueueUser? {
+        guard let client = speaksSTOMP ? openSTOMPClient() : openAMQPClient() else { return nil }
+        let user = QueueUser(self, client, queue)
         users.append(user)
         return user
+    }
+
+    private func openAMQPClient() -> (any SimulatedClient)? { openChannel().map { SimulatedAMQPClient($0) } }
+
+    private func openSTOMPClient() -> (any SimulatedClient)? {
+        guard isServing, let client = SimulatedSTOMPClient(newSocket(), seed: random.next()) else { return nil }
+        stompClients.removeAll(where: \.isGone)
+        stompClients.append(client)
+        return client
     }
 
     /// Has somebody move what is in a queue.

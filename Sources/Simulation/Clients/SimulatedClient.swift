@@ -18,7 +18,7 @@ protocol SimulatedClient: AnyObject {
     /// Settles a delivery. `isCumulative` asks to include earlier ones, but the protocol decides which are included.
     /// - Returns: the tags of all deliveries that were settled.
     func settle(_ tag: UInt64, as settlement: ClientSettlement, isCumulative: Bool) -> [UInt64]
-    /// Closes gracefully. Events arrive until the broker has answered, and then `done` is called.
+    /// Closes the client. Events may arrive until `done` is called.
     func close(_ done: @escaping () -> Void)
 }
 
@@ -77,6 +77,8 @@ enum ClientEvent {
         /// A queue had no leader for a minute, or the session expired while its node was unreachable.
         case unavailable
         case accessRefused
+        /// A message was refused, and the protocol can report that only by closing the connection.
+        case messageRefused
         case other
     }
 }

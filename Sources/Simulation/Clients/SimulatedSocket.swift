@@ -9,7 +9,7 @@ final class SimulatedSocket: ConnectionTransport {
     unowned let process: SimulatedProcess
     private unowned let loop: BrokerLoop
     private var adapter: (any ProtocolAdapter)?
-    /// What the client has written and the broker has not read. The client writes whole frames, then calls `flush`.
+    /// What the client has written and the broker has not read. An AMQP 0-9-1 client writes whole frames.
     var output = ByteWriter()
     private var input = ByteWriter()
     private var isBrokerReading = true
@@ -37,10 +37,13 @@ final class SimulatedSocket: ConnectionTransport {
 
     // MARK: The client's end
 
-    func connect<Adapter: ProtocolAdapter>(to adapter: Adapter.Type, port: Int) {
+    /// - Returns: nil if the broker accepts no more clients.
+    @discardableResult func connect<Adapter: ProtocolAdapter>(to kind: Adapter.Type, port: Int) -> Adapter? {
         let endpoints = ConnectionEndpoints(
             peerHost: "127.0.0.1", peerPort: 40_000, host: "127.0.0.1", port: port, isLoopback: true)
-        self.adapter = loop.accept(adapter, transport: self, endpoints: endpoints)
+        let accepted = loop.accept(kind, transport: self, endpoints: endpoints)
+        adapter = accepted
+        return accepted
     }
 
     func disconnect() {

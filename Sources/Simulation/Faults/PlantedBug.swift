@@ -114,6 +114,10 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case lateConnectionOpens = "late-connection-opens"
     /// A metadata change is answered when the other nodes' main loops have applied it, before their other loops have.
     case answeredForMainLoop = "answered-for-main-loop"
+    /// The receipt of a STOMP SEND is written before the message is confirmed.
+    case receiptBeforeConfirm = "receipt-before-confirm"
+    /// A cumulative STOMP ACK also settles the earlier deliveries of the connection's other subscriptions.
+    case ackAcrossSubscriptions = "ack-across-subscriptions"
 }
 
 extension PlantedBug {
@@ -170,9 +174,14 @@ extension PlantedBug {
         case .deletionNotSealed: .deletesUnsealed
         case .answeredByOne: .answersAlone
         case .answeredForMainLoop: .reportsForMainLoop
+        case .receiptBeforeConfirm: .writesReceiptsEarly
+        case .ackAcrossSubscriptions: .settlesOtherSubscriptions
         default: nil
         }
     }
+
+    /// Whether only a STOMP client can reach the bug.
+    var needsSTOMP: Bool { self == .receiptBeforeConfirm || self == .ackAcrossSubscriptions }
 
     /// It lies above the queues, and shows where clients use all that there is.
     var isBrokers: Bool { brokerBug != nil || self == .leaseNotSealed }

@@ -146,7 +146,8 @@ final class QueueUser: CustomStringConvertible {
             if habits.isExclusive { return }
             simulation.checker.expectGone(queue.group, "a consumer of \(queue.name) was cancelled")
         case .closed(let reason, let text):
-            if reason != .unavailable && !(habits.isExclusive && reason == .accessRefused) {
+            if reason != .unavailable && reason != .messageRefused && !(habits.isExclusive && reason == .accessRefused)
+            {
                 simulation.checker.expectGone(queue.group, "a channel was closed: \(text)")
             }
             end()

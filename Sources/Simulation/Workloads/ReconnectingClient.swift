@@ -9,6 +9,7 @@ import Topology
 final class ReconnectingClient {
     private unowned let simulation: Simulation
     private let queue: String
+    private let speaksSTOMP: Bool
     private var random: SeededRandom
     private weak var user: QueueUser?
     /// The node of the current or the most recent connection.
@@ -18,23 +19,25 @@ final class ReconnectingClient {
     private var resendCount = 0
 
     /// The clients of a run. Only every fourth seed has any, and they have a generator of their own, so that the other
-    /// seeds and the planted bugs are not affected by them.
+    /// seeds are not affected by them. Two of the three speak STOMP. With a planted bug, they run in every seed if the
+    /// bug needs a STOMP client, and otherwise in none.
     static func clients(of simulation: Simulation) -> [ReconnectingClient] {
         let (seed, plan) = (simulation.options.seed, simulation.plan)
-        guard simulation.plant == nil, seed.isMultiple(of: 4) else { return [] }
+        guard simulation.plant?.needsSTOMP ?? seed.isMultiple(of: 4) else { return [] }
         var random = SeededRandom(seed: seed ^ 0xC11E_5EED)
         // The other queues admit only particular consumers.
         let queues = (1...plan.queues).map { "q\($0)" }.filter { !plan.isMoved($0) && !plan.habits(of: $0).isExclusive }
         guard !queues.isEmpty else { return [] }
-        return (0..<3).map { _ in
+        return (0..<3).map { index in
             let queue = queues[Int(random.next(below: UInt64(queues.count)))]
-            return ReconnectingClient(simulation, queue: queue, seed: random.next())
+            return ReconnectingClient(simulation, queue: queue, speaksSTOMP: index > 0, seed: random.next())
         }
     }
 
-    private init(_ simulation: Simulation, queue: String, seed: UInt64) {
+    private init(_ simulation: Simulation, queue: String, speaksSTOMP: Bool, seed: UInt64) {
         self.simulation = simulation
         self.queue = queue
+        self.speaksSTOMP = speaksSTOMP
         random = SeededRandom(seed: seed)
     }
 
@@ -67,7 +70,7 @@ final class ReconnectingClient {
     private func connect(to process: SimulatedProcess) {
         // An attempt that waited for a stalled node may have been overtaken by another.
         guard hasLostNode || user?.isOpen != true, let record = process.broker.oldestTopology.queue(queue, vhost: "/"),
-            let user = process.clients.open(record)
+            let user = process.clients.open(record, speaksSTOMP: speaksSTOMP)
         else { return }
         self.user?.onNodeDeath = { _ in }
         self.user = user
