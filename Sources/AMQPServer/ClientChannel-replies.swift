@@ -30,7 +30,7 @@ extension ClientChannel {
         guard let properties = reply.properties(MessageHistory(), room: gateway.connection.propertiesRoom) else {
             return tellLostReply(reply)
         }
-        gateway.earlierTraffic.classic.toAutoAckConsumers &+= 1
+        gateway.earlierTraffic[.classic].toAutoAckConsumers &+= 1
         let deliveryTag = subscriptions.skipTag()
         replyTag.withUnsafeBytes { consumerTag in
             properties.withUnsafeBytes { properties in

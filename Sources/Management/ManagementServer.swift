@@ -69,6 +69,7 @@ package struct ManagementServer: Sendable {
         ExchangeChanges(view: view).addRoutes(to: restricted)
         BindingChanges(view: view).addRoutes(to: restricted)
         Clients(view: view).addRoutes(to: restricted)
+        Protocols(view: view).addRoutes(to: restricted)
         Definitions(view: view).addRoutes(to: restricted)
         AllowedMethods.addRoutes(to: router)
         let responder = PathSpelling(next: router.buildResponder())

@@ -30,7 +30,8 @@ extension MessageStatistic<MessageTraffic> {
     /// Of a channel, a virtual host or the cluster.
     static let ofClients: [Self] = [
         Self("publish", .published) { $0.received }, Self("confirm", .confirmed) { $0.confirmed },
-        Self("return_unroutable", .returned) { $0.returned }, Self("drop_unroutable", .dropped) { $0.dropped },
+        Self("return_unroutable", .returned) { $0.returned },
+        Self("drop_unroutable", .dropped) { $0.dropped + $0.unroutableDeadLetters },
         deliveries("deliver_get", .delivered) { $0.delivered }, deliveries("deliver", .toConsumers) { $0.toConsumers },
         deliveries("deliver_no_ack", .toAutoAckConsumers) { $0.toAutoAckConsumers },
         deliveries("get", .gets) { $0.gets },
@@ -41,7 +42,7 @@ extension MessageStatistic<MessageTraffic> {
     private static func deliveries(
         _ name: String, _ measure: Measure, _ count: @escaping @Sendable (DeliveryTraffic) -> UInt64
     ) -> Self {
-        Self(name, measure) { count($0.quorum) + count($0.classic) }
+        Self(name, measure) { count($0.deliveries) }
     }
 }
 

@@ -188,6 +188,8 @@ struct NodeTotals: Codable, Sendable {
     var messages: [RatedCount]
     var churn: [RatedCount]
     var listeners: [ListenerView]
+    /// Nil from an older release.
+    var protocols: [ProtocolTotals]?
 
     var held: HeldMessages {
         HeldMessages(
@@ -201,7 +203,7 @@ struct TotalsQuestion: PeerQuestion {
     static let name = "totals"
 
     private struct Part: Sendable {
-        var clients: ClientTotals
+        var clients: ByProtocol<ClientTotals>
         var traffic: TrafficInterval
     }
 
@@ -211,13 +213,24 @@ struct TotalsQuestion: PeerQuestion {
             return shard.queues.status(of: queue.group).flatMap { $0.leader == shard.node ? HeldMessages($0) : nil }
         }.reduce(HeldMessages(), +)
         return try await view.look(
-            at: { [Part(clients: $0.clientTotals, traffic: TrafficInterval($0))] }
+            at: { [Part(clients: $0.clientsByProtocol, traffic: TrafficInterval($0))] }
         ) { broker, parts in
-            let clients = parts.map(\.clients).reduce(ClientTotals(), +)
+            let clients = parts.flatMap(\.clients.values).reduce(ClientTotals(), +)
             func count(_ name: String, _ value: (TrafficSample) -> UInt64) -> RatedCount {
                 parts.map(\.traffic).rated(name, value)
             }
             let node = Nodes.name(of: broker.nodeID, in: broker.topology)
+            let reported = broker.reportedProtocols { key in
+                parts.contains { $0.clients[key].connections > 0 || $0.traffic.now.protocols[key] != MessageTraffic() }
+            }
+            let protocols = reported.map { key in
+                let own = parts.map { $0.clients[key] }.reduce(ClientTotals(), +)
+                let messages = MessageStatistic.ofClients.map { figure in
+                    count(figure.name) { figure.count($0.protocols[key]) }
+                }
+                return ProtocolTotals(
+                    name: key.rawValue, connections: own.connections, consumers: own.consumers, messages: messages)
+            }
             return NodeTotals(
                 connections: clients.connections, channels: clients.channels, consumers: clients.consumers,
                 messagesReady: held.ready, messagesUnacknowledged: held.unacknowledged, readyRate: held.readyRate,
@@ -233,7 +246,7 @@ struct TotalsQuestion: PeerQuestion {
                 ],
                 listeners: (broker.loop?.listeners ?? []).map {
                     ListenerView(node, $0.kind.protocolName, $0.address)
-                })
+                }, protocols: protocols)
         }
     }
 }

@@ -75,7 +75,7 @@ import Topology
     @Test func aClientMayLeaveDuringItsLogin() {
         stompClient("ann", "reader").disconnect()
         cluster.tick(300)
-        #expect(cluster[1].broker.connectionSnapshots().map(\.user) == ["guest"])
+        #expect(cluster[1].broker.connectionSnapshots().map(\.client.user) == ["guest"])
     }
 
     @Test func expiredCredentialsCloseTheConnection() {

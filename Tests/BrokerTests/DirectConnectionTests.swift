@@ -19,7 +19,7 @@ import Topology
         #expect(throws: Refusal.notAllowed("the connection is not open")) { try connection.openChannel() }
         try connection.open("/", as: Principal(name: "guest", tags: []))
         #expect(
-            cluster[1].broker.connectionSnapshots().map { [$0.user, $0.vhost, $0.state] } == [
+            cluster[1].broker.connectionSnapshots().map { [$0.client.user, $0.client.vhost, $0.state] } == [
                 ["guest", "/", "running"]
             ])
         connection.disconnected()

@@ -166,6 +166,6 @@ def test_pages_work_for_users_with_fewer_rights(queue, page, tag):
         const [paths, done] = arguments
         import("./console/api.js").then(({ get }) =>
           Promise.all(paths.map(path => get(path).then(() => 200, error => error.status)))).then(done)""",
-        ["warren/failovers", "warren/latency"])
-    assert statuses == [200 if tag == "monitoring" else 401] * 2
+        ["warren/failovers", "warren/latency", "warren/protocols"])
+    assert statuses == [200 if tag == "monitoring" else 401] * 3
     assert exchange(1, f"users/{queue}", method="DELETE")[0] == 204

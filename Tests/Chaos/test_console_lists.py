@@ -70,6 +70,8 @@ def test_a_connection_is_found_by_its_own_name(cluster, page):
         page.log_in(1, "clients")
         page.type("/invoice")
         page.until(lambda: page.column("Connections", "Connection") == ["Invoices"])
+        assert page.column("Connections", "Protocol") == ["AMQP 0-9-1"]
+        page.until(lambda: page.column("Protocols", "Connections")[:1] == ["2"])
 
 
 def test_no_click_and_no_selection_is_lost_under_load(queue, page):

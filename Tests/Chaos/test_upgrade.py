@@ -2,10 +2,11 @@
 know waits for the last of them."""
 import json
 import os
+import urllib.parse
 
 import pytest
 
-from conftest import ask, exchange, run, wait_for
+from conftest import ask, connect, exchange, run, wait_for
 from test_chaos import drain, judge
 from test_members import Load, fill
 
@@ -65,6 +66,29 @@ def test_nodes_are_upgraded_one_after_another(older):
     wait_for(lambda: run("Cluster/leader", queues[0]).stdout.startswith("2 "), what="the new leader")
     for queue in queues:
         judge(there[queue], drain(queue))
+
+
+def test_either_release_lists_the_clients_of_the_other(older):
+    """An older node ignores the filter of a listing, and does not name the protocol of its consumers."""
+    run("Cluster/node", 1, "stop")
+    run("Cluster/node", 1, "start")
+    wait_for(is_healthy, seconds=60, what="a healthy cluster")
+    with connect(1) as first, connect(2) as second, connect(2) as third:
+        for client in (first, second, third):
+            channel = client.channel()
+            channel.queue_declare("listed", durable=True)
+            channel.basic_consume("listed", print)
+        for node in (1, 2):
+            wait_for(lambda node=node: len(ask("connections/username/guest", node)) == 3, what="all connections")
+            assert ask("connections/username/nobody", node) == []
+            for connection in ask("connections", node):
+                path = "connections/" + urllib.parse.quote(connection["name"])
+                assert ask(path, node)["name"] == connection["name"]
+                channel, = ask(path + "/channels", node)
+                assert len(ask("channels/" + urllib.parse.quote(channel["name"]), node)["consumer_details"]) == 1
+        assert [one["protocol"] for one in ask("consumers", 1)] == ["AMQP 0-9-1"] * 3
+        amqp = ask("warren/protocols", 1)[0]
+        assert (amqp["protocol"], amqp["connections"], amqp["consumers"]) == ("amqp091", 3, 3)
 
 
 def test_the_older_release_does_not_come_back(older):

@@ -28,8 +28,12 @@ SAMPLE = re.compile(r'([a-z_0-9]+)(?:\{(.*)\})? (\S+)')
 
 
 def scrape(node, path="metrics"):
+    return scrape_port(http_port(node), path)
+
+
+def scrape_port(port, path="metrics"):
     """Samples by name and labels; what it says of each family's type besides."""
-    with urllib.request.urlopen(f"http://127.0.0.1:{http_port(node)}/{path}", timeout=10) as answer:
+    with urllib.request.urlopen(f"http://127.0.0.1:{port}/{path}", timeout=10) as answer:
         assert answer.headers["content-type"].startswith("text/plain; version=0.0.4")
         text = answer.read().decode()
     samples, types = {}, {}

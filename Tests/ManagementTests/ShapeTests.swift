@@ -118,13 +118,18 @@ import Topology
         return topology.queue(declaration.name, vhost: declaration.vhost)
     }
 
+    private func client(_ name: String, protocol protocolName: String) -> ClientIdentity {
+        var client = ClientIdentity()
+        (client.connectionName, client.protocolName, client.user, client.vhost) = (name, protocolName, "guest", "/")
+        (client.peerHost, client.peerPort) = ("10.0.0.1", 4)
+        return client
+    }
+
     @Test func connections() throws {
-        var snapshot = ConnectionSnapshot(
-            id: 1, name: "10.0.0.1:4 -> 10.0.0.2:5672", peerHost: "10.0.0.1", peerPort: 4, host: "10.0.0.2",
-            port: 5_672, user: "guest", vhost: "/", state: "running", channels: 2, frameMax: 131_072,
-            channelMax: 2_047, heartbeat: 60, clientProperties: ["connection_name": "mine"],
-            receivedBytes: 7, sentBytes: 9)
-        snapshot.protocolName = "AMQP 0-9-1"
+        var snapshot = ConnectionSnapshot(client: client("10.0.0.1:4 -> 10.0.0.2:5672", protocol: "AMQP 0-9-1"))
+        (snapshot.host, snapshot.port, snapshot.clientProperties) = ("10.0.0.2", 5_672, ["connection_name": "mine"])
+        (snapshot.channels, snapshot.frameMax, snapshot.channelMax, snapshot.heartbeat) = (2, 131_072, 2_047, 60)
+        (snapshot.receivedBytes, snapshot.sentBytes) = (7, 9)
         try expect(
             ConnectionView(snapshot, node: "n"), #""auth_mechanism":"PLAIN""#, #""channel_max":2047"#,
             #""channels":2"#, #""client_properties":{"connection_name":"mine"}"#, #""connected_at":0"#,
@@ -137,15 +142,14 @@ import Topology
     }
 
     @Test func channelsAndConsumers() throws {
-        var channel = ChannelSnapshot(
-            connection: 1, connectionName: "c", number: 3, user: "guest", vhost: "/", isConfirming: true, prefetch: 10,
-            consumers: 1, unacknowledged: 4, unconfirmed: 5)
+        var channel = ChannelSnapshot(client: client("c", protocol: "STOMP 1.2"), number: 3)
+        (channel.isConfirming, channel.prefetch, channel.consumers) = (true, 10, 1)
+        (channel.unacknowledged, channel.unconfirmed) = (4, 5)
         channel.traffic.received = 6
-        channel.traffic.quorum.toConsumers = 4
-        channel.traffic.classic.gets = 3
+        channel.traffic[.quorum].toConsumers = 4
+        channel.traffic[.classic].gets = 3
         channel.uncommitted = (messages: 2, acknowledgements: 1)
         channel.state = "flow"
-        (channel.peerHost, channel.peerPort) = ("10.0.0.1", 4)
         try expect(
             ChannelView(channel, node: "n"), #""acks_uncommitted":1"#, #""confirm":true"#,
             #""connection_details":{"name":"c","peer_host":"10.0.0.1","peer_port":4}"#,
@@ -154,12 +158,11 @@ import Topology
                 + #""get":3,"get_empty":0,"get_no_ack":0,"publish":6,"redeliver":0,"return_unroutable":0}"#,
             #""messages_unacknowledged":4"#, #""messages_uncommitted":2"#, #""messages_unconfirmed":5"#,
             #""name":"c (3)""#, #""node":"n""#,
-            #""number":3"#, #""prefetch_count":10"#, #""state":"flow""#, #""transactional":true"#,
+            #""number":3"#, #""prefetch_count":10"#, #""protocol":"STOMP 1.2""#, #""state":"flow""#,
+            #""transactional":true"#,
             #""user":"guest""#, #""user_who_performed_action":"guest""#, #""vhost":"/""#)
-        var consumer = ConsumerSnapshot(
-            connectionName: "c", channel: 3, tag: "t", queue: "q", vhost: "/", user: "guest", ackRequired: true,
-            isExclusive: false, prefetch: 10)
-        (consumer.peerHost, consumer.peerPort) = ("10.0.0.1", 4)
+        var consumer = ConsumerSnapshot(client: client("c", protocol: "STOMP 1.2"), channel: 3, tag: "t", queue: "q")
+        consumer.prefetch = 10
         consumer.arguments = ["x-priority": .int32(5)]
         consumer.isBlocked = true
         try expect(
@@ -168,7 +171,7 @@ import Topology
             #""channel_details":{"connection_name":"c","name":"c (3)","node":"n","number":3,"#
                 + #""peer_host":"10.0.0.1","peer_port":4,"user":"guest"}"#,
             #""consumer_tag":"t""#, #""consumer_timeout":0"#, #""exclusive":false"#,
-            #""messages_unacknowledged":0"#, #""prefetch_count":10"#,
+            #""messages_unacknowledged":0"#, #""prefetch_count":10"#, #""protocol":"STOMP 1.2""#,
             #""queue":{"name":"q","vhost":"/"}"#)
     }
 

@@ -3,13 +3,13 @@
 import { find, get, path, remove } from "./api.js"
 import { consumerList } from "./consumers.js"
 import { h } from "./dom.js"
-import { bytes, moment, number, yesOrNo } from "./format.js"
+import { bytes, moment, number, rate, yesOrNo } from "./format.js"
 import { action, field, form, jump, tell } from "./forms.js"
 import { charts } from "./history.js"
 import { list } from "./lists.js"
-import { whileThere } from "./live.js"
-import { cards, column, connectionLink, facts, figure, heading, link, nodeLink, settings } from "./page.js"
-import { isAdministrator, session } from "./session.js"
+import { live, whileThere } from "./live.js"
+import { cards, column, connectionLink, facts, figure, heading, link, nodeLink, settings, table } from "./page.js"
+import { isAdministrator, isMonitor, session } from "./session.js"
 /** @typedef {import("./api.js").Item} Item */
 
 /** @param {string} text */
@@ -25,7 +25,7 @@ const key = one => [one.node, one.name]
 async function connections() {
   /** @type {Item[]} */
   const all = await get("connections?columns=name,user_provided_name,peer_host,peer_port,node,user,vhost,state,ssl,"
-    + "channels,recv_oct,send_oct")
+    + "protocol,channels,recv_oct,send_oct")
   return all.map(one => ({ ...one, title: one.user_provided_name ?? one.name }))
 }
 
@@ -44,14 +44,20 @@ const channelList = source => list({
   ],
 })
 
+const protocols = () => live(() => get("warren/protocols"), rows => table("Protocols", [
+  { title: "Protocol", kind: "name", value: one => one.protocol },
+  figure("Connections", "connections", number), figure("Consumers", "consumers", number),
+  figure("Published", "publish_rate", rate), figure("Delivered", "deliver_rate", rate),
+], rows, { key: one => one.protocol }), 5000)
+
 export const clientsPage = () => [
   h("h1", null, "Clients"),
   list({
     label: "Connections", source: connections, sort: "title", key, hasHosts: true, interval: 3000, size: 25,
-    texts: one => [one.title, one.name, one.user, one.node],
+    texts: one => [one.title, one.name, one.user, one.node, one.protocol],
     columns: [
       { title: "Connection", kind: "name", sort: "title", value: one => connectionLink(one.name, one.title) },
-      column("State", "state", state), column("User", "user"),
+      column("State", "state", state), column("Protocol", "protocol"), column("User", "user"),
       { title: "From", sort: "name", value: one => `${one.peer_host}:${one.peer_port}` },
       column("Node", "node"), column("Virtual host", "vhost"), column("TLS", "ssl", yesOrNo),
       figure("Channels", "channels", number), figure("Received", "recv_oct", bytes), figure("Sent", "send_oct", bytes),
@@ -61,6 +67,7 @@ export const clientsPage = () => [
     ],
   }),
   h("h2", null, "Channels"), channelList(() => get("channels")),
+  isMonitor() && [h("h2", null, "Protocols"), protocols()],
 ]
 
 /** @param {string} name */
@@ -87,8 +94,8 @@ export function connectionPage(name) {
           ["Channels", number(one.channels)], ["Received", bytes(one.recv_oct)], ["Sent", bytes(one.send_oct)]),
         facts(
           ["Addresses", one.name], ["User", one.user], ["Virtual host", one.vhost], ["Node", nodeLink(one.node)],
-          ["TLS", yesOrNo(one.ssl)], ["Heartbeat", one.timeout ? one.timeout + " s" : "none"],
-          ["Client", settings(properties)]),
+          ["Protocol", one.protocol], ["TLS", yesOrNo(one.ssl)],
+          ["Heartbeat", one.timeout ? one.timeout + " s" : "none"], ["Client", settings(properties)]),
       ]
     }, () => ["This connection is closed. ", link("All clients", "clients")],
     actions,

@@ -34,6 +34,6 @@ export const consumerList = (source, name) => list({
       value: one => one.ack_required ? rate(one.ack_rate) : "automatic" },
     figure("Prefetch", "prefetch_count", count => count || "unlimited"),
     column("No ack since", "quiet_since", quiet),
-    column("Tag", "consumer_tag"), column("Node", "channel_details.node"),
+    column("Tag", "consumer_tag"), column("Protocol", "protocol"), column("Node", "channel_details.node"),
   ],
 })

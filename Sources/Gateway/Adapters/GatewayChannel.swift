@@ -117,7 +117,7 @@ package final class GatewayChannel {
         settleHeld(.requeue(.failed))
         hasEnded = true
         let traffic = traffic
-        broker.statistics.endedTraffic += traffic
+        broker.statistics.endedTraffic[connection.clientProtocol] += traffic
         broker.noteEnded(in: access.vhost) { $0.messages += traffic }
         subscriptions.end()
         namedTransactions.end()

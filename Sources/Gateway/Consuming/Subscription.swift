@@ -210,14 +210,15 @@ package final class Subscription: QueueConsumer {
         if isAutoAck { own.toAutoAckConsumers = deliveredCount } else { own.toConsumers = deliveredCount }
         own.redelivered = redeliveredCount
         own.acknowledged = acknowledgedCount
-        if isClassic { traffic.classic += own } else { traffic.quorum += own }
+        traffic[isClassic ? .classic : .quorum] += own
     }
 
     var snapshot: ConsumerSnapshot {
-        let (endpoints, access) = (channel.connection.endpoints, channel.access)
         var snapshot = ConsumerSnapshot(
-            connectionName: endpoints.name, channel: channel.number, tag: tag, queue: queue, vhost: access.vhost,
-            user: access.user, ackRequired: !isAutoAck, isExclusive: options.isExclusive, prefetch: options.prefetch)
+            client: channel.connection.identity, channel: channel.number, tag: tag, queue: queue)
+        snapshot.ackRequired = !isAutoAck
+        snapshot.isExclusive = options.isExclusive
+        snapshot.prefetch = options.prefetch
         snapshot.arguments = options.arguments
         snapshot.timeout = timeout
         snapshot.unacknowledged = outstanding
@@ -226,8 +227,6 @@ package final class Subscription: QueueConsumer {
         if queueRecord?.arguments["x-single-active-consumer"] == .bool(true) {
             snapshot.candidate = session?.name(of: consumer)
         }
-        snapshot.peerHost = endpoints.peerHost
-        snapshot.peerPort = endpoints.peerPort
         return snapshot
     }
 

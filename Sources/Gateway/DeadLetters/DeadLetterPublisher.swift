@@ -140,7 +140,7 @@ final class DeadLetterPublisher {
             }
             if let circle = way.circle, !known.hasCircled {
                 source.letters[id.number]?.hasCircled = true
-                broker.statistics.endedTraffic.circled += 1
+                broker.statistics.deadLetters.circled += 1
                 tellCircle(from: letter.queue, to: circle, vhost: record.vhost)
             }
             var head = EnvelopeHead()
@@ -260,9 +260,9 @@ final class DeadLetterPublisher {
             return source.keep(letter.number, hasTakers: !known.takers.isEmpty, topology: generation)
         }
         if !known.takers.isEmpty {
-            broker.statistics.endedTraffic.deadLettered += 1
+            broker.statistics.deadLetters.deadLettered += 1
         } else if !known.hasCircled {
-            broker.statistics.endedTraffic.dropped += 1
+            broker.statistics.deadLetters.unroutableDeadLetters += 1
         }
         known.routed?.storeInHistories(known.message, broker.notices)
         source.settled(letter.number)

@@ -131,7 +131,7 @@ package final class Publisher {
     package func describe(_ scan: PropertyScan, _ properties: UnsafeRawBufferPointer, bodySize: Int) throws(Refusal) {
         if !broker.takesAnyBytes { try broker.checkText(properties: properties) }
         publish.bodySize = bodySize
-        broker.statistics.messageSizes.note(UInt64(bodySize))
+        broker.statistics.messageSizes[connection.clientProtocol].note(UInt64(bodySize))
         publish.options = PublishOptions()
         publish.hasHeaders = scan.flags.contains(.headers)
         publish.trace = nil

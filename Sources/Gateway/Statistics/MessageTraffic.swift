@@ -1,5 +1,5 @@
 import Primitives
-import Topology
+package import Topology
 
 /// Messages that went to clients from queues of one type, and what they said of them.
 package struct DeliveryTraffic: Hashable, Sendable {
@@ -52,28 +52,47 @@ package struct MessageTraffic: Hashable, Sendable {
     package var returned: UInt64 = 0
     /// No queue took them, and nobody asked.
     package var dropped: UInt64 = 0
-    /// Dead letters that were not brought back to a queue where they would go round for ever.
+    /// Dead letters that were dropped because they would have gone round a cycle of queues for ever.
     package var circled: UInt64 = 0
-    /// Dead letters that all their queues have.
+    /// Dead letters that all their target queues have confirmed.
     package var deadLettered: UInt64 = 0
-    /// From quorum queues.
-    package var quorum = DeliveryTraffic()
-    /// From transient queues, which clients know as classic ones.
-    package var classic = DeliveryTraffic()
+    /// Dead letters that matched no queue. They are not part of `received` or `dropped`.
+    package var unroutableDeadLetters: UInt64 = 0
+    /// Stored inline, because a direct reply and a get update it.
+    private var fromQuorum = DeliveryTraffic()
+    private var fromClassic = DeliveryTraffic()
 
-    /// Nothing yet.
     package init() {}
 
-    /// Messages that went to a queue at least.
+    /// Published messages that were routed to at least one queue.
     package var routed: UInt64 { received - returned - dropped }
 
-    /// That of the queue's type.
-    subscript(queue: QueueRecord) -> DeliveryTraffic {
-        get { queue.hasClassicRules ? classic : quorum }
-        set { if queue.hasClassicRules { classic = newValue } else { quorum = newValue } }
+    /// The deliveries from queues of one type.
+    package subscript(type: QueueType) -> DeliveryTraffic {
+        get {
+            switch type {
+            case .quorum: fromQuorum
+            case .classic: fromClassic
+            }
+        }
+        set {
+            switch type {
+            case .quorum: fromQuorum = newValue
+            case .classic: fromClassic = newValue
+            }
+        }
     }
 
-    /// Adds what another broker or channel counted.
+    /// The deliveries from queues that follow the same rules as this one.
+    subscript(queue: QueueRecord) -> DeliveryTraffic {
+        get { self[queue.hasClassicRules ? .classic : .quorum] }
+        set { self[queue.hasClassicRules ? .classic : .quorum] = newValue }
+    }
+
+    /// The deliveries from queues of all types.
+    package var deliveries: DeliveryTraffic { QueueType.allCases.reduce(into: DeliveryTraffic()) { $0 += self[$1] } }
+
+    /// Adds what another event loop or channel counted.
     package static func += (sum: inout MessageTraffic, more: MessageTraffic) {
         sum.received += more.received
         sum.receivedToConfirm += more.receivedToConfirm
@@ -82,7 +101,8 @@ package struct MessageTraffic: Hashable, Sendable {
         sum.dropped += more.dropped
         sum.circled += more.circled
         sum.deadLettered += more.deadLettered
-        sum.quorum += more.quorum
-        sum.classic += more.classic
+        sum.unroutableDeadLetters += more.unroutableDeadLetters
+        sum.fromQuorum += more.fromQuorum
+        sum.fromClassic += more.fromClassic
     }
 }

@@ -85,7 +85,7 @@ extension GatewayChannel {
             let consumer = consumer()
             return [
                 "consumer_tag": .string(consumer.tag), "queue": .string(consumer.queue),
-                "vhost": .string(consumer.vhost), "ack_required": .bool(consumer.ackRequired),
+                "vhost": .string(consumer.client.vhost), "ack_required": .bool(consumer.ackRequired),
                 "exclusive": .bool(consumer.isExclusive), "prefetch_count": .int64(Int64(consumer.prefetch)),
                 "channel": .string(name),
             ]

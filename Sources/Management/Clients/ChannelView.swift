@@ -15,6 +15,8 @@ package struct ChannelView: ResponseCodable, Sendable {
     package var node: String
     package var user: String
     package var vhost: String
+    /// The connection's protocol; nil from an older release.
+    package var `protocol`: String?
     package var state: String
     package var confirm: Bool
     package var transactional: Bool
@@ -34,11 +36,13 @@ package struct ChannelView: ResponseCodable, Sendable {
     package var connection_details: Connection
 
     package init(_ snapshot: ChannelSnapshot, node: String) {
-        name = "\(snapshot.connectionName) (\(snapshot.number))"
+        let client = snapshot.client
+        name = "\(client.connectionName) (\(snapshot.number))"
         number = Int(snapshot.number)
         self.node = node
-        user = snapshot.user
-        vhost = snapshot.vhost
+        user = client.user
+        vhost = client.vhost
+        self.protocol = client.protocolName
         confirm = snapshot.isConfirming
         prefetch_count = Int(snapshot.prefetch)
         consumer_count = snapshot.consumers
@@ -48,10 +52,10 @@ package struct ChannelView: ResponseCodable, Sendable {
         transactional = snapshot.uncommitted != nil
         messages_uncommitted = snapshot.uncommitted?.messages ?? 0
         acks_uncommitted = snapshot.uncommitted?.acknowledgements ?? 0
-        user_who_performed_action = snapshot.user
+        user_who_performed_action = client.user
         message_stats = Dictionary(
             uniqueKeysWithValues: MessageStatistic.ofClients.map { ($0.name, $0.count(snapshot.traffic)) })
         connection_details = Connection(
-            name: snapshot.connectionName, peer_host: snapshot.peerHost, peer_port: snapshot.peerPort)
+            name: client.connectionName, peer_host: client.peerHost, peer_port: client.peerPort)
     }
 }

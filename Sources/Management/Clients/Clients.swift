@@ -9,24 +9,26 @@ import Topology
 struct Clients {
     let view: NodeView
 
+    /// The only protocol of the releases whose channels and consumers do not name theirs.
+    private static let olderProtocol = "AMQP 0-9-1"
+
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("connections") { request, context in
             try await view.sampled(.connection, for: request) { _ in try await connections(context.visitor) }
         }
         group.get("vhosts/:vhost/connections") { request, context in
-            let vhost = try await view.virtualHost(context).name
+            let filter = ClientFilter(vhost: try await view.virtualHost(context).name)
             return try await view.sampled(.connection, for: request) { _ in
-                try await connections(context.visitor).filter { $0.vhost.hasSameBytes(as: vhost) }
+                try await connections(context.visitor, filter)
             }
         }
         group.get("connections/username/:user") { _, context in
-            let user = try context.part("user")
-            return try await connections(context.visitor).filter { $0.user.hasSameBytes(as: user) }
+            try await connections(context.visitor, ClientFilter(user: try context.part("user")))
         }
         group.delete("connections/username/:user") { request, context in
             let user = try context.part("user")
             guard context.visitor.isAdministrator || context.visitor.isNamed(user) else { throw Refusals.accessRefused }
-            for connection in try await connections(context.visitor) where connection.user.hasSameBytes(as: user) {
+            for connection in try await connections(context.visitor, ClientFilter(user: user)) {
                 try await close(connection, request)
             }
             return Response(status: .noContent)
@@ -36,7 +38,7 @@ struct Clients {
         }
         group.get("connections/:name/channels") { _, context in
             let connection = try await connection(context)
-            return try await channels(context.visitor).filter { $0.connection_details.name == connection.name }
+            return try await channels(context.visitor, ClientFilter(connection: connection.name))
         }
         group.delete("connections/:name") { request, context in
             let connection = try await connection(context)
@@ -48,14 +50,17 @@ struct Clients {
         group.get("channels") { _, context in try await channels(context.visitor) }
         group.get("vhosts/:vhost/channels") { _, context in
             let vhost = try await view.virtualHost(context).name
-            return try await channels(context.visitor).filter { $0.vhost.hasSameBytes(as: vhost) }
+            return try await channels(context.visitor, ClientFilter(vhost: vhost))
         }
         group.get("channels/:name") { _, context in
             let name = try context.part("name")
-            guard var found = try await channels(context.visitor).first(where: { $0.name == name }) else {
+            // A channel is named `CONNECTION (NUMBER)`.
+            guard let space = name.lastIndex(of: " ") else { throw HTTPError(.notFound) }
+            let filter = ClientFilter(connection: String(name[..<space]))
+            guard var found = try await channels(context.visitor, filter).first(where: { $0.name == name }) else {
                 throw HTTPError(.notFound)
             }
-            found.consumer_details = try await consumers(context.visitor).filter {
+            found.consumer_details = try await consumers(context.visitor, filter).filter {
                 $0.channel_details.name == name && $0.channel_details.node == found.node
             }
             return found
@@ -65,7 +70,7 @@ struct Clients {
         }
         group.get("consumers/:vhost") { _, context in
             let vhost = try await view.virtualHost(context).name
-            return try await consumers(context.visitor).filter { $0.queue.vhost.hasSameBytes(as: vhost) }
+            return try await consumers(context.visitor, ClientFilter(vhost: vhost))
         }
     }
 
@@ -76,19 +81,32 @@ struct Clients {
                 connection: connection.name, node: connection.node, reason: reason ?? "Closed via management plugin"))
     }
 
-    /// Who does not see everything sees his own.
-    func connections(_ visitor: Principal) async throws -> [ConnectionView] {
-        try await view.askAll(ConnectionsQuestion()).flatMap { $0 }
-            .filter { visitor.seesEverything || visitor.isNamed($0.user) }
+    // Each node applies the filter to its own clients. A node of an older release ignores it and answers with all of
+    // them, so the answers are filtered again.
+
+    func connections(_ visitor: Principal, _ filter: ClientFilter = ClientFilter()) async throws -> [ConnectionView] {
+        guard let filter = visitor.restricting(filter) else { return [] }
+        return try await view.askAll(ConnectionsQuestion(filter: filter)).joined().filter {
+            filter.matches(connection: $0.name, vhost: $0.vhost, user: $0.user)
+        }
     }
 
-    func channels(_ visitor: Principal) async throws -> [ChannelView] {
-        try await view.askAll(ChannelsQuestion()).flatMap { $0 }
-            .filter { visitor.seesEverything || visitor.isNamed($0.user) }
+    func channels(_ visitor: Principal, _ filter: ClientFilter = ClientFilter()) async throws -> [ChannelView] {
+        guard let filter = visitor.restricting(filter) else { return [] }
+        var all = try await view.askAll(ChannelsQuestion(filter: filter)).joined().filter {
+            filter.matches(connection: $0.connection_details.name, vhost: $0.vhost, user: $0.user)
+        }
+        for index in all.indices where all[index].protocol == nil { all[index].protocol = Clients.olderProtocol }
+        return all
     }
 
-    func consumers(_ visitor: Principal) async throws -> [ConsumerView] {
-        let all = try await view.askAll(ConsumersQuestion()).flatMap { $0 }.filter(visitor.sees)
+    func consumers(_ visitor: Principal, _ filter: ClientFilter = ClientFilter()) async throws -> [ConsumerView] {
+        guard let filter = visitor.restricting(filter) else { return [] }
+        var all = try await view.askAll(ConsumersQuestion(filter: filter)).joined().filter {
+            filter.matches(
+                connection: $0.channel_details.connection_name, vhost: $0.queue.vhost, user: $0.channel_details.user)
+        }
+        for index in all.indices where all[index].protocol == nil { all[index].protocol = Clients.olderProtocol }
         let topology = try await view.look { $0.topology }
         // Only a queue knows which of its consumers is the single active one.
         let groups = all.map {
@@ -100,15 +118,20 @@ struct Clients {
     }
 
     private func connection(_ context: ManagementContext) async throws -> ConnectionView {
-        let name = try context.part("name")
-        guard let found = try await connections(context.visitor).first(where: { $0.name == name }) else {
-            throw HTTPError(.notFound)
-        }
+        let filter = ClientFilter(connection: try context.part("name"))
+        guard let found = try await connections(context.visitor, filter).first else { throw HTTPError(.notFound) }
         return found
     }
 }
 
 extension Principal {
+    /// Restricts a filter to the clients that this user may see; nil if it matches none of them.
+    fileprivate func restricting(_ filter: ClientFilter) -> ClientFilter? {
+        if seesEverything { return filter }
+        guard filter.user.map(isNamed) ?? true else { return nil }
+        return ClientFilter(connection: filter.connection, vhost: filter.vhost, user: name)
+    }
+
     /// Whether the consumer is shown to the user. An older release does not say whose it is.
     func sees(_ consumer: ConsumerView) -> Bool {
         seesEverything || consumer.channel_details.user.map(isNamed) ?? false
@@ -119,8 +142,11 @@ extension Principal {
 struct ConnectionsQuestion: PeerQuestion {
     static let name = "connections"
 
+    /// Nil from an older release.
+    var filter: ClientFilter?
+
     func answer(_ view: NodeView) async throws -> [ConnectionView] {
-        try await view.look(at: { $0.connectionSnapshots() }) { broker, connections in
+        try await view.look(at: { $0.connectionSnapshots(filter ?? ClientFilter()) }) { broker, connections in
             let node = Nodes.name(of: broker.nodeID, in: broker.topology)
             let clock = WallClock()
             return connections.map { connection in
@@ -136,8 +162,11 @@ struct ConnectionsQuestion: PeerQuestion {
 struct ChannelsQuestion: PeerQuestion {
     static let name = "channels"
 
+    /// Nil from an older release.
+    var filter: ClientFilter?
+
     func answer(_ view: NodeView) async throws -> [ChannelView] {
-        try await view.look(at: { $0.channelSnapshots() }) { broker, channels in
+        try await view.look(at: { $0.channelSnapshots(filter ?? ClientFilter()) }) { broker, channels in
             let node = Nodes.name(of: broker.nodeID, in: broker.topology)
             return channels.map { ChannelView($0, node: node) }
         }
@@ -150,10 +179,12 @@ struct ConsumersQuestion: PeerQuestion {
 
     /// Nil for all. An older release does not know it, and answers with all.
     var queue: ConsumerView.Queue?
+    /// Nil from an older release.
+    var filter: ClientFilter?
 
     func answer(_ view: NodeView) async throws -> [ConsumerView] {
-        try await view.look(at: { [queue] loop in
-            loop.consumerSnapshots().filter { queue == nil || queue == ConsumerView.Queue($0) }
+        try await view.look(at: { loop in
+            loop.consumerSnapshots(filter ?? ClientFilter()).filter { queue == nil || queue == ConsumerView.Queue($0) }
         }) { broker, consumers in
             let node = Nodes.name(of: broker.nodeID, in: broker.topology)
             let clock = WallClock()
@@ -215,19 +246,20 @@ package struct ConnectionView: ResponseCodable, Sendable {
     package var user_who_performed_action: String?
 
     package init(_ snapshot: ConnectionSnapshot, node: String) {
-        user_who_performed_action = snapshot.user
-        name = snapshot.name
+        let client = snapshot.client
+        user_who_performed_action = client.user
+        name = client.connectionName
         self.node = node
-        user = snapshot.user
-        vhost = snapshot.vhost
-        self.protocol = snapshot.protocolName
+        user = client.user
+        vhost = client.vhost
+        self.protocol = client.protocolName
         state = snapshot.state
         ssl = snapshot.isEncrypted
         auth_mechanism = snapshot.mechanism
         host = snapshot.host
         port = snapshot.port
-        peer_host = snapshot.peerHost
-        peer_port = snapshot.peerPort
+        peer_host = client.peerHost
+        peer_port = client.peerPort
         channels = snapshot.channels
         channel_max = Int(snapshot.channelMax)
         frame_max = Int(snapshot.frameMax)

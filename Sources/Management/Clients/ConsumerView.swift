@@ -31,6 +31,8 @@ package struct ConsumerView: ResponseCodable, Sendable {
     package var consumer_tag: String
     package var queue: Queue
     package var channel_details: Channel
+    /// The connection's protocol; nil from an older release.
+    package var `protocol`: String?
     package var ack_required: Bool
     package var exclusive: Bool
     package var prefetch_count: Int
@@ -52,12 +54,14 @@ package struct ConsumerView: ResponseCodable, Sendable {
     package var quiet_since: UInt64?
 
     package init(_ snapshot: ConsumerSnapshot, node: String) {
+        let client = snapshot.client
         consumer_tag = snapshot.tag
+        self.protocol = client.protocolName
         queue = Queue(snapshot)
         channel_details = Channel(
-            name: "\(snapshot.connectionName) (\(snapshot.channel))", number: Int(snapshot.channel),
-            connection_name: snapshot.connectionName, node: node, user: snapshot.user, peer_host: snapshot.peerHost,
-            peer_port: snapshot.peerPort, user_provided_name: snapshot.connectionTitle)
+            name: "\(client.connectionName) (\(snapshot.channel))", number: Int(snapshot.channel),
+            connection_name: client.connectionName, node: node, user: client.user, peer_host: client.peerHost,
+            peer_port: client.peerPort, user_provided_name: client.providedName)
         messages_unacknowledged = snapshot.unacknowledged
         ack_rate = (snapshot.pace.rate * 10).rounded() / 10
         ack_required = snapshot.ackRequired
@@ -80,5 +84,5 @@ package struct ConsumerView: ResponseCodable, Sendable {
 }
 
 extension ConsumerView.Queue {
-    init(_ snapshot: ConsumerSnapshot) { self.init(name: snapshot.queue, vhost: snapshot.vhost) }
+    init(_ snapshot: ConsumerSnapshot) { self.init(name: snapshot.queue, vhost: snapshot.client.vhost) }
 }

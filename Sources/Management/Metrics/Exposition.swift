@@ -32,11 +32,22 @@ package struct Exposition: Sendable {
         family(kind, name, help, [([], value)])
     }
 
+    /// A family of one histogram without labels.
+    ///
     /// - Parameter unit: what the histogram's numbers are divided by.
-    package mutating func histogram(
-        _ name: String, _ help: String, _ histogram: BucketHistogram, unit: Double = 1, labels: Labels = []
-    ) {
+    package mutating func histogram(_ name: String, _ help: String, _ histogram: BucketHistogram, unit: Double = 1) {
         begin(name, "histogram", help)
+        buckets(name, [], histogram, unit: unit)
+    }
+
+    /// A family of histograms; nothing when there is none.
+    mutating func histograms(_ name: String, _ help: String, _ series: [(Labels, BucketHistogram)]) {
+        guard !series.isEmpty else { return }
+        begin(name, "histogram", help)
+        for (labels, histogram) in series { buckets(name, labels, histogram, unit: 1) }
+    }
+
+    private mutating func buckets(_ name: String, _ labels: Labels, _ histogram: BucketHistogram, unit: Double) {
         var count: UInt64 = 0
         for (place, number) in histogram.counts.enumerated() {
             count += number

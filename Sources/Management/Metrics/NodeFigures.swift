@@ -17,8 +17,8 @@ struct NodeFigures: Sendable {
     var resources: NodeResources?
     var clients = ClientTotals()
     var churn = Churn()
-    var traffic = MessageTraffic()
-    var messageSizes: BucketHistogram?
+    var protocols: [ProtocolFigures] = []
+    var deadLetters = MessageTraffic()
     var confirms: BucketHistogram?
     var times: ShardTimes
     var syncs: BucketHistogram
@@ -34,16 +34,18 @@ struct NodeFigures: Sendable {
 
     /// What an event loop's broker has.
     struct Part: Sendable {
-        var clients: ClientTotals
+        var clients: ByProtocol<ClientTotals>
         var churn: Churn
-        var traffic: MessageTraffic
-        var messageSizes: BucketHistogram
+        var traffic: ByProtocol<MessageTraffic>
+        var deadLetters: MessageTraffic
+        var messageSizes: ByProtocol<BucketHistogram>
         var confirms: BucketHistogram
 
         init(_ loop: BrokerLoop) {
-            clients = loop.clientTotals
+            clients = loop.clientsByProtocol
             churn = loop.statistics.churn
-            traffic = loop.traffic
+            traffic = loop.trafficByProtocol
+            deadLetters = loop.statistics.deadLetters
             messageSizes = loop.statistics.messageSizes
             confirms = loop.statistics.confirmTimes
         }
@@ -71,20 +73,47 @@ struct NodeFigures: Sendable {
         directory = replication.configuration.directory
         repairs = shard.repairs
         endings = [
-            ("rabbit_quorum_queue", shard.queues.departures.quorum),
-            ("rabbit_classic_queue", shard.queues.departures.classic),
+            (QueueType.quorum.metricLabel, shard.queues.departures.quorum),
+            (QueueType.classic.metricLabel, shard.queues.departures.classic),
         ]
         clockError = shard.clockError
         leaderlessGroups = shard.leaderlessGroups
         peers = replication.peerStatus.map { (Nodes.name(of: $0.endpoint.node, in: topology), $0) }
+        protocols = broker.reportedProtocols { key in
+            parts.contains { $0.clients[key].connections > 0 || $0.traffic[key] != MessageTraffic() }
+        }.map { ProtocolFigures($0, parts) }
         for part in parts {
-            clients = clients + part.clients
+            clients = part.clients.values.reduce(clients, +)
             churn += part.churn
-            traffic += part.traffic
-            messageSizes = messageSizes.map { $0 + part.messageSizes } ?? part.messageSizes
+            deadLetters += part.deadLetters
             confirms = confirms.map { $0 + part.confirms } ?? part.confirms
         }
     }
+}
+
+/// A node's clients and messages of one protocol.
+struct ProtocolFigures: Sendable {
+    let clientProtocol: ClientProtocol
+    var clients = ClientTotals()
+    var traffic = MessageTraffic()
+    var messageSizes: BucketHistogram?
+
+    init(_ clientProtocol: ClientProtocol, _ parts: [NodeFigures.Part]) {
+        self.clientProtocol = clientProtocol
+        for part in parts {
+            clients = clients + part.clients[clientProtocol]
+            traffic += part.traffic[clientProtocol]
+            let sizes = part.messageSizes[clientProtocol]
+            messageSizes = messageSizes.map { $0 + sizes } ?? sizes
+        }
+    }
+
+    var labels: Exposition.Labels { [("protocol", clientProtocol.rawValue)] }
+}
+
+extension QueueType {
+    /// The value of the label `queue_type`.
+    var metricLabel: String { "rabbit_\(rawValue)_queue" }
 }
 
 /// How many files and sockets this process has open, and may have; nil where that cannot be seen.

@@ -80,28 +80,27 @@ extension Exposition {
         }
     }
 
-    private static let amqp: Labels = [("protocol", "amqp091")]
-
     mutating func traffic(_ node: NodeFigures) {
-        let traffic = node.traffic
-        let published: [(String, String, UInt64)] = [
-            ("received", "received from clients", traffic.received),
-            ("received_confirm", "received from publishers using publisher confirms", traffic.receivedToConfirm),
-            ("confirmed", "confirmed to publishers", traffic.confirmed),
-            ("routed", "routed to queues or streams", traffic.routed),
+        // Dead letters have no protocol. Those that match no queue are reported under AMQP 0-9-1.
+        let deadLetters = node.deadLetters.unroutableDeadLetters
+        let published: [(String, String, (ProtocolFigures) -> UInt64)] = [
+            ("received", "received from clients", \.traffic.received),
+            ("received_confirm", "received from publishers using publisher confirms", \.traffic.receivedToConfirm),
+            ("confirmed", "confirmed to publishers", \.traffic.confirmed),
+            ("routed", "routed to queues or streams", \.traffic.routed),
             (
                 "unroutable_dropped", "published as non-mandatory into an exchange and dropped as unroutable",
-                traffic.dropped
+                { $0.traffic.dropped + ($0.clientProtocol == .amqp091 ? deadLetters : 0) }
             ),
             (
                 "unroutable_returned", "published as mandatory into an exchange and returned as unroutable",
-                traffic.returned
+                \.traffic.returned
             ),
         ]
         for (name, what, count) in published {
             family(
                 .counter, "rabbitmq_global_messages_\(name)_total", "Total number of messages \(what)",
-                [(Exposition.amqp, Double(count))])
+                node.protocols.map { ($0.labels, Double(count($0))) })
         }
         let delivered: [(String, String, (DeliveryTraffic) -> UInt64)] = [
             ("delivered", "delivered to consumers and clients", \.delivered),
@@ -119,22 +118,23 @@ extension Exposition {
         for (name, what, count) in delivered {
             family(
                 .counter, "rabbitmq_global_messages_\(name)_total", "Total number of messages \(what)",
-                [
-                    (Exposition.amqp + [("queue_type", "rabbit_quorum_queue")], Double(count(traffic.quorum))),
-                    (Exposition.amqp + [("queue_type", "rabbit_classic_queue")], Double(count(traffic.classic))),
-                ])
+                node.protocols.flatMap { figures in
+                    QueueType.allCases.map { type -> (labels: Labels, value: Double) in
+                        (figures.labels + [("queue_type", type.metricLabel)], Double(count(figures.traffic[type])))
+                    }
+                })
         }
-        family(
-            .gauge, "rabbitmq_global_publishers", "Publishers currently connected",
-            [(Exposition.amqp, Double(node.clients.publishers))])
-        family(
-            .gauge, "rabbitmq_global_consumers", "Consumers currently connected",
-            [(Exposition.amqp, Double(node.clients.consumers))])
-        if let sizes = node.messageSizes {
-            histogram(
-                "rabbitmq_message_size_bytes", "Size of messages received from publishers", sizes,
-                labels: Exposition.amqp)
+        let clients: [(String, String, (ClientTotals) -> Int)] = [
+            ("rabbitmq_global_publishers", "Publishers currently connected", \.publishers),
+            ("rabbitmq_global_consumers", "Consumers currently connected", \.consumers),
+            ("warren_connections", "Connections currently open, by protocol", \.connections),
+        ]
+        for (name, help, count) in clients {
+            family(.gauge, name, help, node.protocols.map { ($0.labels, Double(count($0.clients))) })
         }
+        histograms(
+            "rabbitmq_message_size_bytes", "Size of messages received from publishers",
+            node.protocols.compactMap { figures in figures.messageSizes.map { (figures.labels, $0) } })
     }
 
     /// What became of messages that nobody acknowledged, under RabbitMQ's names as far as it has any.
@@ -164,12 +164,12 @@ extension Exposition {
             [
                 (
                     [("queue_type", "rabbit_quorum_queue"), ("dead_letter_strategy", "at_least_once")],
-                    Double(node.traffic.deadLettered)
+                    Double(node.deadLetters.deadLettered)
                 )
             ])
         let others: [(String, UInt64)] = [
             ("purged", node.endings.reduce(0) { $0 + $1.counts.purged }),
-            ("queue_deleted", node.endings.reduce(0) { $0 + $1.counts.deleted }), ("circle", node.traffic.circled),
+            ("queue_deleted", node.endings.reduce(0) { $0 + $1.counts.deleted }), ("circle", node.deadLetters.circled),
         ]
         family(
             .counter, "warren_messages_dropped_total",

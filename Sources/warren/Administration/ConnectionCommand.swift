@@ -5,11 +5,11 @@ struct ConnectionCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "connection",
         abstract: "Lists the client connections of all nodes, and closes connections.",
-        subcommands: [List.self, Channels.self, Consumers.self, Close.self])
+        subcommands: [List.self, Channels.self, Consumers.self, Protocols.self, Close.self])
 
     struct List: ListingCommand {
         static let configuration = CommandConfiguration(commandName: "list", abstract: "Lists connections.")
-        static let members = ["name", "user", "vhost", "state", "channels", "ssl", "user_provided_name"]
+        static let members = ["name", "user", "vhost", "state", "channels", "ssl", "user_provided_name", "protocol"]
 
         @OptionGroup var connection: NodeOptions
         @OptionGroup var format: FormatOption
@@ -21,7 +21,7 @@ struct ConnectionCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(commandName: "channels", abstract: "Lists channels.")
         static let members = [
             "name", "user", "vhost", "confirm", "prefetch_count", "consumer_count", "messages_unacknowledged",
-            "messages_unconfirmed",
+            "messages_unconfirmed", "protocol",
         ]
 
         @OptionGroup var connection: NodeOptions
@@ -32,12 +32,23 @@ struct ConnectionCommand: AsyncParsableCommand {
 
     struct Consumers: ListingCommand {
         static let configuration = CommandConfiguration(commandName: "consumers", abstract: "Lists consumers.")
-        static let members = ["consumer_tag", "queue", "channel_details", "ack_required", "prefetch_count"]
+        static let members = ["consumer_tag", "queue", "channel_details", "ack_required", "prefetch_count", "protocol"]
 
         @OptionGroup var connection: NodeOptions
         @OptionGroup var format: FormatOption
 
         var path: [String] { ["consumers"] }
+    }
+
+    struct Protocols: ListingCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "protocols", abstract: "Shows the connections, consumers and message rates of each protocol.")
+        static let members = ["protocol", "connections", "consumers", "publish_rate", "deliver_rate"]
+
+        @OptionGroup var connection: NodeOptions
+        @OptionGroup var format: FormatOption
+
+        var path: [String] { ["warren", "protocols"] }
     }
 
     struct Close: NodeCommand {

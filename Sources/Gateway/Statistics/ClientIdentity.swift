@@ -1,0 +1,53 @@
+import AMQP
+import Topology
+
+/// The client that a connection, a channel or a consumer belongs to.
+package struct ClientIdentity: Sendable {
+    /// As RabbitMQ names a connection: `127.0.0.1:40000 -> 127.0.0.1:5672`.
+    package var connectionName = ""
+    /// The name that the client gave its connection.
+    package var providedName: String?
+    /// The protocol with its version and transport: `AMQP 0-9-1`, `Web STOMP 1.2`.
+    package var protocolName = ""
+    package var user = ""
+    package var vhost = ""
+    package var peerHost = ""
+    package var peerPort = 0
+
+    package init() {}
+}
+
+/// Selects clients for a listing. A member that is nil matches every client.
+package struct ClientFilter: Codable, Sendable {
+    package var connection: String?
+    package var vhost: String?
+    package var user: String?
+
+    package init(connection: String? = nil, vhost: String? = nil, user: String? = nil) {
+        (self.connection, self.vhost, self.user) = (connection, vhost, user)
+    }
+
+    /// - Parameter user: nil if it is unknown, which matches no user.
+    package func matches(connection: @autoclosure () -> String, vhost: String, user: String?) -> Bool {
+        if let wanted = self.user, user?.hasSameBytes(as: wanted) != true { return false }
+        if let wanted = self.vhost, !vhost.hasSameBytes(as: wanted) { return false }
+        return self.connection == nil || self.connection == connection()
+    }
+
+    func matches(_ connection: GatewayConnection) -> Bool {
+        matches(connection: connection.endpoints.name, vhost: connection.vhost, user: connection.user)
+    }
+}
+
+extension GatewayConnection {
+    var identity: ClientIdentity {
+        var client = ClientIdentity()
+        client.connectionName = endpoints.name
+        if case .string(let name)? = clientProperties["connection_name"] { client.providedName = name }
+        client.protocolName =
+            (endpoints.isWebSocket ? "Web " : "") + (adapter?.protocolName ?? clientProtocol.displayName)
+        (client.user, client.vhost) = (user, vhost)
+        (client.peerHost, client.peerPort) = (endpoints.peerHost, endpoints.peerPort)
+        return client
+    }
+}

@@ -1,0 +1,60 @@
+import Gateway
+import Hummingbird
+import ManagementFormat
+
+/// `/api/warren/protocols`: the clients and message rates of the cluster, by protocol. It needs the `monitoring` tag.
+struct Protocols {
+    let view: NodeView
+
+    private struct ProtocolView: ResponseEncodable {
+        var `protocol`: String
+        var connections: Int
+        var consumers: Int
+        /// Messages per second.
+        var publish_rate: Double
+        var deliver_rate: Double
+        var message_stats: JSON
+    }
+
+    func addRoutes(to group: RouterGroup<ManagementContext>) {
+        group.get("warren/protocols") { _, context -> [ProtocolView] in
+            try context.visitor.checkMonitor()
+            let parts = try await view.askAll(TotalsQuestion()).flatMap(\.byProtocol)
+            return Dictionary(grouping: parts, by: \.name).sorted { $0.key < $1.key }.map { name, parts in
+                let statistics = JSON(summing: parts.flatMap(\.messages))
+                return ProtocolView(
+                    protocol: name, connections: parts.reduce(0) { $0 + $1.connections },
+                    consumers: parts.reduce(0) { $0 + $1.consumers },
+                    publish_rate: statistics["publish_details"]?.rate ?? 0,
+                    deliver_rate: statistics["deliver_get_details"]?.rate ?? 0, message_stats: statistics)
+            }
+        }
+    }
+}
+
+/// One node's clients and messages of one protocol.
+struct ProtocolTotals: Codable, Sendable {
+    var name: String
+    var connections: Int
+    var consumers: Int
+    var messages: [RatedCount]
+}
+
+extension NodeTotals {
+    /// A node of an older release serves only AMQP 0-9-1.
+    fileprivate var byProtocol: [ProtocolTotals] {
+        protocols ?? [
+            ProtocolTotals(
+                name: ClientProtocol.amqp091.rawValue, connections: connections, consumers: consumers,
+                messages: messages)
+        ]
+    }
+}
+
+extension NodeBroker {
+    /// The protocols that statistics list: AMQP 0-9-1, and each other one that has a listener here or was in use.
+    func reportedProtocols(wasInUse: (ClientProtocol) -> Bool) -> [ClientProtocol] {
+        let served = Set((loop?.listeners ?? []).map(\.kind.clientProtocol))
+        return ByProtocol<MessageTraffic>.protocols.filter { $0 == .amqp091 || served.contains($0) || wasInUse($0) }
+    }
+}
