@@ -166,12 +166,7 @@ package struct PublishRuns: Sendable {
 
     /// The publish number of a sequence still here.
     package func tag(of sequence: UInt64) -> UInt64? {
-        var low = 0
-        var high = runs.count
-        while low < high {
-            let middle = (low + high) / 2
-            if runs[middle].sequence + runs[middle].count <= sequence { low = middle + 1 } else { high = middle }
-        }
+        let low = (0..<runs.count).partitioningIndex { runs[$0].sequence + runs[$0].count > sequence }
         guard low < runs.count, runs[low].sequence <= sequence else { return nil }
         return runs[low].tag + (sequence - runs[low].sequence)
     }

@@ -90,12 +90,7 @@ final class PublishTarget: QueueUser {
 
     func outcome(_ outcome: Outcome, of sequence: UInt64) {
         guard case .rejected(.full) = outcome else { return }
-        var low = 0
-        var high = unconfirmed.count
-        while low < high {
-            let middle = (low + high) / 2
-            if unconfirmed[middle].sequence < sequence { low = middle + 1 } else { high = middle }
-        }
+        let low = (0..<unconfirmed.count).partitioningIndex { unconfirmed[$0].sequence >= sequence }
         if low < unconfirmed.count && unconfirmed[low].sequence == sequence { unconfirmed[low].isRefused = true }
     }
 
