@@ -111,8 +111,10 @@ let package = Package(
             ["AMQP", "Gateway", "Messages", "Primitives", "QueueClient", "QuorumQueue", "Topology", logging]),
         module("STOMPServer", ["AMQP", "CCrypto", "Gateway", "Messages", "Primitives", "STOMP", "Topology", logging]),
         module("AMQPClient", ["AMQP", "Primitives", nioCore, nioPosix, nioSSL]),
-        module("Bench", ["AMQP", "AMQPClient", "Primitives", nioCore, nioPosix, histogram]),
-        module("FaultProbes", ["AMQP", "AMQPClient", "Bench", "Primitives", nioCore, nioPosix], offMessagePath),
+        module("Bench", ["AMQP", "AMQPClient", "ManagementFormat", "Primitives", nioCore, nioPosix, histogram]),
+        module(
+            "FaultProbes", ["AMQP", "AMQPClient", "Bench", "ManagementFormat", "Primitives", nioCore, nioPosix],
+            offMessagePath),
         module(
             "Settings", ["Gateway", "PeerLink", "Primitives", "QuorumQueue", "Replication", "Topology"], offMessagePath),
         module("History", ["Primitives"]),
@@ -172,7 +174,7 @@ let package = Package(
 
         tests("AMQPTests", ["AMQP", "Primitives"]),
         tests("AMQPClientTests", ["AMQPClient", "AMQP", "Primitives", nioCore, nioPosix, nioEmbedded]),
-        tests("BenchTests", ["AMQPClient", "Bench", "FaultProbes", "Primitives"]),
+        tests("BenchTests", ["AMQPClient", "Bench", "FaultProbes", "ManagementFormat", "Primitives"]),
         tests(
             "BrokerTests",
             [

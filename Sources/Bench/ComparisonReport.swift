@@ -1,3 +1,4 @@
+import ManagementFormat
 import Primitives
 
 /// What one load showed, with each broker.
@@ -85,34 +86,34 @@ package struct ComparisonReport: Sendable {
 
     /// All of it, the single runs included, as a JSON document on one line.
     package var json: String {
-        let document: JSONValue = [
-            ("ok", .bool(isClean)),
-            (
-                "loads",
-                .array(
-                    rows.map { row in
-                        [
-                            ("name", .string(row.scenario.name)), ("title", .string(row.scenario.title)),
-                            ("brokers", .array(row.reports.indices.map { broker(row, $0) })),
-                            ("ratios", .object(ratios(row))),
-                        ]
-                    })
-            ),
+        let document: JSON = [
+            "ok": .bool(isClean),
+            "loads": .array(
+                rows.map { row in
+                    [
+                        "name": .string(row.scenario.name), "title": .string(row.scenario.title),
+                        "brokers": .array(row.reports.indices.map { broker(row, $0) }),
+                        "ratios": .object(ratios(row)),
+                    ]
+                }),
         ]
-        return document.text
+        return document.description
     }
 
-    private func broker(_ row: ComparisonRow, _ index: Int) -> JSONValue {
-        let medians = ComparisonRow.Figure.all.map { figure in
-            (figure.name, row.median(figure, of: index).map { JSONValue.number($0) } ?? .null)
+    private func broker(_ row: ComparisonRow, _ index: Int) -> JSON {
+        var medians: [String: JSON] = [:]
+        for figure in ComparisonRow.Figure.all {
+            medians[figure.name] = row.median(figure, of: index).map { .rounded($0) } ?? .null
         }
         return [
-            ("server", .string(row.reports[index].last?.server.name ?? "")), ("medians", .object(medians)),
-            ("runs", .array(row.reports[index].map(\.document))),
+            "server": .string(row.reports[index].last?.server.name ?? ""), "medians": .object(medians),
+            "runs": .array(row.reports[index].map(\.document)),
         ]
     }
 
-    private func ratios(_ row: ComparisonRow) -> [(String, JSONValue)] {
-        ComparisonRow.Figure.all.compactMap { figure in row.ratio(figure).map { (figure.name, .number($0)) } }
+    private func ratios(_ row: ComparisonRow) -> [String: JSON] {
+        var ratios: [String: JSON] = [:]
+        for figure in ComparisonRow.Figure.all { ratios[figure.name] = row.ratio(figure).map { .rounded($0) } }
+        return ratios
     }
 }

@@ -1,3 +1,5 @@
+package import ManagementFormat
+
 /// What became of the messages of a measurement.
 package struct Integrity: Hashable, Sendable {
     /// Messages, each counted once.
@@ -75,16 +77,16 @@ package struct Integrity: Hashable, Sendable {
         return sum
     }
 
-    package var json: JSONValue {
+    package var json: JSON {
         [
-            ("sent", .integer(sent)), ("resent", .integer(resent)), ("confirmed", .integer(confirmed)),
-            ("unconfirmed", .integer(unconfirmed)), ("deliveries", .integer(deliveries)), ("lost", .integer(lost)),
-            ("first_lost", firstLost.map { .integer($0) } ?? .null),
-            ("duplicates_flagged", .integer(duplicatesFlagged)),
-            ("duplicates_unflagged", .integer(duplicatesUnflagged)),
-            ("duplicates_unexplained", .integer(duplicatesUnexplained)), ("reordered", .integer(reordered)),
-            ("reordered_flagged", .integer(reorderedFlagged)), ("corrupt", .integer(corrupt)),
-            ("foreign", .integer(foreign)), ("clean", .bool(isClean)),
+            "sent": .count(sent), "resent": .count(resent), "confirmed": .count(confirmed),
+            "unconfirmed": .count(unconfirmed), "deliveries": .count(deliveries), "lost": .count(lost),
+            "first_lost": firstLost.map { .count($0) } ?? .null,
+            "duplicates_flagged": .count(duplicatesFlagged),
+            "duplicates_unflagged": .count(duplicatesUnflagged),
+            "duplicates_unexplained": .count(duplicatesUnexplained), "reordered": .count(reordered),
+            "reordered_flagged": .count(reorderedFlagged), "corrupt": .count(corrupt),
+            "foreign": .count(foreign), "clean": .bool(isClean),
         ]
     }
 }

@@ -1,4 +1,5 @@
 import Histogram
+package import ManagementFormat
 package import Primitives
 
 /// Latencies in a histogram of three significant digits, up to an hour.
@@ -66,10 +67,10 @@ package struct LatencySummary: Hashable, Sendable {
         return .bars("\(caption) (\(count.counted("sample")))", bars, unit: "ms", width: width)
     }
 
-    package var json: JSONValue {
+    package var json: JSON {
         [
-            ("count", .integer(count)), ("mean_ms", mean.json), ("p50_ms", p50.json), ("p90_ms", p90.json),
-            ("p99_ms", p99.json), ("p999_ms", p999.json), ("max_ms", maximum.json),
+            "count": .count(count), "mean_ms": mean.json, "p50_ms": p50.json, "p90_ms": p90.json,
+            "p99_ms": p99.json, "p999_ms": p999.json, "max_ms": maximum.json,
         ]
     }
 }
@@ -85,5 +86,5 @@ extension Interval {
 
     /// Milliseconds with as many digits as tell something.
     package var text: String { inMilliseconds.fixed(inMilliseconds < 10 ? 2 : 1) }
-    package var json: JSONValue { .number(inMilliseconds) }
+    package var json: JSON { .rounded(inMilliseconds) }
 }

@@ -1,3 +1,4 @@
+import ManagementFormat
 package import Primitives
 
 /// What a load showed.
@@ -60,42 +61,39 @@ package struct LoadReport: Sendable {
     package var isClean: Bool { failure == nil && integrity.isClean && integrity.unconfirmed == nacked }
 
     /// All of it as a JSON document on one line.
-    package var json: String { document.text }
+    package var json: String { document.description }
 
-    var document: JSONValue {
-        func optional(_ value: Double?) -> JSONValue { value.map { .number($0) } ?? .null }
+    var document: JSON {
+        func optional(_ value: Double?) -> JSON { value.map { .rounded($0) } ?? .null }
         return [
-            ("label", .string(options.label)), ("ok", .bool(isClean)), ("server", .string(server.name)),
-            ("server_build", server.build.map { .string($0) } ?? .null),
-            ("client_build", .string(BuildKind.current.rawValue)),
-            (
-                "scenario",
-                [
-                    ("queues", .integer(UInt64(options.queues))), ("queue_type", .string(options.queueType)),
-                    ("publishers", .integer(UInt64(options.publishers))),
-                    ("consumers", .integer(UInt64(options.consumers))), ("size", .integer(UInt64(options.bodySize))),
-                    ("confirm_window", .integer(UInt64(options.confirmWindow))), ("rate", .number(options.rate)),
-                    ("prefetch", .integer(UInt64(options.prefetch))),
-                    ("ack_every", .integer(UInt64(options.acknowledgeEvery))), ("no_ack", .bool(options.noAck)),
-                    ("persistent", .bool(options.isPersistent)), ("backlog", .integer(options.backlog)),
-                    ("declares_only", .bool(options.declaresOnly)),
-                    ("seconds", .number(options.seconds)),
-                    ("warmup", .number(options.warmup)),
-                ]
-            ), ("measured_s", .number(measured.inSeconds)), ("published_per_s", .number(publishRate)),
-            ("confirmed_per_s", .number(confirmRate)), ("delivered_per_s", .number(deliverRate)),
-            ("drained_per_s", optional(drainRate)), ("declare_ms", optional(declareMilliseconds)),
-            ("resident_bytes_per_queue", optional(residentBytesPerQueue)),
-            ("idle_resident_bytes", idleResidentBytes.map { .integer($0) } ?? .null),
-            ("per_second_confirmed", .array(confirmedPerSecond.map { .integer($0) })),
-            ("per_second_delivered", .array(deliveredPerSecond.map { .integer($0) })),
-            ("confirm_latency", confirmLatency.json), ("end_to_end_latency", deliveryLatency.json),
-            ("longest_confirm_gap_ms", longestConfirmGap.json), ("longest_delivery_gap_ms", longestDeliveryGap.json),
-            ("worst_lag_ms", worstLag.json), ("server_cpu_s", optional(serverCPUSeconds)),
-            ("server_cpu_s_per_million", optional(serverCPUPerMillion)),
-            ("server_resident_bytes", serverResidentBytes.map { .integer($0) } ?? .null),
-            ("client_cpu_s", .number(clientCPUSeconds)), ("integrity", integrity.json), ("nacked", .integer(nacked)),
-            ("blocked", .integer(UInt64(blockedCount))), ("failure", failure.map { .string($0) } ?? .null),
+            "label": .string(options.label), "ok": .bool(isClean), "server": .string(server.name),
+            "server_build": server.build.map { .string($0) } ?? .null,
+            "client_build": .string(BuildKind.current.rawValue),
+            "scenario": [
+                "queues": .count(options.queues), "queue_type": .string(options.queueType),
+                "publishers": .count(options.publishers),
+                "consumers": .count(options.consumers), "size": .count(options.bodySize),
+                "confirm_window": .count(options.confirmWindow), "rate": .rounded(options.rate),
+                "prefetch": .count(options.prefetch),
+                "ack_every": .count(options.acknowledgeEvery), "no_ack": .bool(options.noAck),
+                "persistent": .bool(options.isPersistent), "backlog": .count(options.backlog),
+                "declares_only": .bool(options.declaresOnly),
+                "seconds": .rounded(options.seconds),
+                "warmup": .rounded(options.warmup),
+            ], "measured_s": .rounded(measured.inSeconds), "published_per_s": .rounded(publishRate),
+            "confirmed_per_s": .rounded(confirmRate), "delivered_per_s": .rounded(deliverRate),
+            "drained_per_s": optional(drainRate), "declare_ms": optional(declareMilliseconds),
+            "resident_bytes_per_queue": optional(residentBytesPerQueue),
+            "idle_resident_bytes": idleResidentBytes.map { .count($0) } ?? .null,
+            "per_second_confirmed": .array(confirmedPerSecond.map { .count($0) }),
+            "per_second_delivered": .array(deliveredPerSecond.map { .count($0) }),
+            "confirm_latency": confirmLatency.json, "end_to_end_latency": deliveryLatency.json,
+            "longest_confirm_gap_ms": longestConfirmGap.json, "longest_delivery_gap_ms": longestDeliveryGap.json,
+            "worst_lag_ms": worstLag.json, "server_cpu_s": optional(serverCPUSeconds),
+            "server_cpu_s_per_million": optional(serverCPUPerMillion),
+            "server_resident_bytes": serverResidentBytes.map { .count($0) } ?? .null,
+            "client_cpu_s": .rounded(clientCPUSeconds), "integrity": integrity.json, "nacked": .count(nacked),
+            "blocked": .count(blockedCount), "failure": failure.map { .string($0) } ?? .null,
         ]
     }
 }

@@ -3,6 +3,8 @@ package enum JSON: Hashable, Sendable {
     case null
     case bool(Bool)
     case integer(Int64)
+    /// A whole number above `Int64.max`, such as a seed. It is only written; a reader gives a `number`.
+    case unsigned(UInt64)
     case number(Double)
     case string(String)
     case array([JSON])
@@ -31,6 +33,7 @@ package enum JSON: Hashable, Sendable {
     package var double: Double? {
         switch self {
         case .integer(let value): Double(value)
+        case .unsigned(let value): Double(value)
         case .number(let value): value.isFinite ? value : nil
         default: nil
         }
@@ -97,6 +100,7 @@ extension JSON: Encodable {
         case .null: try container.encodeNil()
         case .bool(let value): try container.encode(value)
         case .integer(let value): try container.encode(value)
+        case .unsigned(let value): try container.encode(value)
         case .number(let value): try value.isFinite ? container.encode(value) : container.encodeNil()
         case .string(let text): try container.encode(text)
         case .array(let elements): try container.encode(elements)
@@ -112,6 +116,7 @@ extension JSON: CustomStringConvertible {
         case .null: "null"
         case .bool(let value): value ? "true" : "false"
         case .integer(let value): "\(value)"
+        case .unsigned(let value): "\(value)"
         case .number(let value): value.isFinite ? "\(value)" : "null"
         case .string(let text): JSON.quoted(text)
         case .array(let elements): "[" + elements.map(\.description).joined(separator: ",") + "]"

@@ -1,6 +1,8 @@
 import AMQPClient
 import Bench
 import FaultProbes
+import Foundation
+import ManagementFormat
 import Primitives
 import Testing
 
@@ -50,9 +52,10 @@ import Testing
                 """)
         #expect(clean.text.hasPrefix(TerminalText.wrap(clean.result)))
         #expect(clean.text.hasSuffix("lost 0, duplicates 0, reordered 0"))
-        #expect(clean.json.hasPrefix(#"{"server":"Warren 0.2.0""#))
-        #expect(clean.json.contains(#""unavailability_ms":{"n":2,"min":40.000,"p50":50.000"#))
-        #expect(clean.json.contains(#""summary":{"ok":true"#))
+        #expect(member("server", of: clean.json) == "Warren 0.2.0")
+        let unavailability = member("summary", "unavailability_ms", of: clean.json)
+        #expect(["n", "min", "p50"].map { unavailability?[$0]?.double } == [2, 40, 50])
+        #expect(member("summary", "ok", of: clean.json) == true)
         #expect(clean.svg.hasPrefix("<svg ") && clean.svg.hasSuffix("</svg>\n"))
         #expect(clean.svg.contains("40–42 ms: 1"))
     }
@@ -70,10 +73,12 @@ import Testing
         #expect(
             words(told.text).contains("worst detection election recovery\n kill Warren 0.2.0 2 40.0 40.0 3.0 15.0 22.0")
         )
-        #expect(told.json.contains(#""detection_ms":{"n":2,"min":3.000"#))
-        #expect(told.json.contains(#""stages":{"noticed_ms":3.000,"elected_ms":18.000,"first_commit_ms":19.000"#))
+        let detection = member("summary", "detection_ms", of: told.json)
+        #expect(["n", "min"].map { detection?[$0]?.double } == [2, 3])
+        let stages = member("trials", of: told.json)?.array?.first?["stages"]
+        #expect(["noticed_ms", "elected_ms", "first_commit_ms"].map { stages?[$0]?.double } == [3, 18, 19])
         #expect(
-            told.json.contains(#""outage_stages":{"detection_ms":3.000,"election_ms":15.000,"recovery_ms":22.000}"#))
+            told.json.contains(#""outage_stages":{"detection_ms":3.0,"election_ms":15.0,"recovery_ms":22.0}"#))
         #expect(told.svg.contains("<title>election 15.0 ms</title>"))
         // A broker without an event journal has no stages.
         let silent = report([trial(1, unavailable: 40), trial(2, unavailable: 60)])
@@ -101,7 +106,7 @@ import Testing
         let lossy = report([trial(1, unavailable: 40), trial(2, unavailable: 60, dropping: true)])
         #expect(!lossy.isClean)
         #expect(lossy.result == "FAILED: the kill trials on Warren 0.2.0 ended with 1 lost message.")
-        #expect(lossy.json.contains(#""summary":{"ok":false"#))
+        #expect(member("summary", "ok", of: lossy.json) == false)
     }
 
     @Test func missingTrialsAndMissingRecoveryAreNotClean() {
@@ -161,7 +166,7 @@ import Testing
             two.text.hasPrefix("A 1 confirmed 200 messages per second against 25 for B <2>, and no message was lost."))
         #expect(two.text.contains("confirmed messages/s  200     25  × 8.0"))
         #expect(two.text.contains("median of 3 runs"))
-        #expect(two.json.contains(#""ratios":{"confirmed_per_s":8.000}"#))
+        #expect(two.json.contains(#""ratios":{"confirmed_per_s":8.0}"#))
         #expect(two.svg.contains("B &lt;2&gt; 25.0"))
         let one = comparison([runs("A 1", 300)])
         #expect(!one.text.contains("ratio") && one.isClean)
@@ -170,14 +175,9 @@ import Testing
         #expect(!comparison([lossy]).isClean && comparison([lossy]).text.hasPrefix("FAILED"))
     }
 
-    @Test func documentsAreQuoted() {
-        let value: JSONValue = [
-            ("a\"b", .string("\\\n\u{1}é")), ("n", .number(.nan)), ("x", .number(-0.0004)), ("y", .number(-1.5)),
-            ("list", .array([.null, .bool(true), .integer(.max)])),
-        ]
-        #expect(
-            value.text
-                == #"{"a\"b":"\\\n\u0001é","n":null,"x":0.000,"y":-1.500,"list":[null,true,18446744073709551615]}"#)
+    @Test func valuesAreRoundedAndCountsAreExact() {
+        let values: JSON = [.rounded(.nan), .rounded(-0.0004), .rounded(-1.23456), .count(7), .count(UInt64.max)]
+        #expect(values.description == "[null,0.0,-1.235,7,18446744073709551615]")
     }
 
     @Test func latenciesKeepThreeDigits() {
@@ -190,4 +190,9 @@ import Testing
             #expect(abs(found.inMilliseconds - expected) < expected / 500)
         }
     }
+}
+
+/// The value at a path of member names in a JSON report.
+func member(_ path: String..., of report: String) -> JSON? {
+    path.reduce(try? JSONDecoder().decode(JSON.self, from: Data(report.utf8))) { $0?[$1] }
 }

@@ -1,6 +1,7 @@
 import AMQPClient
 import Bench
 import FaultProbes
+import ManagementFormat
 import Primitives
 import Testing
 
@@ -91,7 +92,8 @@ import Testing
         report.faults = [.kill: 2, .ring: 1]
         #expect(report.faultCount == 3)
         #expect(report.text.contains("3 faults in 0.0 s, seed 1: kill 2, ring 1"))
-        #expect(report.json.contains("\"faults\":3,\"faults_by_kind\":{\"kill\":2,\"kill-all\":0,"))
+        #expect(member("faults", of: report.json)?.integer == 3)
+        #expect(["kill", "kill-all"].map { member("faults_by_kind", $0, of: report.json)?.integer } == [2, 0])
     }
 
     @Test func badOptionsAreRefused() {

@@ -13,8 +13,8 @@ enum Arrows {
     static let clientSide: [String: Set<String>] = [
         "AMQPClient": ["Primitives", "AMQP"],
         "ManagementClient": ["CPlatform", "Primitives", "Topology", "ManagementFormat"],
-        "Bench": ["Primitives", "AMQP", "AMQPClient"],
-        "FaultProbes": ["Primitives", "AMQP", "AMQPClient", "Bench"],
+        "Bench": ["Primitives", "ManagementFormat", "AMQP", "AMQPClient"],
+        "FaultProbes": ["Primitives", "ManagementFormat", "AMQP", "AMQPClient", "Bench"],
     ]
 
     /// Imports that the order would allow, but that would tie a target to one state machine.

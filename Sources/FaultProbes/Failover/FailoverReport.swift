@@ -1,4 +1,5 @@
 package import Bench
+import ManagementFormat
 import Primitives
 
 /// The trials of one fault on one cluster.
@@ -65,31 +66,32 @@ package struct FailoverReport: Sendable {
     }
 
     /// All results as a JSON document on one line.
-    package var json: String { document.text }
+    package var json: String { document.description }
 
-    var document: JSONValue {
+    var document: JSON {
         let stages = trials.compactMap(\.stages)
-        let figures: [(String, [Interval])] = [
-            ("unavailability_ms", trials.compactMap(\.unavailability)),
-            ("detection_ms", stages.compactMap(\.detection)),
-            ("election_ms", stages.compactMap(\.election)),
-            ("resumption_ms", stages.compactMap(\.resumption)),
-            ("clients_ms", trials.compactMap(\.clients)),
-            ("first_new_confirm_ms", trials.compactMap(\.firstConfirm)),
-            ("first_new_delivery_ms", trials.compactMap(\.firstDelivery)),
-            ("longest_confirm_gap_ms", trials.map(\.longestConfirmGap)),
-            ("longest_delivery_gap_ms", trials.map(\.longestDeliveryGap)),
-            ("all_led_ms", stages.compactMap(\.allLed)),
+        let figures: [String: [Interval]] = [
+            "unavailability_ms": trials.compactMap(\.unavailability),
+            "detection_ms": stages.compactMap(\.detection),
+            "election_ms": stages.compactMap(\.election),
+            "resumption_ms": stages.compactMap(\.resumption),
+            "clients_ms": trials.compactMap(\.clients),
+            "first_new_confirm_ms": trials.compactMap(\.firstConfirm),
+            "first_new_delivery_ms": trials.compactMap(\.firstDelivery),
+            "longest_confirm_gap_ms": trials.map(\.longestConfirmGap),
+            "longest_delivery_gap_ms": trials.map(\.longestDeliveryGap),
+            "all_led_ms": stages.compactMap(\.allLed),
         ]
-        var summary: [(String, JSONValue)] = [("ok", .bool(isClean))]
-        for (name, values) in figures { summary.append((name, Spread(values)?.json ?? .null)) }
-        summary += [("integrity", integrity.json), ("outage_stages", medianStages?.json ?? .null)]
+        var summary = figures.mapValues { Spread($0)?.json ?? .null }
+        summary["ok"] = .bool(isClean)
+        summary["integrity"] = integrity.json
+        summary["outage_stages"] = medianStages?.json ?? .null
         return [
-            ("server", .string(server.name)), ("server_build", server.build.map { .string($0) } ?? .null),
-            ("compared", .bool(options.isCompared)), ("fault", .string(options.fault.rawValue)),
-            ("clients", .string(options.clients.rawValue)), ("interval_ms", options.interval.json),
-            ("size", .integer(UInt64(options.bodySize))), ("idle_queues", .integer(UInt64(options.idleQueues))),
-            ("trials", .array(trials.map(\.json))), ("summary", .object(summary)),
+            "server": .string(server.name), "server_build": server.build.map { .string($0) } ?? .null,
+            "compared": .bool(options.isCompared), "fault": .string(options.fault.rawValue),
+            "clients": .string(options.clients.rawValue), "interval_ms": options.interval.json,
+            "size": .count(options.bodySize), "idle_queues": .count(options.idleQueues),
+            "trials": .array(trials.map(\.json)), "summary": .object(summary),
         ]
     }
 }

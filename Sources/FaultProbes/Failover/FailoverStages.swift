@@ -1,4 +1,5 @@
 import Bench
+import ManagementFormat
 package import Primitives
 
 /// The stages of a failover as the surviving nodes tell them, each as the time since the fault; nil when it was not
@@ -73,12 +74,12 @@ package struct FailoverStages: Hashable, Sendable {
         return (Instant.zero + end) - (Instant.zero + start)
     }
 
-    var json: JSONValue {
-        func optional(_ interval: Interval?) -> JSONValue { interval?.json ?? .null }
+    var json: JSON {
+        func optional(_ interval: Interval?) -> JSON { interval?.json ?? .null }
         return [
-            ("noticed_ms", optional(noticed)), ("elected_ms", optional(elected)),
-            ("first_commit_ms", optional(committed)), ("all_led_ms", optional(allLed)),
-            ("queues", .integer(UInt64(queues))), ("complete", .bool(!isIncomplete)),
+            "noticed_ms": optional(noticed), "elected_ms": optional(elected),
+            "first_commit_ms": optional(committed), "all_led_ms": optional(allLed),
+            "queues": .count(queues), "complete": .bool(!isIncomplete),
         ]
     }
 }

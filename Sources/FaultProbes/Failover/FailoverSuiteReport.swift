@@ -1,4 +1,5 @@
 package import Bench
+import ManagementFormat
 import Primitives
 
 /// A fault that was requested but not measured.
@@ -116,12 +117,12 @@ package struct FailoverSuiteReport: Sendable {
     /// All results as a JSON document on one line.
     package var json: String {
         if isSingle, let run = runs.first { return run.json }
-        let omitted: [JSONValue] = skipped.map {
-            [("fault", .string($0.fault.rawValue)), ("compared", .bool($0.isCompared)), ("reason", .string($0.reason))]
+        let omitted: [JSON] = skipped.map {
+            ["fault": .string($0.fault.rawValue), "compared": .bool($0.isCompared), "reason": .string($0.reason)]
         }
-        let document: JSONValue = [
-            ("ok", .bool(isClean)), ("runs", .array(runs.map(\.document))), ("skipped", .array(omitted)),
+        let document: JSON = [
+            "ok": .bool(isClean), "runs": .array(runs.map(\.document)), "skipped": .array(omitted),
         ]
-        return document.text
+        return document.description
     }
 }

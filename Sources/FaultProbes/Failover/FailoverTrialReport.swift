@@ -1,4 +1,5 @@
 package import Bench
+import ManagementFormat
 package import Primitives
 
 /// What one trial showed.
@@ -139,30 +140,27 @@ package struct FailoverTrialReport: Sendable {
         return ([row] + notes.map { TerminalText.wrap($0, indent: 13) }).joined(separator: "\n")
     }
 
-    var json: JSONValue {
-        func optional(_ interval: Interval?) -> JSONValue { interval?.json ?? .null }
+    var json: JSON {
+        func optional(_ interval: Interval?) -> JSON { interval?.json ?? .null }
         return [
-            ("trial", .integer(UInt64(number))), ("ok", .bool(isClean)), ("queue", .string(queue)),
-            ("leader", .integer(UInt64(leader))), ("leader_pid", .integer(UInt64(max(0, process)))),
-            ("unavailability_ms", optional(unavailability)), ("stages", stages?.json ?? .null),
-            ("outage_began_ms", unavailability == nil ? .null : outageBegan.json),
-            ("outage_stages", outageStages?.json ?? .null),
-            ("clients_ms", optional(clients)), ("first_new_confirm_ms", optional(firstConfirm)),
-            ("first_new_delivery_ms", optional(firstDelivery)), ("longest_confirm_gap_ms", longestConfirmGap.json),
-            ("longest_delivery_gap_ms", longestDeliveryGap.json),
-            (
-                "after_restart",
-                [
-                    ("longest_confirm_gap_ms", confirmGapAfterRestart.json),
-                    ("longest_delivery_gap_ms", deliveryGapAfterRestart.json), ("restart_ms", restart.json),
-                ]
-            ),
-            ("before_fault", [("latency", latenciesBefore.json), ("longest_confirm_gap_ms", confirmGapBefore.json)]),
-            ("worst_confirm_latency_ms", worstConfirm.json), ("integrity", integrity.json),
-            ("nacks", .integer(nacks)), ("repeated_confirms", .integer(repeatedConfirms)),
-            ("publisher_reconnects", .integer(UInt64(publisherReconnects))),
-            ("consumer_reconnects", .integer(UInt64(consumerReconnects))),
-            ("losses", .array(losses.map { .string($0) })), ("problems", .array(problems.map { .string($0) })),
+            "trial": .count(number), "ok": .bool(isClean), "queue": .string(queue),
+            "leader": .count(leader), "leader_pid": .count(max(0, process)),
+            "unavailability_ms": optional(unavailability), "stages": stages?.json ?? .null,
+            "outage_began_ms": unavailability == nil ? .null : outageBegan.json,
+            "outage_stages": outageStages?.json ?? .null,
+            "clients_ms": optional(clients), "first_new_confirm_ms": optional(firstConfirm),
+            "first_new_delivery_ms": optional(firstDelivery), "longest_confirm_gap_ms": longestConfirmGap.json,
+            "longest_delivery_gap_ms": longestDeliveryGap.json,
+            "after_restart": [
+                "longest_confirm_gap_ms": confirmGapAfterRestart.json,
+                "longest_delivery_gap_ms": deliveryGapAfterRestart.json, "restart_ms": restart.json,
+            ],
+            "before_fault": ["latency": latenciesBefore.json, "longest_confirm_gap_ms": confirmGapBefore.json],
+            "worst_confirm_latency_ms": worstConfirm.json, "integrity": integrity.json,
+            "nacks": .count(nacks), "repeated_confirms": .count(repeatedConfirms),
+            "publisher_reconnects": .count(publisherReconnects),
+            "consumer_reconnects": .count(consumerReconnects),
+            "losses": .array(losses.map { .string($0) }), "problems": .array(problems.map { .string($0) }),
         ]
     }
 }

@@ -1,4 +1,5 @@
 import Bench
+import ManagementFormat
 package import Primitives
 
 /// The time for which clients saw no service, divided into three stages that add up to it exactly.
@@ -33,7 +34,7 @@ package struct OutageStages: Hashable, Sendable {
         [("detection", .orange, detection), ("election", .purple, election), ("recovery", .green, recovery)]
     }
 
-    var json: JSONValue {
-        [("detection_ms", detection.json), ("election_ms", election.json), ("recovery_ms", recovery.json)]
+    var json: JSON {
+        ["detection_ms": detection.json, "election_ms": election.json, "recovery_ms": recovery.json]
     }
 }

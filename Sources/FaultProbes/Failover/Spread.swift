@@ -1,4 +1,5 @@
 import Bench
+import ManagementFormat
 package import Primitives
 
 /// A handful of durations, exactly.
@@ -30,10 +31,10 @@ package struct Spread: Hashable, Sendable {
     /// Whether there are enough values for a percentile to differ from the maximum: 10 for p90, 100 for p99.
     package func supports(_ percent: Int) -> Bool { values.count * (100 - percent) >= 100 }
 
-    var json: JSONValue {
+    var json: JSON {
         [
-            ("n", .integer(UInt64(values.count))), ("min", values[0].json), ("p50", median.json),
-            ("p90", percentile(90).json), ("p99", percentile(99).json), ("max", maximum.json),
+            "n": .count(values.count), "min": values[0].json, "p50": median.json,
+            "p90": percentile(90).json, "p99": percentile(99).json, "max": maximum.json,
         ]
     }
 

@@ -1,4 +1,5 @@
 package import Bench
+import ManagementFormat
 package import Primitives
 
 /// What a storm showed.
@@ -86,38 +87,35 @@ package struct StormReport: Sendable {
 
     /// All of it as a JSON document on one line.
     package var json: String {
-        let kinds = StormFaultKind.allCases.map { ($0.rawValue, JSONValue.integer(UInt64(faults[$0] ?? 0))) }
-        let document: JSONValue = [
-            ("ok", .bool(isClean)), ("seed", .integer(options.seed)), ("seconds", .number(seconds)),
-            ("nodes", .integer(UInt64(options.addresses.count))), ("queues", .integer(UInt64(options.queues))),
-            ("publishers", .integer(UInt64(options.publishers))),
-            ("consumers", .integer(UInt64(options.consumers))), ("rounds", .integer(UInt64(rounds))),
-            ("faults", .integer(UInt64(faultCount))), ("faults_by_kind", .object(kinds)),
-            ("messages", .integer(messages)), ("confirmed", .integer(integrity.confirmed)),
-            ("delivered", .integer(integrity.deliveries)), ("resent", .integer(integrity.resent)),
-            ("redelivered", .integer(redeliveries)), ("given_back", .integer(returned)), ("nacks", .integer(nacks)),
-            ("connections_lost", .integer(UInt64(connectionsLost))),
-            (
-                "longest_outage",
-                [
-                    ("seconds", .number(longestOutage.inSeconds)),
-                    ("queue", .integer(UInt64(longestOutageQueue))), ("at_seconds", .number(longestOutageAt.inSeconds)),
-                ]
-            ),
-            ("lost", .integer(integrity.lost)),
-            ("duplicates_unexplained", .integer(integrity.duplicatesUnexplained)),
-            ("order_violations", .integer(integrity.reordered)), ("acks_undone", .integer(undone)),
-            ("features", .array(options.features.map { .string($0.rawValue) })),
-            ("dead_letters", .object(letters.sorted { $0.key < $1.key }.map { ($0.key, .integer($0.value)) })),
-            ("lengths_measured", .integer(measurements)), ("rules_broken", .integer(breaches)),
-            ("metadata_steps", .integer(metadataSteps)), ("metadata_unanswered", .integer(metadataUnanswered)),
-            ("metadata_came_back", .integer(metadataCameBack)),
-            ("corrupt", .integer(integrity.corrupt)), ("foreign", .integer(integrity.foreign)),
-            ("unconfirmed", .integer(integrity.unconfirmed)), ("beyond_prefetch", .integer(excess)),
-            ("repeated_confirms", .integer(repeatedConfirms)), ("left", .integer(left)),
-            ("server", .string(server.name)), ("server_build", server.build.map { .string($0) } ?? .null),
-            ("notes", .array(notes.map { .string($0) })), ("problems", .array(problems.map { .string($0) })),
+        let kinds = StormFaultKind.allCases.map { ($0.rawValue, JSON.count(faults[$0] ?? 0)) }
+        let document: JSON = [
+            "ok": .bool(isClean), "seed": .count(options.seed), "seconds": .rounded(seconds),
+            "nodes": .count(options.addresses.count), "queues": .count(options.queues),
+            "publishers": .count(options.publishers),
+            "consumers": .count(options.consumers), "rounds": .count(rounds),
+            "faults": .count(faultCount), "faults_by_kind": .object(Dictionary(uniqueKeysWithValues: kinds)),
+            "messages": .count(messages), "confirmed": .count(integrity.confirmed),
+            "delivered": .count(integrity.deliveries), "resent": .count(integrity.resent),
+            "redelivered": .count(redeliveries), "given_back": .count(returned), "nacks": .count(nacks),
+            "connections_lost": .count(connectionsLost),
+            "longest_outage": [
+                "seconds": .rounded(longestOutage.inSeconds),
+                "queue": .count(longestOutageQueue), "at_seconds": .rounded(longestOutageAt.inSeconds),
+            ],
+            "lost": .count(integrity.lost),
+            "duplicates_unexplained": .count(integrity.duplicatesUnexplained),
+            "order_violations": .count(integrity.reordered), "acks_undone": .count(undone),
+            "features": .array(options.features.map { .string($0.rawValue) }),
+            "dead_letters": .object(letters.mapValues { .count($0) }),
+            "lengths_measured": .count(measurements), "rules_broken": .count(breaches),
+            "metadata_steps": .count(metadataSteps), "metadata_unanswered": .count(metadataUnanswered),
+            "metadata_came_back": .count(metadataCameBack),
+            "corrupt": .count(integrity.corrupt), "foreign": .count(integrity.foreign),
+            "unconfirmed": .count(integrity.unconfirmed), "beyond_prefetch": .count(excess),
+            "repeated_confirms": .count(repeatedConfirms), "left": .count(left),
+            "server": .string(server.name), "server_build": server.build.map { .string($0) } ?? .null,
+            "notes": .array(notes.map { .string($0) }), "problems": .array(problems.map { .string($0) }),
         ]
-        return document.text
+        return document.description
     }
 }

@@ -75,6 +75,7 @@ extension JSON {
         case .null: .void
         case .bool(let value): .bool(value)
         case .integer(let value): .int64(value)
+        case .unsigned(let value): .double(Double(value))
         case .number(let value): .double(value)
         case .string(let text): .string(text)
         case .array(let elements): .array(elements.map(\.fieldValue))

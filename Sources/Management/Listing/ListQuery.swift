@@ -192,7 +192,7 @@ extension JSON {
         switch self {
         case .null: 0
         case .bool: 1
-        case .integer, .number: 2
+        case .integer, .unsigned, .number: 2
         case .string: 3
         case .array, .object: 4
         }

@@ -1,0 +1,28 @@
+package import ManagementFormat
+
+extension JSON {
+    /// A measured value, rounded to three digits after the point.
+    package static func rounded(_ value: Double) -> JSON {
+        guard value.magnitude < 1e15 else { return .number(value) }
+        // Adding zero turns a negative zero into zero.
+        return .number((value * 1_000).rounded() / 1_000 + 0)
+    }
+
+    package static func count(_ value: some BinaryInteger) -> JSON {
+        Int64(exactly: value).map { .integer($0) } ?? .unsigned(UInt64(clamping: value))
+    }
+}
+
+extension Double {
+    /// With that many digits after the point, rounded.
+    package func fixed(_ digits: Int) -> String {
+        guard isFinite, magnitude < 1e15 else { return "\(self)" }
+        var scale: Int64 = 1
+        for _ in 0..<digits { scale *= 10 }
+        let scaled = Int64((magnitude * Double(scale)).rounded())
+        let sign = self < 0 && scaled > 0 ? "-" : ""
+        guard digits > 0 else { return "\(sign)\(scaled)" }
+        let fraction = String(scaled % scale)
+        return "\(sign)\(scaled / scale)." + String(repeating: "0", count: digits - fraction.count) + fraction
+    }
+}
