@@ -1,6 +1,7 @@
 import AMQP
 import Gateway
 import Primitives
+import QueueHost
 import QuorumQueue
 import Replication
 import Testing
