@@ -24,7 +24,7 @@ package final class BrokerLoop {
     /// The last serial number, and the last generation of a queue client.
     private var last: (serial: UInt64, generation: UInt32) = (0, 0)
     /// Grows whenever the topology has changed: cached routes hold for one value.
-    var topologyGeneration: UInt64 = 1
+    package internal(set) var topologyGeneration: UInt64 = 1
     /// All nodes take messages whose key and properties are any bytes; see `checkText`.
     var takesAnyBytes = false
     /// How far the copy of the topology is known to be current.

@@ -2,6 +2,7 @@ import Gateway
 import Logging
 import Primitives
 import STOMP
+import Topology
 
 /// Executes the frames of a client that has logged in, on one gateway channel.
 ///
@@ -17,10 +18,12 @@ final class STOMPSession: AdapterChannel {
     private lazy var consumers = STOMPSubscriptions(self)
     private var receipts = PendingReceipts()
     private var properties = ByteWriter()
-    /// The destination of the previous SEND, so that a run of frames is parsed and declared once.
-    private var lastTarget: (header: Bytes, exchange: String, key: String)?
-    private var declaredQueues: Set<Bytes> = []
-    /// Continues a COMMIT or DISCONNECT once all earlier publishes are confirmed.
+    /// The destination of the previous SEND, so that a run of frames is parsed and declared once. It is valid
+    /// for one generation of the topology, because its queue may be deleted.
+    private var lastTarget: (header: Bytes, generation: UInt64, exchange: String, key: String)?
+    /// The names of the declared queues, by the name that the client used, which may contain line ends.
+    private var declaredQueues: [Bytes: String] = [:]
+    /// Continues a COMMIT, DISCONNECT or SEND once all earlier publishes are confirmed.
     private var afterConfirms: (() -> Void)?
     private var firstRefused: (tag: UInt64, reason: String)?
     private var hasEnded = false
@@ -55,6 +58,11 @@ final class STOMPSession: AdapterChannel {
     // MARK: Sending
 
     private func send(_ frame: STOMPFrame) throws(STOMPFailure) -> Bool {
+        guard !receipts.isFull else {
+            connection.begin(frame)
+            whenConfirmed { [connection] in connection.finish(sendsReceipt: false) }
+            return false
+        }
         let transaction = try openTransaction(of: frame)
         guard let target = try target(of: frame) else { return false }
         var replyQueue: String?
@@ -86,30 +94,35 @@ final class STOMPSession: AdapterChannel {
 
     /// Returns where a SEND is published, or nil if its queue is being declared first.
     private func target(of frame: STOMPFrame) throws(STOMPFailure) -> (exchange: String, key: String)? {
-        let header = frame["destination"]
-        if let lastTarget, let header, lastTarget.header.withUnsafeBytes({ $0.elementsEqual(header) }) {
+        let (header, generation) = (frame["destination"], connection.gateway.broker.topologyGeneration)
+        if let lastTarget, lastTarget.generation == generation, let header,
+            lastTarget.header.withUnsafeBytes({ $0.elementsEqual(header) })
+        {
             return (lastTarget.exchange, lastTarget.key)
         }
         let destination = try Destination(frame, topicExchange: connection.options.topicExchange)
-        if case .queue(let name) = destination, !declaredQueues.contains(Bytes(name)),
+        if case .queue(let name) = destination,
+            declaredQueues[Bytes(name)].map(channel.access.hasQueue) != true,
             let request = try destination.queueRequest(frame, connection.gateway.broker)
         {
             connection.begin(frame)
             operations.declare(request) { [self] result in
-                if case .failure(let refusal) = result { return connection.finish(refusal) }
-                noteDeclared(name)
+                switch result {
+                case .failure(let refusal): return connection.finish(refusal)
+                case .success(let queue): noteDeclared(queue.record.name, as: name)
+                }
                 connection.finish(sendsReceipt: false)
             }
             return nil
         }
         let address = destination.address
-        lastTarget = header.map { (Bytes(copying: $0), address.exchange, address.key) }
+        lastTarget = header.map { (Bytes(copying: $0), generation, address.exchange, address.key) }
         return address
     }
 
-    func noteDeclared(_ queue: String) {
-        if declaredQueues.count >= STOMPSession.declaredLimit { declaredQueues = [] }
-        declaredQueues.insert(Bytes(queue))
+    func noteDeclared(_ queue: String, as name: String) {
+        if declaredQueues.count >= STOMPSession.declaredLimit { declaredQueues = [:] }
+        declaredQueues[Bytes(name)] = queue
     }
 
     func confirmsAreDue() { connection.gateway.markDirty() }

@@ -81,7 +81,7 @@ final class STOMPSubscriptions {
             then { [self] queue in
                 let name = queue.record.name
                 guard case .exchange(let exchange, let key) = destination else {
-                    session.noteDeclared(name)
+                    session.noteDeclared(name, as: destination.address.key)
                     return consume(name)
                 }
                 let binding = Binding(

@@ -2,6 +2,7 @@ import AMQP
 import Gateway
 import Primitives
 import QuorumQueue
+import STOMP
 import Testing
 
 /// The timing of STOMP that real processes cannot control. `Tests/Conformance` covers the protocol itself.
@@ -52,6 +53,36 @@ import Testing
         client.disconnect()
         #expect(["a", "b"].map { cluster.queue($0)?.machine.messagesReady } == [1, 1])
         #expect(cluster[1].broker.connectionSnapshots().isEmpty)
+    }
+
+    @Test func aClosedSocketAcknowledgesNothing() {
+        let client = STOMPTestClient.open(cluster)
+        client.send("SEND", "destination:/queue/q")
+        let frames = ["SUBSCRIBE", "UNSUBSCRIBE"].map { STOMPTestClient.frame($0, ["destination:/queue/q"]) }
+        client.sendBytes(Array(frames.joined().utf8), runsCluster: false)
+        client.disconnect()
+        #expect(cluster.queue("q")?.machine.messagesReady == 1)
+    }
+
+    @Test func aDeletedQueueIsDeclaredAgain() {
+        let client = STOMPTestClient.open(cluster)
+        client.send("SEND", "destination:/queue/q")
+        TestClient.open(cluster).send(.queueDelete(QueueDelete(queue: "q")))
+        #expect(cluster.queue("q") == nil)
+        client.send("SEND", "destination:/queue/q", "receipt:r")
+        #expect(client.hear() == ["RECEIPT r"] && cluster.queue("q")?.machine.messagesReady == 1)
+    }
+
+    @Test func receiptsBehindAnUnconfirmedMessageAreBounded() throws {
+        declare("slow")
+        let (client, group) = (STOMPTestClient.open(cluster), try #require(cluster.group("slow")))
+        cluster.depose(group)
+        send("a", to: "slow", by: client)
+        let receipt = "receipt:" + String(repeating: "r", count: 50_000)
+        for _ in 0..<70 { client.send("SEND", "destination:/topic/nobody", receipt) }
+        #expect(!client.isReading)
+        cluster.elect(NodeID(2), group)
+        #expect(client.frames().map(\.command) == Array(repeating: .receipt, count: 71) && client.isReading)
     }
 
     @Test func aCumulativeAcknowledgementLeavesOtherSubscriptionsAlone() throws {

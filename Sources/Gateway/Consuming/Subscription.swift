@@ -148,9 +148,10 @@ package final class Subscription: QueueConsumer {
         return table.unacked.skip()
     }
 
-    /// Settles the auto-acknowledged deliveries, which the socket has accepted.
+    /// Settles the auto-acknowledged deliveries, which the socket has accepted. Once the socket is gone they stay
+    /// unsettled, and the end of the channel requeues them.
     func settleWritten() {
-        guard let numbers = written else { return }
+        guard let numbers = written, !output.hasLostSocket else { return }
         written = nil
         if credit != nil { updateWindow() }
         session?.settle(consumer, numbers)

@@ -29,6 +29,9 @@ package struct Access {
     package func plain(queue name: String) -> String { topology.plainName(queue: name, vhost: vhost) }
     func plain(exchange name: String) -> String { topology.plainName(exchange: name, vhost: vhost) }
 
+    /// Whether this node knows a queue of this name. No permission is checked.
+    package func hasQueue(named name: String) -> Bool { topology.queue(name, vhost: vhost) != nil }
+
     /// The queue of this name, which the user may use so. Who may not is not told whether it is there.
     ///
     /// - Parameter kind: nil when any right will do.
