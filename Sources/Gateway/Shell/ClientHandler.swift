@@ -68,6 +68,12 @@ final class ClientHandler: ChannelDuplexHandler, ConnectionTransport {
             connection.endpoints = ends
         } else if let opened = event as? WebSocketHandler.Opened {
             connection?.httpAuthorization = opened.authorization
+            if opened.isRemotePage { connection?.endpoints.isLoopback = false }
+        } else if event is WebSocketHandler.Closed {
+            // TLS keeps the socket open for seconds. Deliveries would be acknowledged although nobody can get them.
+            isClosing = true
+            setReading(true)
+            disconnect(on: context.eventLoop)
         }
         context.fireUserInboundEventTriggered(event)
     }
@@ -116,14 +122,18 @@ final class ClientHandler: ChannelDuplexHandler, ConnectionTransport {
     }
 
     func channelInactive(context: ChannelHandlerContext) {
+        disconnect(on: context.eventLoop)
+        context.fireChannelInactive()
+    }
+
+    private func disconnect(on eventLoop: any EventLoop) {
         // A socket that was reset is closed by the write that discovers it, so this may be in the middle of a flush.
         if let connection = connection.take() {
-            context.eventLoop.assumeIsolated().execute { [adapter] in
+            eventLoop.assumeIsolated().execute { [adapter] in
                 if let adapter { adapter.disconnected() } else { connection.disconnected() }
             }
         }
         adapter = nil
-        context.fireChannelInactive()
     }
 
     func handlerRemoved(context: ChannelHandlerContext) { self.context = nil }
@@ -154,7 +164,7 @@ final class ClientHandler: ChannelDuplexHandler, ConnectionTransport {
         if bytes.count > ClientHandler.keptBuffer { outgoing.bytes = ByteBuffer() }
     }
 
-    var isWritable: Bool { context?.channel.isWritable ?? false }
+    var isWritable: Bool { !isClosing && context?.channel.isWritable == true }
 
     var waitingBytes: Int { (try? context?.channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0 }
 

@@ -15,7 +15,12 @@ final class WebSocketHandler: ChannelDuplexHandler {
     /// The pipeline event for a completed opening handshake.
     struct Opened {
         var authorization: String?
+        /// See ``WebSocketOptions/isRemotePage(origin:)``.
+        var isRemotePage: Bool
     }
+
+    /// The pipeline event for a WebSocket that its client has ended. No more output reaches the client.
+    struct Closed {}
 
     private let prefersText: Bool
     private let logger: Logger
@@ -79,6 +84,7 @@ final class WebSocketHandler: ChannelDuplexHandler {
         }
         guard let end, isOpen else { return }
         sendClose(end, context: context, promise: nil)
+        context.fireUserInboundEventTriggered(Closed())
         context.flush()
         context.close(promise: nil)
     }

@@ -43,7 +43,9 @@ final class WebSocketUpgradeHandler: ChannelInboundHandler, RemovableChannelHand
                 }
                 respond(.switchingProtocols, response, context: context)
                 context.fireUserInboundEventTriggered(
-                    WebSocketHandler.Opened(authorization: request.headers.first(name: "authorization")))
+                    WebSocketHandler.Opened(
+                        authorization: request.headers.first(name: "authorization"),
+                        isRemotePage: options.isRemotePage(origin: request.headers.first(name: "origin"))))
                 context.pipeline.syncOperations.removeHandler(context: context, promise: nil)
             }
     }
