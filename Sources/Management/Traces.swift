@@ -42,7 +42,7 @@ struct TracesQuestion: PeerQuestion {
             let topology = broker.topology
             let node = Nodes.name(of: broker.nodeID, in: topology)
             let clock = WallClock()
-            let all = records + broker.replication.shard.traces.records
+            let all = records + broker.replication.shard.tracer.journal.records
             let seen = all.filter { record in
                 (trace == nil || record.trace == trace) && visitor.sees(vhost: record.vhost, in: topology)
             }

@@ -17,9 +17,9 @@ package enum NodeNews: Sendable {
     case topologyApplied([TopologyApplied])
     /// The change that this node proposed under this counter found no leader in time.
     case topologyExpired(UInt64)
-    /// What `Shard.confirmMetadata` or `Shard.awaitFollowers` asked is so, or was not known in time.
+    /// What `MetadataQueries` was asked is so, or was not known in time.
     case metadataAnswer(question: UInt64, isSo: Bool)
-    /// Another node waits to be told, by `Shard.answer`, that all event loops have applied the topology so far.
+    /// Another node waits for `MetadataQueries.answer`, which says that all event loops have applied the topology.
     case metadataInquiry(MetadataInquiry)
     /// From the broker of an event loop, here or on another node.
     case gatewayMessage(Bytes, from: NodeID, loop: UInt16)

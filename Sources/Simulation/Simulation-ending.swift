@@ -86,14 +86,14 @@ extension Simulation {
             let intended = members(of: group)
             for process in processes where !intended.contains(process.node) {
                 if process.shard.replicaState(of: group) != nil {
-                    let known = process.shard.configurations(of: group).last?.descriptor.members
+                    let known = process.shard.inspector.configurations(of: group).last?.descriptor.members
                     return "\(process.node) still has a replica of \(group), which should be on \(intended): "
                         + states(of: group) + "; its metadata places it on \(known ?? [])"
                 }
             }
             for process in processes where intended.contains(process.node) {
                 guard let state = process.shard.replicaState(of: group),
-                    let members = process.shard.configurations(of: group).last?.descriptor.members
+                    let members = process.shard.inspector.configurations(of: group).last?.descriptor.members
                 else { return "\(group) has no replica on \(process.node)" }
                 guard state.mayVote, group != .topology || !isHeldUp(process) else { continue }
                 guard state.isVoter else {
@@ -117,7 +117,7 @@ extension Simulation {
     /// Whether the metadata's group waits in vain for a node's copies of queues: they never vote on a disk that has
     /// lost their votes, and so the disk before it is not given up.
     private func isHeldUp(_ process: SimulatedProcess) -> Bool {
-        process.shard.votelessCopies > 0
+        process.shard.readiness.votelessReplicas > 0
             && checker.topology.returningStores.contains { checker.topology.owner(of: $0.store) == process.node }
     }
 
@@ -140,15 +140,15 @@ extension Simulation {
 
     /// Load balancers and operators leave a node alone that counts copies as late.
     private var late: String? {
-        for process in processes where process.shard.lateCopies > 0 {
-            return "\(process.node) considers \(process.shard.lateCopies) replicas to be lagging"
+        for process in processes where process.shard.readiness.lateReplicas > 0 {
+            return "\(process.node) considers \(process.shard.readiness.lateReplicas) replicas to be lagging"
         }
         return nil
     }
 
     private var reading: String? {
-        processes.first { $0.shard.memoryUse.windows + $0.shard.memoryUse.reading > 0 }
-            .map { "\($0.node) has \($0.shard.memoryUse)" }
+        processes.first { $0.shard.inspector.memoryUse.windows + $0.shard.inspector.memoryUse.reading > 0 }
+            .map { "\($0.node) has \($0.shard.inspector.memoryUse)" }
     }
 
     private var rotten: String? {
@@ -174,8 +174,9 @@ extension Simulation {
                 }
             }
             for process in processes {
-                guard let last = process.shard.replicaState(of: group)?.lastIndex, last > process.shard.base(of: group),
-                    process.shard.location(of: group, at: last) == nil
+                guard let last = process.shard.replicaState(of: group)?.lastIndex,
+                    last > process.shard.inspector.base(of: group),
+                    process.shard.inspector.location(of: group, at: last) == nil
                 else { continue }
                 return "\(process.node) has no disk location for \(last) of \(group)"
             }

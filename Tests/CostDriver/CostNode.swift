@@ -90,7 +90,9 @@ final class CostNode {
         guard !isIdle else { return }
         try receive()
         for request in reads.take() { try complete(request) }
-        for work in work.take() { shard.snapshotWorked(work.id, cluster.offLoop { work.run() }, now: cluster.now) }
+        for work in work.take() {
+            shard.snapshotJobs.finished(work.id, cluster.offLoop { work.run() }, now: cluster.now)
+        }
         if !durable.isEmpty { shard.logCompleted(durable.take(), now: cluster.now) }
         for _ in 0..<4 {
             needsFlush = false
@@ -164,7 +166,7 @@ final class CostNode {
     private func complete(_ request: ReadRequest) throws {
         var entries: [Entry] = []
         for result in cluster.offLoop({ reader.read(request.locations) }) { entries.append(try result.get()) }
-        shard.readCompleted(request.id, .success(entries), now: cluster.now)
+        shard.entryLoader.readCompleted(request.id, .success(entries), now: cluster.now)
     }
 
     // MARK: The node's entry in the metadata

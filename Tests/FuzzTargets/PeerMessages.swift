@@ -24,7 +24,7 @@ enum PeerMessages {
             check(kind == .leaderToLoop ? .leader : .gateway, group: group, inner.content)
         case .topologyCommands: topology(content)
         case .leadershipInquiry, .leadershipDenial, .leadershipNews:
-            let count = (try? Shard.decodeLeaderships(content))?.count
+            let count = (try? LeaderDirectory.decodeLeaderships(content))?.count
             promise(count.map { $0 * 16 == content.count } ?? true, "leaderships fill their message")
         case .gateway: gateway(content)
         case .snapshot: snapshot(content, group: group)
@@ -33,10 +33,10 @@ enum PeerMessages {
             promise(entries?.allSatisfy { $0.group == group } ?? true, "entries are the group's")
         case .logInquiry: break
         case .metadataInquiry, .metadataAnswer:
-            let question = try? Shard.decodeMetadataQuestion(content)
+            let question = try? MetadataQueries.decodeQuestion(content)
             promise(question == nil || content.count >= 16, "two numbers have their bytes")
         case .absenceInquiry, .absenceAnswer:
-            let word = try? Shard.decodeAbsence(content)
+            let word = try? AbsenceDetector.decodeAbsence(content)
             promise(word == nil || content.count >= 3, "a node and a word have their bytes")
         case .reachableNodes:
             let count = (try? Connectivity.decode(content))?.count

@@ -109,7 +109,7 @@ private final class CounterService: MachineService {
         // Who was away gets the state, as the entries are gone.
         nodes.cut(NodeID(3))
         add(20, nodes)
-        let base = nodes[1].base(of: group)
+        let base = nodes[1].inspector.base(of: group)
         #expect(sums(nodes) == [50, 50, 10] && base > LogIndex(20))
         nodes.heal(NodeID(3))
         nodes.advance(milliseconds: 500)
@@ -147,13 +147,13 @@ private final class CounterService: MachineService {
         nodes.restart()
         nodes.readAll()
         nodes.advance(milliseconds: 500)
-        #expect(nodes[1].unknownGroups.map(\.group) == [group])
+        #expect(nodes[1].lifecycle.unknownGroups.map(\.group) == [group])
         #expect(nodes[1].replicaState(of: group) == nil && nodes[1].queues.machine(of: group) == nil)
 
         nodes.services = [QueueService.self, CounterService.self]
         nodes.restart()
         nodes.readAll()
         nodes.advance(milliseconds: 500)
-        #expect(nodes[1].unknownGroups.isEmpty && sums(nodes) == [6, 6, 6])
+        #expect(nodes[1].lifecycle.unknownGroups.isEmpty && sums(nodes) == [6, 6, 6])
     }
 }

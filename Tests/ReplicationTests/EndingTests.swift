@@ -107,8 +107,8 @@ import Topology
         #expect(client.client.unansweredCommands == 0)
         nodes.advance(milliseconds: 150)
         nodes.release(NodeID(2))
-        #expect(nodes[2].missingEntries(of: queue.group).isEmpty)
-        #expect(nodes[2].locations(of: queue.group).count > 2)
+        #expect(nodes[2].inspector.missingEntries(of: queue.group).isEmpty)
+        #expect(nodes[2].inspector.locations(of: queue.group).count > 2)
     }
 
     @Test func aTransientQueueLeavesNothing() throws {
@@ -136,7 +136,7 @@ import Topology
             group: group, term: Term(1), vote: NodeID(1), created: descriptor.encoded(), configuration: nil,
             snapshot: nil, entries: [entry])
         let nodes = ToyNodes(groups: [NodeID(1): [found]])
-        #expect(nodes[1].recovery.groups.isEmpty)
+        #expect(nodes[1].lifecycle.recovery.groups.isEmpty)
         nodes.found()
         nodes.advance(milliseconds: 50)
         #expect(nodes[1].replicaGroups == [.topology])

@@ -62,7 +62,7 @@ import Topology
                 .campaigned(.topology, term), .elected(.topology, term, after: nil), .committed(.topology, term),
             ])
         // A group that is new never lost a leader.
-        #expect(events(2, nodes).isEmpty && nodes[2].leaderlessGroups == 0)
+        #expect(events(2, nodes).isEmpty && nodes[2].campaigns.leaderlessGroups == 0)
     }
 
     @Test func commitsAreNotNoted() {
@@ -82,12 +82,12 @@ import Topology
         let marks = [2, 3].map { nodes[$0].journal.next - 1 }
         nodes.cut = [NodeID(1)]
         for survivor: UInt16 in [2, 3] { nodes[survivor].nodeSuspected(NodeID(1), now: nodes.now) }
-        #expect(nodes[2].leaderlessGroups == 1 && nodes[3].leaderlessGroups == 1)
+        #expect(nodes[2].campaigns.leaderlessGroups == 1 && nodes[3].campaigns.leaderlessGroups == 1)
         nodes.settle()
         nodes.advance(milliseconds: 25)
         let winner: UInt16 = try #require([2, 3].first { nodes.topology(of: $0)?.isServing == true })
         let other = 5 - winner
-        #expect(nodes[2].leaderlessGroups == 0 && nodes[3].leaderlessGroups == 0)
+        #expect(nodes[2].campaigns.leaderlessGroups == 0 && nodes[3].campaigns.leaderlessGroups == 0)
         let elected = nodes[winner].journal.records(after: marks[Int(winner) - 2])
         #expect(
             elected.contains { record in
@@ -107,9 +107,9 @@ import Topology
         // The one that was cut off finds its leader when it is back.
         nodes.cut = []
         nodes[1].nodeStalled(now: nodes.now)
-        #expect(nodes[1].leaderlessGroups == 1)
+        #expect(nodes[1].campaigns.leaderlessGroups == 1)
         nodes.heal(NodeID(1))
         nodes.advance(milliseconds: 500)
-        #expect(nodes[1].leaderlessGroups == 0 && events(1, nodes).contains(.steppedDown(.topology, Term(1))))
+        #expect(nodes[1].campaigns.leaderlessGroups == 0 && events(1, nodes).contains(.steppedDown(.topology, Term(1))))
     }
 }

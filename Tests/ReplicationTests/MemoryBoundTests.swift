@@ -25,11 +25,11 @@ import Topology
             ToyClient(queue, nodes, generation: 2).attach()
             nodes.onLeaderMessage = { _, _, _ in }
             #expect(nodes[1].queues.status(of: queue.group)?.messagesUnacknowledged == 10)
-            peak = max(peak, nodes[1].memoryUse.windows)
+            peak = max(peak, nodes[1].inspector.memoryUse.windows)
         }
         #expect((1...22_000).contains(peak))
         nodes.advance(milliseconds: 2_100)
-        #expect(nodes[1].memoryUse.windows == 0)
+        #expect(nodes[1].inspector.memoryUse.windows == 0)
     }
 
     @Test func aStartDoesNotReadForAllGroupsAtOnce() throws {
@@ -38,7 +38,7 @@ import Topology
         for queue in queues { nodes.fill(queue, messages: 30) }
         nodes.restart()
         nodes.advance(milliseconds: 500)
-        #expect((1...42_000).contains(nodes[1].memoryUse.reading))
+        #expect((1...42_000).contains(nodes[1].inspector.memoryUse.reading))
         nodes.readAll()
         nodes.advance(milliseconds: 100)
         #expect(queues.allSatisfy { nodes.messages(in: $0, on: 1) == 30 })
@@ -53,7 +53,7 @@ import Topology
             client.publish(String(repeating: "x", count: 1_000))
             nodes.advance(milliseconds: 5)
         }
-        #expect(nodes[2].memoryUse.cached < 25_000)
+        #expect(nodes[2].inspector.memoryUse.cached < 25_000)
         #expect(nodes.server(of: queue) == 2)
         nodes.advance(milliseconds: 1_100)
         nodes.fill(queue, messages: 1, generation: 2)
@@ -69,7 +69,7 @@ import Topology
         nodes.cut(NodeID(3))
         for queue in queues { nodes.fill(queue, messages: 10) }
         nodes.advance(milliseconds: 600)
-        #expect(queues.allSatisfy { nodes[1].base(of: $0.group) > LogIndex(5) } == bySnapshots)
+        #expect(queues.allSatisfy { nodes[1].inspector.base(of: $0.group) > LogIndex(5) } == bySnapshots)
         nodes.bytesReceived = [:]
         nodes.stalled = [NodeID(3)]
         nodes.heal(NodeID(3))

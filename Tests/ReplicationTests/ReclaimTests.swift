@@ -19,13 +19,13 @@ import Topology
         nodes.advance(milliseconds: 50)
         #expect(leader() == NodeID(1))
 
-        nodes[1].handOver(now: nodes.now)
+        nodes[1].balancer.handOver(now: nodes.now)
         nodes.advance(milliseconds: 50)
-        nodes[1].revive(now: nodes.now)
+        nodes[1].balancer.revive(now: nodes.now)
         nodes.advance(milliseconds: 500)
         #expect(leader() != NodeID(1))
 
-        nodes[1].reclaimLeaderships(now: nodes.now)
+        nodes[1].balancer.reclaimLeaderships(now: nodes.now)
         nodes.advance(milliseconds: 500)
         #expect(leader() == NodeID(1))
     }

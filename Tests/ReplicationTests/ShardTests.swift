@@ -286,7 +286,7 @@ import Topology
         outbox.append(.gateway, group: .topology) { $0.write(Bytes([UInt8](repeating: 0, count: 200_000))) }
         let payload = try #require(outbox.take().first)
         #expect(nodes[2].receive(payload, from: NodeID(1), now: nodes.now))
-        let cached = try #require(nodes[2].entryInMemory(of: .topology, at: state.lastIndex.next))
+        let cached = try #require(nodes[2].inspector.entryInMemory(of: .topology, at: state.lastIndex.next))
         #expect(cached.bytes.heldByteCount <= 4 * cached.bytes.count)
     }
 
@@ -379,8 +379,9 @@ import Topology
     // MARK: The scrub
 
     private func damage(_ index: LogIndex, at node: UInt16, _ nodes: ToyNodes) throws -> EntryLocation {
-        let location = try #require(nodes[node].location(of: .topology, at: index))
-        nodes[node].scrubbed(ScrubReport(segment: location.segment, bytes: 1, entries: [location]), now: nodes.now)
+        let location = try #require(nodes[node].inspector.location(of: .topology, at: index))
+        nodes[node].repair.scrubbed(
+            ScrubReport(segment: location.segment, bytes: 1, entries: [location]), now: nodes.now)
         nodes.settle()
         return location
     }
@@ -395,21 +396,21 @@ import Topology
                 .entryDamaged(.topology, index, at: location), .snapshotTaken(.topology, index),
                 .entryRepaired(.topology, index),
             ])
-        #expect(nodes[2].repairs.found == 1 && nodes[2].repairs.repaired == 1)
+        #expect(nodes[2].repair.totals.found == 1 && nodes[2].repair.totals.repaired == 1)
     }
 
     @Test func damageOfWhatIsNotNeededChangesNothing() throws {
         let nodes = founded()
         _ = propose("v", at: 1, nodes)
         let index = try #require(nodes.topology(of: 2)?.lastIndex)
-        var location = try #require(nodes[2].location(of: .topology, at: index))
+        var location = try #require(nodes[2].inspector.location(of: .topology, at: index))
         location.segment += 1
         let stranger = EntryLocation(
             group: GroupID(99), index: index, term: Term(1), segment: 1, offset: 0, length: 1, checksum: 0)
         let before = nodes.events[NodeID(2)]
-        nodes[2].scrubbed(ScrubReport(segment: 2, bytes: 1, entries: [location, stranger]), now: nodes.now)
+        nodes[2].repair.scrubbed(ScrubReport(segment: 2, bytes: 1, entries: [location, stranger]), now: nodes.now)
         nodes.settle()
-        #expect(nodes.events[NodeID(2)] == before && nodes[2].repairs == RepairTotals())
+        #expect(nodes.events[NodeID(2)] == before && nodes[2].repair.totals == RepairTotals())
     }
 
     @Test func otherRecordsAreWrittenAgain() throws {
@@ -420,7 +421,7 @@ import Topology
             DamagedRecord(.configuration, group: .topology, segment: 1, offset: 5_100),
             DamagedRecord(.configuration, group: GroupID(99), segment: 1, offset: 5_200),
         ]
-        nodes[3].scrubbed(ScrubReport(segment: 1, bytes: 1, records: damaged), now: nodes.now)
+        nodes[3].repair.scrubbed(ScrubReport(segment: 1, bytes: 1, records: damaged), now: nodes.now)
         nodes.settle()
         let written = try #require(nodes.records[NodeID(3)]?.dropFirst(count))
         #expect(written.count == 2)
@@ -432,6 +433,6 @@ import Topology
         }
         #expect(try GroupDescriptor(decoding: bytes).members == ToyNodes.members)
         #expect(try ReplicaNote(decoding: note).doubt.transferredThrough == .zero)
-        #expect(nodes[3].repairs.rewritten == 2)
+        #expect(nodes[3].repair.totals.rewritten == 2)
     }
 }

@@ -237,7 +237,7 @@ final class ToyNodes {
         }
         shard.linkUp(identity, knowing: level, now: now)
         shard.nodeUp(peer, identity.incarnation, now: now)
-        shard.received(nil, sequence: now.nanoseconds, from: peer, now: now)
+        shard.clock.receive(nil, sequence: now.nanoseconds, from: peer, now: now)
     }
 
     /// A node is dead to the others.
@@ -307,7 +307,7 @@ final class ToyNodes {
                 }
                 let entries = readable.compactMap { entry($0, of: shard) }
                 let failure = readable.isEmpty ? request.locations.first.map(EntryReadFailure.damaged) : nil
-                shard.readCompleted(request.id, failure.map { .failure($0) } ?? .success(entries), now: now)
+                shard.entryLoader.readCompleted(request.id, failure.map { .failure($0) } ?? .success(entries), now: now)
             }
             if readsLate { heldReads.append(read) } else { read() }
         }
@@ -324,8 +324,8 @@ final class ToyNodes {
         for (group, leader, _, message) in queueOutput.leaderMessages { onLeaderMessage(message, group, leader) }
         for (question, answer) in queueOutput.images { images[question] = answer }
         for (question, isSo) in output.metadataAnswers { metadataAnswers[question] = isSo }
-        for inquiry in output.metadataInquiries { shard.answer(inquiry) }
-        for work in output.snapshotWork { shard.snapshotWorked(work.id, work.run(), now: now) }
+        for inquiry in output.metadataInquiries { shard.metadataQueries.answer(inquiry) }
+        for work in output.snapshotWork { shard.snapshotJobs.finished(work.id, work.run(), now: now) }
         answer(shard)
     }
 
@@ -347,7 +347,7 @@ final class ToyNodes {
     private func answer(_ shard: Shard) {
         guard !stalled.contains(shard.node), let completions = held.removeValue(forKey: shard.node) else { return }
         // Each record counts as a frame.
-        shard.noteDurable(frame: UInt64(records[shard.node]?.count ?? 0))
+        shard.histories.noteDurable(frame: UInt64(records[shard.node]?.count ?? 0))
         shard.logCompleted(completions, now: now)
     }
 

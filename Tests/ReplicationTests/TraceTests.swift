@@ -7,7 +7,7 @@ import Topology
 @Suite struct TraceTests {
     /// What happened to the message, in which entry, and on whose disk.
     private func steps(_ nodes: ToyNodes, _ trace: String) -> [Step] {
-        nodes[1].traces.records.filter { $0.trace == trace }.map { Step($0.step, $0.index, $0.member) }
+        nodes[1].tracer.journal.records.filter { $0.trace == trace }.map { Step($0.step, $0.index, $0.member) }
     }
 
     private struct Step: Hashable {
@@ -35,17 +35,17 @@ import Topology
         let (nodes, queue, client) = try cluster()
         client.publish("before")
         let last = try #require(nodes[1].replicaState(of: queue)).lastIndex
-        nodes[1].trace("behind", in: queue)
+        nodes[1].tracer.trace("behind", in: queue)
         #expect(steps(nodes, "behind").first == Step(.appended, last))
         nodes.cut = [NodeID(3)]
         client.publish("meanwhile")
-        nodes[1].trace("cut", in: queue)
+        nodes[1].tracer.trace("cut", in: queue)
         let index = last.next
         #expect(steps(nodes, "cut").contains(Step(.committed, index)))
         #expect(!steps(nodes, "cut").contains(Step(.stored, index, NodeID(3))))
         // Another node's queue is not followed here.
-        nodes[2].trace("elsewhere", in: queue)
-        #expect(nodes[2].traces.records.isEmpty)
+        nodes[2].tracer.trace("elsewhere", in: queue)
+        #expect(nodes[2].tracer.journal.records.isEmpty)
         let stored = [NodeID(1), NodeID(2)].map { Step(.stored, last, $0) }
         #expect(Set(steps(nodes, "behind")).isSuperset(of: stored + [Step(.committed, last)]))
     }
@@ -55,7 +55,7 @@ import Topology
         let (nodes, queue, client) = try cluster()
         nodes.stalled = Set(ToyNodes.nodes)
         for size in [1, 1, 1, 1, 600_000, 600_000, 600_000] { client.publish(String(repeating: "x", count: size)) }
-        nodes[1].trace("last", in: queue)
+        nodes[1].tracer.trace("last", in: queue)
         #expect(steps(nodes, "last").isEmpty)
         for node in ToyNodes.nodes { nodes.release(node) }
         let last = try #require(nodes[1].replicaState(of: queue)).lastIndex

@@ -46,7 +46,7 @@ package final class MetadataRequests {
         guard !uncertain.isEmpty else { return }
         let waiting = uncertain
         uncertain = []
-        questions[shard.confirmMetadata(now: node.instant)] = { [whenAllKnow] isCurrent in
+        questions[shard.metadataQueries.confirmMetadata(now: node.instant)] = { [whenAllKnow] isCurrent in
             whenAllKnow { for completion in waiting { completion(isCurrent) } }
         }
     }
@@ -65,7 +65,7 @@ package final class MetadataRequests {
     /// Tells another node that this one has applied a change, once that is true of all event loops.
     private func answer(_ inquiry: MetadataInquiry) {
         let report = { [shard, unowned node] in
-            shard.answer(inquiry)
+            shard.metadataQueries.answer(inquiry)
             node.setNeedsFlush()
         }
         if planted(.reportsForMainLoop) { report() } else { whenAllKnow(report) }
@@ -80,7 +80,7 @@ package final class MetadataRequests {
         guard !answers.isEmpty else { return }
         if planted(.answersAlone) { return answers.forEach { $0() } }
         // What is answered holds everywhere: its client may go on through another node.
-        questions[shard.awaitFollowers(now: node.instant)] = { [whenAllKnow] _ in
+        questions[shard.metadataQueries.awaitFollowers(now: node.instant)] = { [whenAllKnow] _ in
             whenAllKnow { for answer in answers { answer() } }
         }
         node.setNeedsFlush()

@@ -164,7 +164,7 @@ extension NodeBroker: BrokerNode {
 
     package func setNeedsFlush() { replication.setNeedsFlush() }
 
-    package func trace(_ trace: String, in group: GroupID) { replication.shard.trace(trace, in: group) }
+    package func trace(_ trace: String, in group: GroupID) { replication.shard.tracer.trace(trace, in: group) }
 
     package func alarmChanged(_ alarm: NodeAlarm, isRaised: Bool) {
         replication.shard.note(alarm, isRaised: isRaised)

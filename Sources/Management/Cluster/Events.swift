@@ -33,7 +33,7 @@ struct Events {
             let shard = broker.replication.shard
             let result = JournalView(
                 node: Nodes.name(of: broker.nodeID, in: broker.topology), shard.journal,
-                leaderless: shard.leaderlessGroups)
+                leaderless: shard.campaigns.leaderlessGroups)
             return (result, shard.journal.records(after: sequence))
         }
         // Both clocks are read at one moment; the events keep their distance from it.

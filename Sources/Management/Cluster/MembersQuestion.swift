@@ -44,7 +44,7 @@ struct MembersQuestion: PeerQuestion {
             member.written = own.durable.rawValue
             member.applied = own.applied.rawValue
             member.commit = own.commit.rawValue
-            member.snapshot = shard.base(of: group).rawValue
+            member.snapshot = shard.inspector.base(of: group).rawValue
             member.term = own.term.rawValue
             return member
         }

@@ -165,7 +165,7 @@ struct HealthChecks {
             verdict.reason = "single node cluster"
             return verdict
         }
-        let groups = Set(broker.replication.shard.groupsThatNeedThisNode(apart: nodes.apart))
+        let groups = Set(broker.replication.shard.readiness.groupsThatNeedThisNode(apart: nodes.apart))
         var endangered: [HealthVerdict.Component] = []
         if groups.contains(.topology) { endangered.append(.metadataStore) }
         let queues = topology.queues.filter { groups.contains($0.group) }

@@ -22,8 +22,8 @@ package struct Unreadiness: Hashable, Sendable {
     /// matter.
     init?(_ broker: NodeBroker) {
         let shard = broker.replication.shard
-        let isTelling = broker.isReady || shard.historyObstacle != nil
-        guard let obstacle = isTelling ? shard.serviceObstacle : .metadataBehind else { return nil }
+        let isTelling = broker.isReady || shard.histories.obstacle != nil
+        guard let obstacle = isTelling ? shard.readiness.serviceObstacle : .metadataBehind else { return nil }
         func names(_ isMeant: (NodeID) -> Bool) -> [String] {
             shard.peerNodes.filter(isMeant).map { Nodes.name(of: $0, in: broker.topology) }
         }

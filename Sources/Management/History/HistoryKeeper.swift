@@ -41,7 +41,7 @@ actor HistoryKeeper {
         guard isOn else { return }
         let interval = ClusterHistory.interval * 1_000
         for round in UInt64(0)... {
-            let error = Int(try await view.look { $0.replication.shard.clockError })
+            let error = Int(try await view.look { $0.replication.shard.clock.error })
             // All nodes report at the same moments, also one whose clock is wrong.
             func now() -> Int { Int(clamping: WallClock().microseconds(at: .now) / 1_000) - error }
             let end = (now() / interval + 1) * interval
@@ -71,7 +71,7 @@ actor HistoryKeeper {
         while true {
             let (records, topology, error) = try await view.look { [after = tracker.lastEvent] broker in
                 let shard = broker.replication.shard
-                return (shard.journal.records(after: after), broker.topology, Int(shard.clockError))
+                return (shard.journal.records(after: after), broker.topology, Int(shard.clock.error))
             }
             let clock = WallClock()
             let found = tracker.take(

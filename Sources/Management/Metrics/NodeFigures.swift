@@ -71,13 +71,13 @@ struct NodeFigures: Sendable {
         syncs = log.syncs
         writtenBytes = log.bytes
         directory = replication.configuration.directory
-        repairs = shard.repairs
+        repairs = shard.repair.totals
         endings = [
             (QueueType.quorum.metricLabel, shard.queues.departures.quorum),
             (QueueType.classic.metricLabel, shard.queues.departures.classic),
         ]
-        clockError = shard.clockError
-        leaderlessGroups = shard.leaderlessGroups
+        clockError = shard.clock.error
+        leaderlessGroups = shard.campaigns.leaderlessGroups
         peers = replication.peerStatus.map { (Nodes.name(of: $0.endpoint.node, in: topology), $0) }
         protocols = broker.reportedProtocols { key in
             parts.contains { $0.clients[key].connections > 0 || $0.traffic[key] != MessageTraffic() }

@@ -164,9 +164,9 @@ struct NodeQuestion: PeerQuestion {
                 proc_total: threads.limit, cluster_links: Nodes.links(broker),
                 not_ready: unreadiness?.description,
                 rejoining: RejoinView(unreadiness?.obstacle), set_aside: setAside,
-                voteless_copies: broker.replication.shard.votelessCopies,
-                late_copies: broker.replication.shard.lateCopies,
-                clock_error: broker.replication.shard.clockError)
+                voteless_copies: broker.replication.shard.readiness.votelessReplicas,
+                late_copies: broker.replication.shard.readiness.lateReplicas,
+                clock_error: broker.replication.shard.clock.error)
         }
     }
 }

@@ -40,7 +40,7 @@ package struct NodeRecovery: ResponseEncodable {
 
     init(_ broker: NodeBroker, name: String) {
         let replication = broker.replication
-        let ledger = replication.shard.recovery
+        let ledger = replication.shard.lifecycle.recovery
         let topology = broker.topology
         func row(_ name: String, _ vhost: String, _ group: GroupID) -> QueueRecovery? {
             ledger[group].map { found in
@@ -49,7 +49,7 @@ package struct NodeRecovery: ResponseEncodable {
             }
         }
         self.init(
-            node: name, replication.opening, scrub: ScrubView(replication.scrubTotals, replication.shard.repairs),
+            node: name, replication.opening, scrub: ScrubView(replication.scrubTotals, replication.shard.repair.totals),
             metadata: row("", "", .topology),
             queues: topology.queues.compactMap { queue in
                 row(queue.name, queue.vhost, queue.group)

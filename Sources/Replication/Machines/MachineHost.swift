@@ -44,7 +44,7 @@ package final class MachineHost {
     /// Returns the leader to which a request for the group should be redirected, as far as this node has been told.
     package func leaderHint(for group: GroupID) -> (node: NodeID?, term: Term) {
         if let replica = shard.replicas[group] { return (replica.knownLeader, replica.raft.term) }
-        let distant = shard.elections.distantLeaders[group]
+        let distant = shard.leaders.announcedLeader(of: group)
         return (distant?.node, distant?.term ?? .zero)
     }
 

@@ -42,14 +42,14 @@ package final class ReplicaHandle {
     package func setNeedsFlush() { shard.enqueue(replica) }
 
     /// Tells the nodes without a replica that this node leads the group.
-    package func announceLeadership() { shard.announce(replica) }
+    package func announceLeadership() { shard.leaders.announce(replica) }
 
     /// Asks the followers to confirm the leadership. `readIndexAnswered` reports the result, possibly at once.
-    package func confirmLeadership(id: UInt64) { shard.askFollowers(replica, id) }
+    package func confirmLeadership(id: UInt64) { shard.linearizableReads.confirmLeadership(replica, id) }
 
     /// Starts a linearizable read: confirms the leadership, then calls `answerRead` once all earlier commands are
     /// applied.
-    package func beginRead(id: UInt64) { shard.beginRead(id, of: replica, for: .machine) }
+    package func beginRead(id: UInt64) { shard.linearizableReads.begin(id, of: replica, for: .machine) }
 
     // MARK: Entries
 
@@ -66,7 +66,7 @@ package final class ReplicaHandle {
     package func cachedEntry(at index: LogIndex) -> Entry? { replica.tail[index] }
 
     /// Reads entries from `index` on for `entry(at:)`. The machine is flushed when they are in memory.
-    package func prefetch(from index: LogIndex) { shard.read(replica, from: index, for: .delivery) }
+    package func prefetch(from index: LogIndex) { shard.entryLoader.read(replica, from: index, for: .delivery) }
 
     /// Whether an entry has left the log, and the state does not refer to it.
     package func isGone(_ index: LogIndex) -> Bool {
@@ -77,8 +77,10 @@ package final class ReplicaHandle {
     package func location(of index: LogIndex) -> EntryLocation? { replica.locations[index] }
 
     /// Reads entries from disk, and returns the number under which `entriesRead` delivers them.
-    package func read(_ locations: [EntryLocation]) -> UInt64 { shard.request(locations, of: group, for: .machine) }
+    package func read(_ locations: [EntryLocation]) -> UInt64 {
+        shard.entryLoader.request(locations, of: group, for: .machine)
+    }
 
     /// Has an entry that could not be read fetched from another member.
-    package func reportDamage(at location: EntryLocation) { shard.noteDamage(replica, location) }
+    package func reportDamage(at location: EntryLocation) { shard.repair.noteDamage(replica, location) }
 }

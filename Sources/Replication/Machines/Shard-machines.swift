@@ -31,7 +31,7 @@ extension Shard {
     package func create(_ group: GroupID, _ founding: GroupDescriptor, now: Instant) throws(UnknownGroupKind) {
         self.now = now
         guard service(for: founding.kind) != nil else { throw UnknownGroupKind(group: group, kind: founding.kind) }
-        createReplica(group, founding)
+        lifecycle.create(group, founding)
     }
 
     /// Proposes commands to a group from outside its machine. They are dropped if this node does not lead the group.
@@ -47,7 +47,7 @@ extension Shard {
         guard replica.isServing, let machine = replica.machine else { return }
         var deadline = Instant.distantFuture
         if let due = machine.nextTimeout {
-            let present = time(of: replica).milliseconds
+            let present = clock.time(of: replica, now: now).milliseconds
             let rest = Interval(
                 nanoseconds: min(due.milliseconds - min(present, due.milliseconds), 1 << 40) * 1_000_000)
             deadline = now + max(rest, Shard.leastTimeout)
@@ -64,34 +64,12 @@ extension Shard {
             replica.listed.timeoutAt = .distantFuture
             guard replica.isServing else { continue }
             replica.machine?.timerFired()
-            if let due = replica.machine?.nextTimeout, due <= time(of: replica) {
+            if let due = replica.machine?.nextTimeout, due <= clock.time(of: replica, now: now) {
                 // Applying the entry sets the timer again.
                 submit(replica.stateType.tick, to: replica)
             } else {
                 awaitTimeout(replica)
             }
         }
-    }
-}
-
-/// The machine of the metadata group. The shard holds the state, because it needs it before the group exists.
-private final class HostedMetadata: HostedMachine {
-    private unowned let shard: Shard
-    private unowned let replica: Replica
-
-    init(_ replica: Replica, in shard: Shard) {
-        self.shard = shard
-        self.replica = replica
-    }
-
-    var state: any GroupState { shard.topology }
-    var isUrgent: Bool { true }
-
-    func apply(_ entry: Entry, now: Instant) { shard.applyTopology(entry) }
-    func startServing() { shard.startServingTopology(replica) }
-
-    func restore(_ state: any GroupState, at index: LogIndex) {
-        guard let topology = state as? Topology else { preconditionFailure("not the state of the metadata") }
-        shard.replaceTopology(by: topology, at: index)
     }
 }

@@ -19,10 +19,12 @@ extension ReplicationNode: PeerLinksDelegate {
         }
         hearFrames(of: peer.identity)
         let level = FeatureLevel(bits: peer.features)
-        if peer.found == nil && level >= ClusterFeature.returningStores.level { shard.accepted(peer.identity) }
-        if links?.isRewound(peer.identity) ?? false { shard.rewound(peer.identity) }
+        if peer.found == nil && level >= ClusterFeature.returningStores.level {
+            shard.rollbacks.accepted(peer.identity)
+        }
+        if links?.isRewound(peer.identity) ?? false { shard.rollbacks.rewound(peer.identity) }
         let older = "the data directory of node \(node.rawValue) was rolled back to an older copy"
-        switch shard.verdict(on: peer.identity, found: peer.found, knowing: level) {
+        switch shard.rollbacks.verdict(on: peer.identity, found: peer.found, knowing: level) {
         case .welcome, .awaitsHistory: return nil
         case .isOutrun(let known): return .outrun(peer.identity, by: known)
         case .isReplaceable: return PeerRefusal(.wentBack, older)
@@ -39,7 +41,7 @@ extension ReplicationNode: PeerLinksDelegate {
         for heard in links?.frames(of: peer.store) ?? [] {
             var process = peer
             process.incarnation = heard.incarnation
-            shard.heard(process, frame: heard.frame)
+            shard.rollbacks.heard(process, frame: heard.frame)
         }
     }
 
@@ -52,7 +54,7 @@ extension ReplicationNode: PeerLinksDelegate {
 
     /// Why a data directory does not count any more; nil for one that may.
     private func retirement(of store: StoreID, _ node: NodeID) -> String? {
-        guard shard.isRetired(store, of: node) else { return nil }
+        guard shard.stores.isRetired(store, of: node) else { return nil }
         guard let current = shard.topology.store(of: node) else {
             // It hands over what it still has to do with the metadata.
             if shard.votesOnMetadata(node) { return nil }
@@ -163,9 +165,9 @@ extension ReplicationNode: PeerLinksDelegate {
     /// What this data directory has acknowledged is not all in it, and others that are like it may be a majority with
     /// it: they must not go on by themselves.
     private func holdBack(_ reason: String) {
-        guard !shard.isHeldBack else { return }
+        guard !shard.rollbacks.isHeldBack else { return }
         logger.error("this node will not vote until this is resolved: \(reason)")
-        shard.holdBack(now: .now)
+        shard.rollbacks.holdBack(now: .now)
         setNeedsFlush()
     }
 
@@ -226,7 +228,7 @@ extension ReplicationNode: PeerLinksDelegate {
     /// The data connection to a peer is gone.
     package func linkDown(_ node: NodeID, reason: LinkDownReason) {
         formation?.forget(node)
-        if let process = shard.process(on: node) { hearFrames(of: process) }
+        if let process = shard.histories.process(on: node) { hearFrames(of: process) }
         shard.linkDown(node, now: .now)
         delegate?.observe(.linkReset(node))
         setNeedsFlush()
@@ -273,10 +275,9 @@ extension ReplicationNode: PeerLinksDelegate {
 
     /// Lets the heartbeat thread have the digests of this moment.
     func publishDigests() {
-        guard shard.peers.haveNewDigests else { return }
-        shard.peers.haveNewDigests = false
+        guard shard.leaders.takeDigestChange() else { return }
         var digests: [NodeID: UInt64] = [:]
-        for peer in shard.peerNodes { digests[peer] = shard.ledDigest(for: peer) }
+        for peer in shard.peerNodes { digests[peer] = shard.leaders.digest(for: peer) }
         self.digests.publish(digests)
     }
 
@@ -284,13 +285,13 @@ extension ReplicationNode: PeerLinksDelegate {
     func receiveDigests() {
         for peer in shard.peerNodes {
             let linked = links?.linkedPeer(peer)
-            if let linked, links?.isRewound(linked) ?? false { shard.rewound(linked) }
+            if let linked, links?.isRewound(linked) ?? false { shard.rollbacks.rewound(linked) }
             guard case .up = links?.liveness(of: peer), let heartbeat = links?.lastHeartbeat(of: peer) else { continue }
             if let linked, linked.incarnation == heartbeat.incarnation, let frame = heartbeat.frame {
-                shard.heard(linked, frame: frame)
+                shard.rollbacks.heard(linked, frame: frame)
             }
-            shard.received(heartbeat.wall, sequence: heartbeat.sequence, from: peer, now: .now)
-            shard.received(digest: heartbeat.digest, from: peer, now: .now)
+            shard.clock.receive(heartbeat.wall, sequence: heartbeat.sequence, from: peer, now: .now)
+            shard.leaders.receive(digest: heartbeat.digest, from: peer, now: .now)
         }
     }
 }

@@ -180,7 +180,7 @@ extension ReplicationNode {
             reader: reader, services: services,
             eventLoop: eventLoop, otherLoops: otherLoops, logger: logger, seed: .random(in: .min ... .max))
         inbox.node.withLock { $0 = UncheckedReference(self) }
-        if store.isCopy { shard.startsOnUnverifiedCopy() }
+        if store.isCopy { shard.histories.startsOnUnverifiedCopy() }
     }
 
     /// Listens for peers, dials them and begins to take part.
@@ -189,10 +189,12 @@ extension ReplicationNode {
     ///   is damaged where it names the cluster.
     package func start() throws(NodeStartFailure) {
         guard !isLost else { throw .clusterUnknown(directory: configuration.directory) }
-        if let owner = shard.storeOwner, owner != configuration.node {
+        if let owner = shard.stores.ownerOfLocalStore, owner != configuration.node {
             throw .otherNode(directory: configuration.directory, owner: owner, configured: configuration.node)
         }
-        if let unknown = shard.unknownGroups.first { throw .unknownKind(directory: configuration.directory, unknown) }
+        if let unknown = shard.lifecycle.unknownGroups.first {
+            throw .unknownKind(directory: configuration.directory, unknown)
+        }
         reportDamage()
         var link = PeerLinkConfiguration(
             identity: PeerIdentity(node: configuration.node, store: shard.store, incarnation: shard.incarnation),
@@ -224,19 +226,19 @@ extension ReplicationNode {
     private func reportDamage() {
         let recovery = opening.report
         let directory: Logger.MetadataValue = "\(configuration.directory)"
-        let lost = shard.unreportedLosses
+        let lost = shard.lossRecovery.unreportedLosses
         if !lost.isEmpty {
             logger.warning(
                 "'warren recover' removed permanently lost nodes from the quorum; data that only they had is lost",
                 metadata: ["nodes": "\(lost)"])
         }
-        if !shard.missingVerifiers.isEmpty {
+        if !shard.histories.missingVerifiers.isEmpty {
             logger.warning(
                 """
                 this data directory is a copy. The node does not vote until all other nodes have confirmed that it is \
                 up to date. If it was only moved and one of them cannot be started, stop this node and run \
                 'warren recover --moved --unsafe DIRECTORY'
-                """, metadata: ["directory": directory, "nodes": "\(shard.missingVerifiers)"])
+                """, metadata: ["directory": directory, "nodes": "\(shard.histories.missingVerifiers)"])
         }
         if recovery.tornBytes > 0 {
             logger.notice(
@@ -251,7 +253,7 @@ extension ReplicationNode {
                     "lost_frames": "\(recovery.lostFrames)", "damaged_footers": "\(recovery.damagedFooters)",
                 ])
         }
-        guard !shard.mayVote else { return }
+        guard !shard.lifecycle.mayVote else { return }
         logger.error(
             """
             this data directory has lost records, possibly including votes. The node still follows and serves clients, \
@@ -336,13 +338,13 @@ final class LogInbox: Sendable {
         onNode { node in
             // The records that made an entry dead go ahead of the answer.
             node.flush()
-            answer(node.shard.isLive(locations))
+            answer(node.shard.lifecycle.isLive(locations))
         }
     }
 
     func relocated(_ relocations: [Relocation]) {
         onNode { node in
-            node.shard.relocated(relocations, now: .now)
+            node.shard.lifecycle.relocated(relocations, now: .now)
             node.setNeedsFlush()
         }
     }
@@ -359,7 +361,7 @@ final class LogInbox: Sendable {
                         "problem": "\(problem.what)",
                     ])
             }
-            node.shard.scrubbed(report, now: .now)
+            node.shard.repair.scrubbed(report, now: .now)
             node.setNeedsFlush()
         }
     }

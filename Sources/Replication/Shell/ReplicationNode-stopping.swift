@@ -22,12 +22,14 @@ extension ReplicationNode {
     }
 
     private func offerLeaderships() {
-        shard.handOver(now: .now)
+        shard.balancer.handOver(now: .now)
         flush()
     }
 
     private func awaitHandOver(until deadline: Instant, offerAt: Instant, _ promise: EventLoopPromise<Void>) {
-        guard shard.isDraining, shard.ledGroups > 0, Instant.now < deadline else { return promise.succeed() }
+        guard shard.balancer.isDraining, shard.balancer.ledGroups > 0, Instant.now < deadline else {
+            return promise.succeed()
+        }
         var offerAt = offerAt
         if Instant.now >= offerAt {
             offerLeaderships()
@@ -41,13 +43,13 @@ extension ReplicationNode {
 
     /// Takes leaderships again after `handOver`, or in the middle of it.
     package func revive() {
-        shard.revive(now: .now)
+        shard.balancer.revive(now: .now)
         setNeedsFlush()
     }
 
     /// Asks the others for the leaderships that this node should have; they come back as after a restart.
     package func reclaimLeaderships() {
-        shard.reclaimLeaderships(now: .now)
+        shard.balancer.reclaimLeaderships(now: .now)
         setNeedsFlush()
     }
 

@@ -81,8 +81,8 @@ package final class ReplicationNode {
         self.shard = Shard(
             node: configuration.node, peers: configuration.peers.map(\.node), recovered: recovered,
             configuration: configuration.shard, services: services, seed: seed, now: .now)
-        shard.remember(knownStores)
-        if found == nil { shard.startsOnAcceptedCopy() }
+        shard.rollbacks.remember(knownStores)
+        if found == nil { shard.lossRecovery.startsOnAcceptedCopy() }
         isLost = shard.founders.isEmpty && !recovered.isFresh
         if shard.founders.isEmpty {
             formation = Formation(
@@ -154,7 +154,7 @@ package final class ReplicationNode {
         snapshotThread.submit { _ in
             let result = work.run()
             loop.execute {
-                unsafe.value.shard.snapshotWorked(work.id, result, now: .now)
+                unsafe.value.shard.snapshotJobs.finished(work.id, result, now: .now)
                 unsafe.value.setNeedsFlush()
             }
         }
@@ -171,15 +171,15 @@ package final class ReplicationNode {
             }
         }
         if entries.isEmpty, let failure {
-            shard.readCompleted(id, .failure(failure), now: .now)
+            shard.entryLoader.readCompleted(id, .failure(failure), now: .now)
         } else {
-            shard.readCompleted(id, .success(entries), now: .now)
+            shard.entryLoader.readCompleted(id, .success(entries), now: .now)
         }
         setNeedsFlush()
     }
 
     func logCompleted(_ completions: [LogCompletion]) {
-        shard.noteDurable(frame: writer.lastFrame)
+        shard.histories.noteDurable(frame: writer.lastFrame)
         shard.logCompleted(completions, now: .now)
         if isFlushScheduled { return }
         flush()
@@ -303,11 +303,11 @@ package final class ReplicationNode {
     func noteKnownStores() -> EventLoopFuture<Void> {
         nextKnownStores = .now + KnownStores.interval
         hearFrames()
-        let known = shard.knownStores
+        let known = shard.rollbacks.knownStores
         guard known != knownStores else { return eventLoop.makeSucceededVoidFuture() }
         knownStores = known
         // A backup that is written over the existing files is detected only if the stamp has changed since.
-        if !shard.isOnUnverifiedCopy { renewStamp() }
+        if !shard.histories.isOnUnverifiedCopy { renewStamp() }
         let (disk, logger) = (disk, logger)
         return snapshotThread.runIfActive(eventLoop: eventLoop) {
             do throws(DiskFailure) {
@@ -319,7 +319,7 @@ package final class ReplicationNode {
     }
 
     private func watchMajorities() {
-        switch majorities.look(leaderless: shard.leaderlessGroups, at: .now) {
+        switch majorities.look(leaderless: shard.campaigns.leaderlessGroups, at: .now) {
         case .lost(let count)?:
             let isMetadataLost = shard.topologyLeader == nil
             let queues = isMetadataLost ? count - 1 : count

@@ -8,12 +8,13 @@ extension ShardEvent {
     /// Writes its line.
     /// - Parameter shard: has told of it, and knows the names.
     func log(to logger: Logger, of shard: Shard) {
+        func name(of node: NodeID) -> String { shard.topology.name(of: node) }
         switch self {
         // Queues have a line together, by `LeadershipSummary`.
         case .becameLeader(let group, let term, let before):
             let level: Logger.Level = group == .topology ? .info : .debug
             guard level >= logger.logLevel else { return }
-            var metadata = shard.logMetadata(of: group, in: term)
+            var metadata = shard.topology.logMetadata(of: group, in: term)
             if let before {
                 metadata["after"] = .predecessor(before.node, isUp: before.isUp)
                 metadata["gap_ms"] = .milliseconds(before.gap)
@@ -21,13 +22,14 @@ extension ShardEvent {
             logger.log(level: level, "became leader", metadata: metadata)
         case .steppedDown(let group, let term):
             let level: Logger.Level = group == .topology ? .info : .debug
-            logger.log(level: level, "stepped down", metadata: shard.logMetadata(of: group, in: term))
+            logger.log(level: level, "stepped down", metadata: shard.topology.logMetadata(of: group, in: term))
         case .malformedMessage(let node, let reason):
             logger.error(
-                "malformed message from \(shard.name(of: node))", metadata: ["node": "\(node)", "reason": "\(reason)"])
+                "malformed message from \(name(of: node))",
+                metadata: ["node": "\(node)", "reason": "\(reason)"])
         case .foreignStore(let node, let store):
             logger.error(
-                "\(shard.name(of: node)) is running on a data directory that has been replaced; ignoring its messages",
+                "\(name(of: node)) is running on a data directory that has been replaced; ignoring its messages",
                 metadata: ["node": "\(node)", "store": "\(store)"])
         case .awaitsSurvivors(let nodes):
             logger.warning(
@@ -38,7 +40,7 @@ extension ShardEvent {
         case .wentBack(let node, let store):
             logger.error(
                 """
-                \(shard.name(of: node)) is missing writes that it acknowledged: its data directory was rolled back, or \
+                \(name(of: node)) is missing writes that it acknowledged: its data directory was rolled back, or \
                 its disk lost synced data
                 """,
                 metadata: ["node": "\(node)", "store": "\(store)"])
@@ -46,7 +48,7 @@ extension ShardEvent {
         case .historiesDiverged(let node):
             logger.error(
                 """
-                this node and \(shard.name(of: node)) have diverged histories, because a node was restored from an \
+                this node and \(name(of: node)) have diverged histories, because a node was restored from an \
                 older copy while the nodes with newer data were down. They do not replicate to each other; the side \
                 without a majority will set its data aside
                 """, metadata: ["node": "\(node)"])
@@ -54,13 +56,13 @@ extension ShardEvent {
         case .outrun, .historyAbandoned: break
         case .storeReplaced(let node, let store) where store.isAwaited:
             logger.warning(
-                "the cluster continues without the permanently lost data directory of \(shard.name(of: node))")
+                "the cluster continues without the permanently lost data directory of \(name(of: node))")
         case .storeReplaced(let node, let store):
             let isBack = shard.topology.stores(of: node).dropLast().contains { $0.store == store }
             logger.notice(
                 isBack
-                    ? "\(shard.name(of: node)) returned with an earlier data directory, which is still needed"
-                    : "\(shard.name(of: node)) lost its data directory and is rejoining with a new one",
+                    ? "\(name(of: node)) returned with an earlier data directory, which is still needed"
+                    : "\(name(of: node)) lost its data directory and is rejoining with a new one",
                 metadata: ["store": "\(store)"])
         case .rejoined(let queues, let time):
             logger.notice(
@@ -71,7 +73,7 @@ extension ShardEvent {
             logger.notice("all nodes now support these features: \(names)")
         case .membersChanged(let group, let index):
             let (leader, term) = shard.leader(of: group)
-            var metadata = shard.logMetadata(of: group, in: term)
+            var metadata = shard.topology.logMetadata(of: group, in: term)
             metadata["index"] = "\(index)"
             metadata["members"] = "\(shard.progress(of: group)?.members ?? [])"
             logger.log(level: leader == shard.node ? .info : .debug, "members changed", metadata: metadata)
@@ -124,7 +126,7 @@ extension LeadershipSummary.Line {
     /// Writes it. It comes a little after what it tells of, and says by how much.
     /// - Parameter shard: knows the names.
     func log(to logger: Logger, of shard: Shard, at now: Instant) {
-        var metadata: Logger.Metadata = queues == 1 ? shard.logMetadata(of: group, in: term) : [:]
+        var metadata: Logger.Metadata = queues == 1 ? shard.topology.logMetadata(of: group, in: term) : [:]
         metadata["queues"] = "\(queues)"
         metadata["began_ms_ago"] = .milliseconds(now - began)
         if case .succeeded(let node, let isUp) = reason { metadata["after"] = .predecessor(node, isUp: isUp) }
@@ -143,13 +145,13 @@ extension Logger.MetadataValue {
     }
 }
 
-extension Shard {
+extension Topology {
     /// The node's name for log messages; its number if the metadata has no name for it.
-    fileprivate func name(of node: NodeID) -> String { topology.node(node)?.name ?? "node \(node.rawValue)" }
+    fileprivate func name(of node: NodeID) -> String { self.node(node)?.name ?? "node \(node.rawValue)" }
 
     /// A group as people know it.
     fileprivate func logMetadata(of group: GroupID, in term: Term) -> Logger.Metadata {
-        let queue = topology.queue(group: group)
+        let queue = self.queue(group: group)
         let name = group == .topology ? "the cluster's metadata" : queue?.name ?? ""
         return ["queue": "\(name)", "vhost": "\(queue?.vhost ?? "")", "group": "\(group)", "term": "\(term)"]
     }

@@ -47,7 +47,7 @@ extension Checker {
         bounds.ticks += 1
         guard bounds.ticks % BoundsCheck.tickInterval == 0 else { return }
         let limits = simulation.plan.shard
-        let use = process.shard.memoryUse
+        let use = process.shard.inspector.memoryUse
         func check(_ bytes: Int, _ limit: Int, _ name: String) {
             if bytes > limit { fail("memory", "\(process.node) holds \(bytes) bytes \(name); the bound is \(limit)") }
         }
@@ -64,7 +64,7 @@ extension Checker {
         for case .entry(let entry) in output.records {
             earlier -= entry.bytes.count
             guard entry.group != .topology, entry.header.kind == .commands,
-                process.shard.location(of: entry.group, at: entry.index) == nil,
+                process.shard.inspector.location(of: entry.group, at: entry.index) == nil,
                 let state = process.shard.replicaState(of: entry.group)
             else { continue }
             if state.role == .leader && state.term == entry.term && !state.isVolatile { hasProposed = true }

@@ -81,7 +81,7 @@ extension Checker {
             switch record {
             case .entry(let entry):
                 // What came with a snapshot is not of the replica's own log.
-                if process.shard.term(of: entry.group, at: entry.index) == entry.term {
+                if process.shard.inspector.term(of: entry.group, at: entry.index) == entry.term {
                     records.append(.entry(entry.group, entry.index, entry.term))
                 }
             case .truncate(let group, let from): records.append(.truncation(group, from))
@@ -100,8 +100,8 @@ extension Checker {
     /// Whether the entry that the replica has at `index` is on its disk, by itself or covered by a snapshot.
     func isOnDisk(_ process: SimulatedProcess, _ group: GroupID, _ index: LogIndex) -> Bool {
         guard let disk = disks[process.shard.store] else { return true }
-        guard index > process.shard.base(of: group) else { return disk.covers(group, index) }
-        return disk.term(of: group, at: index) == process.shard.term(of: group, at: index)
+        guard index > process.shard.inspector.base(of: group) else { return disk.covers(group, index) }
+        return disk.term(of: group, at: index) == process.shard.inspector.term(of: group, at: index)
     }
 
     func checkAcknowledgement(_ reply: AppendReply, of process: SimulatedProcess, in group: GroupID) {
@@ -110,7 +110,7 @@ extension Checker {
         guard reply.isAccepted, reply.mayVote, let state = process.shard.replicaState(of: group),
             state.isVoter || reply.index <= state.lastIndex, !isOnDisk(process, group, reply.index)
         else { return }
-        let term = process.shard.term(of: group, at: reply.index).map { " of \($0)" } ?? ""
+        let term = process.shard.inspector.term(of: group, at: reply.index).map { " of \($0)" } ?? ""
         let found = disks[process.shard.store]?.term(of: group, at: reply.index).map { "one of \($0)" } ?? "none"
         fail(
             "durable ⊇ acknowledged",

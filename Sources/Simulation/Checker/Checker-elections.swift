@@ -30,7 +30,7 @@ extension Checker {
     /// A replica campaigns because its leader asked it to, which may be long ago if its disk is slow.
     func noteTransfer(to process: SimulatedProcess, _ group: GroupID, in term: Term) {
         reigns[group]?.movedAt = simulation.now
-        guard process.shard.replicaState(of: group)?.term == term, process.shard.isReplaying(group),
+        guard process.shard.replicaState(of: group)?.term == term, process.shard.inspector.isReplaying(group),
             process.shard.replicaState(of: group)?.leader == nil
         else { return }
         fail("hand-overs", "\(process.node) takes \(group) over while it is still replaying its log")
@@ -50,7 +50,9 @@ extension Checker {
             plan.rawLoss == 0, plan.clientLoss == 0, simulation.isCalm(reign.process, since: start)
         else { return }
         let voters =
-            reign.process.shard.configurations(of: group).last?.descriptor.members.filter { $0.role == .voter } ?? []
+            reign.process.shard.inspector.configurations(of: group).last?.descriptor.members.filter {
+                $0.role == .voter
+            } ?? []
         guard voters.contains(where: { $0.node == reign.process.node }),
             !voters.contains(where: { simulation.isSuspect($0.node) })
         else { return }

@@ -76,10 +76,11 @@ extension Checker {
 
     /// The first leader after the loss has the longest log that is left.
     func checkFirstLeader(_ process: SimulatedProcess, _ group: GroupID, in term: Term) {
-        guard let longest = longest.removeValue(forKey: group), longest.index > process.shard.base(of: group) else {
+        guard let longest = longest.removeValue(forKey: group), longest.index > process.shard.inspector.base(of: group)
+        else {
             return
         }
-        let own = process.shard.term(of: group, at: longest.index)
+        let own = process.shard.inspector.term(of: group, at: longest.index)
         if own != longest.term {
             fail(
                 "longest survivor",

@@ -17,7 +17,9 @@ extension Checker {
                     {
                         fail("equal states", "the topology of \(process.node) differs at \(state.applied)")
                     }
-                } else if let index = process.shard.missingEntries(of: group).first(where: { isLive($0, in: group) }) {
+                } else if let index = process.shard.inspector.missingEntries(of: group).first(where: {
+                    isLive($0, in: group)
+                }) {
                     fail("live entries", "\(process.node) needs \(index) of \(group) and does not have it")
                 } else if let model = models[group], model.applied == state.applied,
                     let machine = process.shard.queues.machine(of: group),

@@ -75,7 +75,7 @@ extension Checker {
     /// What a leader has committed in the tick in which it met them may have counted before.
     func forgetRestarted(at leader: SimulatedProcess) {
         for process in restarts.removeValue(forKey: leader.node) ?? [] {
-            guard !leader.shard.refuses(process.store, of: process.node) else { continue }
+            guard !leader.shard.stores.isRetired(process.store, of: process.node) else { continue }
             for group in leader.shard.replicaGroups {
                 guard let state = leader.shard.replicaState(of: group), state.role == .leader else { continue }
                 let since = copies[StoredReplica(store: process.store, group: group)] ?? 0
@@ -117,7 +117,7 @@ extension Checker {
         guard let last = committed[group]?.last else { return true }
         let index = LogIndex(UInt64(committed[group]?.count ?? 0))
         // A leader may be about to have other members, by whom it counts already.
-        let known = simulation.processes.compactMap { $0.shard.configurations(of: group).last }
+        let known = simulation.processes.compactMap { $0.shard.inspector.configurations(of: group).last }
         return ([configurations[group]?.last].compactMap(\.self) + known).contains { configuration in
             let voters = configuration.descriptor.members.filter { $0.role == .voter && !givenUp.contains($0.store) }
             let count = voters.count { counts($0) && disks[$0.store]?.has(group, index, of: last.term) ?? false }

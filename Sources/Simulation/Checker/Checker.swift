@@ -233,8 +233,8 @@ final class Checker {
         // above the commit index nothing says what joins until everything that came is known to be committed.
         let state = process.shard.replicaState(of: entry.group)
         let isCounted = state.map { $0.mayVote && $0.isJoined || entry.index <= $0.commit.next } ?? false
-        let isOwn = isCounted && process.shard.term(of: entry.group, at: entry.index) == entry.term
-        let previous = isCertain && isOwn ? process.shard.term(of: entry.group, at: entry.index - 1) : nil
+        let isOwn = isCounted && process.shard.inspector.term(of: entry.group, at: entry.index) == entry.term
+        let previous = isCertain && isOwn ? process.shard.inspector.term(of: entry.group, at: entry.index - 1) : nil
         let name = EntryName(group: entry.group, index: entry.index, term: entry.term)
         guard let known = entries[name] else {
             entries[name] = (entry.header.checksum, previous)
@@ -284,7 +284,7 @@ final class Checker {
             let isThere = truncated.map { reply.index < $0 } ?? true
             if isThere { checkAcknowledgement(reply, of: process, in: item.group) }
             if reply.isAccepted, isThere, reply.index > promises[replica]?.acknowledged ?? .zero,
-                let term = process.shard.term(of: item.group, at: reply.index)
+                let term = process.shard.inspector.term(of: item.group, at: reply.index)
             {
                 promises[replica, default: Promise()].acknowledged = reply.index
                 promises[replica, default: Promise()].acknowledgedTerm = term
@@ -324,10 +324,10 @@ final class Checker {
         guard let state = process.shard.replicaState(of: group) else { return }
         checkElection(process, state, in: term)
         checkFirstLeader(process, group, in: term)
-        let base = Int(process.shard.base(of: group).rawValue)
+        let base = Int(process.shard.inspector.base(of: group).rawValue)
         for (place, entry) in (committed[group] ?? []).enumerated() where place >= base && entry.seenIn < term {
             let index = LogIndex(UInt64(place) + 1)
-            let own = process.shard.term(of: group, at: index)
+            let own = process.shard.inspector.term(of: group, at: index)
             guard own == entry.term else {
                 fail(
                     "leader completeness",
@@ -350,7 +350,7 @@ final class Checker {
             if state.applied < before.applied { fail("monotone apply", "\(process.node) in \(group)") }
         }
         if state.role == .leader, let before, before.role == .leader, before.term == state.term,
-            state.commit > before.commit, process.shard.term(of: group, at: state.commit) != state.term
+            state.commit > before.commit, process.shard.inspector.term(of: group, at: state.commit) != state.term
         {
             fail(
                 "commit rule",
@@ -371,14 +371,14 @@ final class Checker {
         if state.applied > state.commit { fail("apply after commit", "\(process.node) in \(group)") }
         var list: [Committed] = []
         swap(&list, &committed[group, default: []])
-        let base = process.shard.base(of: group)
+        let base = process.shard.inspector.base(of: group)
         if base.rawValue > UInt64(list.count) {
             fail("snapshot", "\(process.node) has one of \(group) at \(base), committed is \(list.count)")
             return
         }
         var index = max(before?.commit ?? .zero, base).next
         while index <= state.commit {
-            let term = process.shard.term(of: group, at: index) ?? .zero
+            let term = process.shard.inspector.term(of: group, at: index) ?? .zero
             let place = Int(index.rawValue) - 1
             if place < list.count {
                 if list[place].term != term {
@@ -406,9 +406,9 @@ final class Checker {
         _ process: SimulatedProcess, _ group: GroupID, _ index: LogIndex, _ committed: inout Committed
     ) {
         let checksum: UInt32
-        if let location = process.shard.location(of: group, at: index) {
+        if let location = process.shard.inspector.location(of: group, at: index) {
             checksum = location.checksum
-        } else if let entry = process.shard.entryInMemory(of: group, at: index) {
+        } else if let entry = process.shard.inspector.entryInMemory(of: group, at: index) {
             checksum = CRC32C.checksum(entry.bytes)
         } else {
             return fail("checker", "\(process.node) applied \(index) of \(group), which cannot be found")

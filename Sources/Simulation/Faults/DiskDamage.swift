@@ -61,7 +61,7 @@ struct DiskDamage {
         let atlas = simulation.atlas(of: node)
         var choice: [(EntryLocation, FaultAtlas.Place)] = []
         for group in process.shard.replicaGroups {
-            for location in process.shard.locations(of: group) {
+            for location in process.shard.inspector.locations(of: group) {
                 guard let place = atlas.place(of: Int(location.offset), in: location.segment), atlas.mayDamage(place)
                 else { continue }
                 choice.append((location, place))

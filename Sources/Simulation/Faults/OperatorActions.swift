@@ -47,16 +47,18 @@ final class OperatorActions {
         for one in simulation.processes {
             for other in simulation.processes where one !== other {
                 let areLinked = one.shard.isLinked(other.node) || other.shard.isLinked(one.node)
-                let areWhole = [one, other].allSatisfy { $0.shard.votelessCopies + $0.shard.lateCopies == 0 }
+                let areWhole = [one, other].allSatisfy {
+                    $0.shard.readiness.votelessReplicas + $0.shard.readiness.lateReplicas == 0
+                }
                 if !areLinked || !areWhole { apart[one.node, default: []].insert(other.node) }
             }
         }
-        return process.shard.groupsThatNeedThisNode(apart: apart)
+        return process.shard.readiness.groupsThatNeedThisNode(apart: apart)
     }
 
     /// What `check ready` answers.
     private func isReady(_ node: NodeID) -> Bool {
-        simulation.process(node).map { $0.isAnnounced && $0.shard.serviceObstacle == nil } ?? false
+        simulation.process(node).map { $0.isAnnounced && $0.shard.readiness.serviceObstacle == nil } ?? false
     }
 
     // MARK: Rolling disk replacement
@@ -80,7 +82,9 @@ final class OperatorActions {
         simulation.expectedGroups.allSatisfy { group in
             let others = simulation.members(of: group).filter { !exempt.contains($0) }
             return simulation.processes.allSatisfy { process in
-                guard let known = process.shard.configurations(of: group).last?.descriptor else { return true }
+                guard let known = process.shard.inspector.configurations(of: group).last?.descriptor else {
+                    return true
+                }
                 return others.allSatisfy { known.member($0) != nil }
             }
         }
@@ -112,11 +116,11 @@ final class OperatorActions {
         guard let process else { return }
         simulation.trace.note(process.node, "drained", 0, 0)
         process.loop(after: .zero) { [self] in
-            process.shard.handOver(now: simulation.now)
+            process.shard.balancer.handOver(now: simulation.now)
             process.setNeedsFlush()
         }
         process.loop(after: .seconds(6)) { [self] in
-            process.shard.revive(now: simulation.now)
+            process.shard.balancer.revive(now: simulation.now)
             process.setNeedsFlush()
         }
     }

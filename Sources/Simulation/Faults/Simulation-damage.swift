@@ -76,7 +76,8 @@ extension Simulation {
             guard members(of: group).contains(node) else { return true }
             guard let state = process.shard.replicaState(of: group), state.mayVote, state.isJoined else { return false }
             return members(of: group).allSatisfy { member in
-                guard let known = self.process(member)?.shard.configurations(of: group).last?.descriptor else {
+                guard let known = self.process(member)?.shard.inspector.configurations(of: group).last?.descriptor
+                else {
                     return false
                 }
                 return known.member(node).map { $0.role == .voter && $0.store == process.shard.store } ?? false

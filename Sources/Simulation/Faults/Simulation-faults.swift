@@ -73,10 +73,10 @@ extension Simulation {
     private func transfer(from process: SimulatedProcess, to target: NodeID) {
         let led = process.shard.replicaGroups.filter { process.shard.replicaState(of: $0)?.role == .leader }
         guard let group = pick(led) else { return }
-        process.shard.transfer(group, to: target)
+        process.shard.inspector.transfer(group, to: target)
         process.setNeedsFlush()
         process.loop(after: .milliseconds(300)) {
-            process.shard.transfer(group, to: nil)
+            process.shard.inspector.transfer(group, to: nil)
             process.setNeedsFlush()
         }
     }
@@ -85,11 +85,11 @@ extension Simulation {
     private func stop(_ process: SimulatedProcess, patience: Int) {
         process.loop(after: .milliseconds(20)) { [unowned self] in
             guard hasFaults else { return }
-            guard process.shard.ledGroups > 0, patience > 0 else {
+            guard process.shard.balancer.ledGroups > 0, patience > 0 else {
                 coverage.add(.orderlyStop)
                 return crash(process.node, isMachine: false)
             }
-            process.shard.handOver(now: now)
+            process.shard.balancer.handOver(now: now)
             process.setNeedsFlush()
             stop(process, patience: patience - 1)
         }

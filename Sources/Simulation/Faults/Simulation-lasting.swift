@@ -56,22 +56,23 @@ extension Simulation {
 
     private func isWholeAmongLiveNodes(_ group: GroupID) -> Bool {
         let live = processes.filter { $0.shard.replicaState(of: group) != nil }
-        guard let descriptor = live.first?.shard.configurations(of: group).last?.descriptor,
+        guard let descriptor = live.first?.shard.inspector.configurations(of: group).last?.descriptor,
             live.count > descriptor.members.count / 2
         else { return false }
         return live.allSatisfy { process in
             let shard = process.shard
             guard let state = shard.replicaState(of: group), state.isVoter, state.mayVote, state.isJoined,
-                shard.configurations(of: group).last?.descriptor == descriptor
+                shard.inspector.configurations(of: group).last?.descriptor == descriptor
             else { return false }
-            return shard.damagedEntries(of: group).allSatisfy { index, term in
+            return shard.inspector.damagedEntries(of: group).allSatisfy { index, term in
                 live.allSatisfy { $0 === process || has(index, of: term, $0.shard, group) }
             }
         }
     }
 
     private func has(_ index: LogIndex, of term: Term?, _ shard: Shard, _ group: GroupID) -> Bool {
-        shard.damagedEntries(of: group).isEmpty
-            && (index <= shard.base(of: group) || term != nil && shard.location(of: group, at: index)?.term == term)
+        shard.inspector.damagedEntries(of: group).isEmpty
+            && (index <= shard.inspector.base(of: group)
+                || term != nil && shard.inspector.location(of: group, at: index)?.term == term)
     }
 }

@@ -28,14 +28,14 @@ extension Simulation {
 
     func dismiss(_ member: NodeID, from group: GroupID, at process: SimulatedProcess) {
         trace.note(process.node, "dismisses", group.rawValue, UInt64(member.rawValue))
-        process.shard.dismiss(member, from: group)
+        process.shard.inspector.dismiss(member, from: group)
         process.setNeedsFlush()
     }
 
     /// The groups that a process leads, and whose members all vote.
     func ledGroups(of process: SimulatedProcess) -> [GroupID] {
         process.shard.replicaGroups.filter { group in
-            let members = process.shard.configurations(of: group).last?.descriptor.members ?? []
+            let members = process.shard.inspector.configurations(of: group).last?.descriptor.members ?? []
             return process.shard.replicaState(of: group)?.role == .leader
                 && members.count { $0.role == .voter } == self.members(of: group).count
         }

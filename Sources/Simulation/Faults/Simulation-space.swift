@@ -20,7 +20,7 @@ extension Simulation {
         let group = 4 * plan.shard.snapshotThreshold + 3 * Int(plan.largestPadding) + (64 << 10)
         let groups = process.shard.replicaGroups.count + 1
         // Messages that were delivered too often stay until an operator sees to them.
-        let needed = process.shard.replicaGroups.reduce(0) { $0 + process.shard.neededBytes(of: $1) }
+        let needed = process.shard.replicaGroups.reduce(0) { $0 + process.shard.inspector.neededBytes(of: $1) }
         if live - needed > groups * group { return "\(live) live bytes in \(groups) groups that need \(needed)" }
         let size = accounts.reduce(0) { $0 + ($1.isSealed ? $1.size : 0) }
         if size > 3 * segment + 4 * live { return "\(size) bytes of segments for \(live) live ones" }

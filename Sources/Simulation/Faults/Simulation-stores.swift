@@ -50,7 +50,7 @@ extension Simulation {
         // In production once a minute.
         chain(plan.disks.copies == nil ? nil : .seconds(4)) { [unowned self] in
             for process in processes {
-                process.shard.noteReachesSoon()
+                process.shard.rollbacks.reportSoon()
                 process.setNeedsFlush()
             }
         }
@@ -188,7 +188,7 @@ extension Simulation {
         return expectedGroups.allSatisfy { group in
             // The newest members may come to nothing, and then it is those before. What the lost one was about to
             // change may have left it.
-            processes.flatMap { $0.shard.configurations(of: group).suffix(2) }.allSatisfy { configuration in
+            processes.flatMap { $0.shard.inspector.configurations(of: group).suffix(2) }.allSatisfy { configuration in
                 let voters = configuration.descriptor.members.filter { $0.role == .voter }
                 guard voters.allSatisfy({ $0.node != node || $0.store == store }) else { return false }
                 let count = voters.count { voter in
@@ -225,7 +225,7 @@ extension Simulation {
         return expectedGroups.contains { group in
             !processes.contains { $0.shard.replicaState(of: group)?.isServing ?? false }
                 && processes.contains { process in
-                    process.shard.configurations(of: group).last?.descriptor.member(node)?.store == store
+                    process.shard.inspector.configurations(of: group).last?.descriptor.member(node)?.store == store
                 }
         }
     }
@@ -299,7 +299,7 @@ extension Simulation {
             var memory = StoreMemory()
             memory.remember(volume(of: other).knownStores)
             return memory.hasGoneBack(identity, found: copy.mark)
-                && process(other)?.shard.notices(identity, finding: copy.mark) ?? false
+                && process(other)?.shard.rollbacks.wouldNotice(identity, finding: copy.mark) ?? false
         }
     }
 
@@ -363,8 +363,10 @@ extension Simulation {
             services: [QueueService.self],
             seed: random.next(), now: now)
         // A copy that was put back may be from before the disk was taken in.
-        if shard.storeOwner != node && (shard.storeOwner != nil || !strays.putBack.contains(store)) {
-            let owner = shard.storeOwner.map { "\($0)'s" } ?? "nobody's"
+        if shard.stores.ownerOfLocalStore != node
+            && (shard.stores.ownerOfLocalStore != nil || !strays.putBack.contains(store))
+        {
+            let owner = shard.stores.ownerOfLocalStore.map { "\($0)'s" } ?? "nobody's"
             fail("store owner", "\(node) may start as \(other): its disk is recorded as belonging to \(owner)")
         }
         log.close()

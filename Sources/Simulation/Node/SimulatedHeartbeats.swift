@@ -108,14 +108,14 @@ extension SimulatedProcess {
     func receiveDigests() {
         for peer in peers {
             let linked = links[peer]?.other(than: self).identity
-            if let linked, heartbeats.witness.isRewound(linked) { shard.rewound(linked) }
+            if let linked, heartbeats.witness.isRewound(linked) { shard.rollbacks.rewound(linked) }
             guard case .up = liveness.status(of: peer), let heartbeat = liveness.report(of: peer) else { continue }
             if let linked, linked.incarnation == heartbeat.incarnation, let frame = heartbeat.frame {
-                shard.heard(linked, frame: frame)
+                shard.rollbacks.heard(linked, frame: frame)
             }
             let wall = simulation.plant == .ownClockCounts ? nil : heartbeat.wall
-            shard.received(wall, sequence: heartbeat.sequence, from: peer, now: now)
-            shard.received(digest: heartbeat.digest, from: peer, now: now)
+            shard.clock.receive(wall, sequence: heartbeat.sequence, from: peer, now: now)
+            shard.leaders.receive(digest: heartbeat.digest, from: peer, now: now)
         }
     }
 }

@@ -43,12 +43,12 @@ extension SimulatedProcess {
     private func judgement(of far: SimulatedProcess) -> LinkRefusal? {
         let store = far.shard.store
         let isReplaced = simulation.plant == .awayDiskRetired && shard.topology.isReplaced(store, of: far.node)
-        if isReplaced || shard.refuses(store, of: far.node) { return .retired }
+        if isReplaced || shard.stores.isRetired(store, of: far.node) { return .retired }
         // A store that has lost records has gone back, too.
         if simulation.plant == .olderCopyTrusted || simulation.plant == .lostRecordsVote { return nil }
         hearFrames(of: far.node, on: store)
-        if heartbeats.witness.isRewound(far.identity) { shard.rewound(far.identity) }
-        let verdict = shard.verdict(on: far.identity, found: far.found, knowing: simulation.plan.featureLevel)
+        if heartbeats.witness.isRewound(far.identity) { shard.rollbacks.rewound(far.identity) }
+        let verdict = shard.rollbacks.verdict(on: far.identity, found: far.found, knowing: simulation.plan.featureLevel)
         if case .isOutrun(let known) = verdict { return .outrun(by: known) }
         guard verdict != .welcome else { return nil }
         // What its node had acknowledged here counts no more.
@@ -61,7 +61,8 @@ extension SimulatedProcess {
     /// What was heard of a node's disk up to this moment counts.
     func hearFrames(of peer: NodeID, on store: StoreID) {
         for heard in heartbeats.witness.frames(of: store) {
-            shard.heard(PeerIdentity(node: peer, store: store, incarnation: heard.incarnation), frame: heard.frame)
+            shard.rollbacks.heard(
+                PeerIdentity(node: peer, store: store, incarnation: heard.incarnation), frame: heard.frame)
         }
     }
 
@@ -74,7 +75,7 @@ extension SimulatedProcess {
         case .wentBack: end { $0.setAside($1) }
         case .outrun(let known): outrun(by: known)
         case .older:
-            shard.holdBack(now: now)
+            shard.rollbacks.holdBack(now: now)
             setNeedsFlush()
         case .twice: break
         }
@@ -93,7 +94,7 @@ extension SimulatedProcess {
     /// A process is linked: perhaps another one than the last on its node.
     private func meet(_ far: SimulatedProcess) {
         // One whose own disk was put back with the other's cannot tell.
-        if !simulation.strays.outdated.contains(node) && !shard.suspects(far.identity) {
+        if !simulation.strays.outdated.contains(node) && !shard.histories.suspects(far.identity) {
             simulation.checker.linked(far)
             // If its disk is an older copy, it is too late to notice that.
             simulation.strays.outdated.remove(far.node)

@@ -164,7 +164,7 @@ extension SimulatedProcess {
             loop(after: .microseconds(5)) { [unowned self] in
                 completed(completions)
                 guard !relocations.isEmpty else { return }
-                shard.relocated(relocations, now: now)
+                shard.lifecycle.relocated(relocations, now: now)
                 setNeedsFlush()
             }
         }
@@ -180,7 +180,7 @@ extension SimulatedProcess {
         let failedSyncs = disk.failedSyncs
         let readErrors = disk.readErrors
         do throws(LogStoreFailure) {
-            progress = try log.reclaimStep { shard.isLive($0) }
+            progress = try log.reclaimStep { shard.lifecycle.isLive($0) }
         } catch {
             // It is tried again, as production does; only a device that fails or is full is a reason.
             guard error.isOutOfSpace || disk.failedSyncs > failedSyncs || disk.readErrors > readErrors else {
@@ -221,7 +221,7 @@ extension SimulatedProcess {
     }
 
     func completed(_ completions: [LogCompletion]) {
-        shard.noteDurable(frame: log.lastFrame)
+        shard.histories.noteDurable(frame: log.lastFrame)
         shard.logCompleted(completions, now: now)
         if !isFlushScheduled { flush() }
     }
@@ -290,13 +290,15 @@ extension SimulatedProcess {
                     case .failure(let reason):
                         failure = reason
                         // An entry that was needed no more, or moved, may have been overwritten meanwhile.
-                        guard shard.isLive([location]) == [true], !simulation.isSuspect(node) else { continue }
+                        guard shard.lifecycle.isLive([location]) == [true], !simulation.isSuspect(node) else {
+                            continue
+                        }
                         return failed("cannot read: \(reason)")
                     }
                 }
                 let result: Result<[Entry], EntryReadFailure> =
                     if let failure, entries.isEmpty { .failure(failure) } else { .success(entries) }
-                shard.readCompleted(request.id, result, now: now)
+                shard.entryLoader.readCompleted(request.id, result, now: now)
                 setNeedsFlush()
             }
         }
@@ -306,7 +308,7 @@ extension SimulatedProcess {
         thread(after: .microseconds(100 + random.next(below: 5_000))) { [unowned self] in
             let result = work.run()
             loop(after: .microseconds(5)) { [unowned self] in
-                shard.snapshotWorked(work.id, result, now: now)
+                shard.snapshotJobs.finished(work.id, result, now: now)
                 setNeedsFlush()
             }
         }

@@ -9,7 +9,7 @@ extension SimulatedProcess {
             let report = log.scrubbed(job.run(on: disk))
             if !report.isClean {
                 simulation.trace.note(node, "scrub found", UInt64(report.segment), UInt64(report.entries.count))
-                shard.scrubbed(report, now: now)
+                shard.repair.scrubbed(report, now: now)
                 setNeedsFlush()
             }
         }
@@ -19,9 +19,9 @@ extension SimulatedProcess {
     /// A place at which an entry that is needed cannot be read.
     var rottenEntry: EntryLocation? {
         for group in shard.replicaGroups {
-            let locations = shard.locations(of: group).filter { $0.segment < log.activeSegment }
+            let locations = shard.inspector.locations(of: group).filter { $0.segment < log.activeSegment }
             for (location, result) in zip(locations, reader.read(locations)) {
-                if case .failure = result, shard.isOwed(location) { return location }
+                if case .failure = result, shard.inspector.isOwed(location) { return location }
             }
         }
         return nil

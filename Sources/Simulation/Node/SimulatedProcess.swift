@@ -101,7 +101,7 @@ final class SimulatedProcess {
             node: node, peers: peers, recovered: recovered, configuration: simulation.plan.shard,
             services: [QueueService.self],
             seed: self.random.next(), now: now)
-        shard.remember(simulation.volume(of: node).knownStores)
+        shard.rollbacks.remember(simulation.volume(of: node).knownStores)
         liveness = NodeLiveness(configuration: LivenessConfiguration(), nodes: peers, now: now)
         bootstrap = StoreReport(members: shard.founders).encoded()
         found = StoreMark(incarnation: recovered.previousIncarnation, frame: recovered.lastFrame)
@@ -210,7 +210,7 @@ final class SimulatedProcess {
             needsFlush = false
             broker.flush()
             plantBugs()
-            if shard.goesByOwnClock { simulation.trustClock(of: node) }
+            if shard.clock.goesByOwnClock { simulation.trustClock(of: node) }
             let output = shard.flush(now: now, wall: wall)
             simulation.checker.observe(self, output)
             perform(output)
@@ -218,7 +218,7 @@ final class SimulatedProcess {
         }
         broker.flushed()
         isFlushing = false
-        for peer in peers { publishedDigests[peer] = shard.ledDigest(for: peer) }
+        for peer in peers { publishedDigests[peer] = shard.leaders.digest(for: peer) }
         if needsFlush || shard.hasPostponedWork { setNeedsFlush() }
         setTimer()
     }
@@ -263,7 +263,7 @@ final class SimulatedProcess {
     }
 
     func ticked() {
-        simulation.setVolume(of: node) { $0.knownStores = shard.knownStores }
+        simulation.setVolume(of: node) { $0.knownStores = shard.rollbacks.knownStores }
         announce()
         broker.take(.tick(now))
         clients.tick()

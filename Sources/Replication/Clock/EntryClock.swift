@@ -1,0 +1,73 @@
+package import Primitives
+
+/// Gives entries their timestamps: the time of most nodes' clocks, and never before the group's newest entry.
+package final class EntryClock {
+    /// How long the commands of a new leader wait for the clocks of a majority.
+    private static let majorityTimeout = Interval.seconds(1)
+
+    private unowned let shard: any ShardContext
+    private var cluster = ClusterClock()
+    /// When the waiting commands go on without a majority's clocks.
+    private(set) var nextDeadline = Instant.distantFuture
+
+    init(_ shard: any ShardContext) { self.shard = shard }
+
+    /// Takes a reading of this node's wall clock.
+    func note(_ wall: WallTime, at now: Instant) { cluster.note(wall, at: now) }
+
+    func setClusterSize(_ size: Int) { cluster.size = size }
+
+    /// Forgets the clock of a node that is no longer heard.
+    func forget(_ node: NodeID) { cluster.forget(node) }
+
+    /// Takes the clock reading in a peer's heartbeat; nil for an older release.
+    package func receive(_ wall: WallTime?, sequence: UInt64, from node: NodeID, now: Instant) {
+        shard.now = now
+        guard shard.peers[node] != nil else { return }
+        let wasKnown = cluster.isKnown
+        cluster.note(wall, of: node, sequence: sequence, at: now)
+        if !wasKnown && cluster.isKnown { proposeWaiting() }
+    }
+
+    /// On a leader, returns the timestamp for a new entry. It is never before the newest entry, which may come from an
+    /// earlier leader whose clock was ahead.
+    func time(of replica: Replica, now: Instant) -> WallTime {
+        let present = replica.groupTime[now]
+        return knowsTime(replica, now: now) ? max(cluster[now], present) : present
+    }
+
+    private func waitEnd(of replica: Replica) -> Instant {
+        (replica.leadership?.since ?? .zero) + Self.majorityTimeout
+    }
+
+    private func knowsTime(_ replica: Replica, now: Instant) -> Bool {
+        if cluster.isKnown || now >= waitEnd(of: replica) { return true }
+        // There is nobody to wait for: the other nodes are lost, or this node leads only node-local groups.
+        return !shard.peerNodes.contains { peer in shard.peers[peer].map { $0.isLinked || $0.isUp } ?? false }
+    }
+
+    /// Returns whether the group's commands have to wait for a timestamp. If so, they are proposed as soon as possible.
+    func awaitsTime(_ replica: Replica, now: Instant) -> Bool {
+        guard !knowsTime(replica, now: now) else { return false }
+        nextDeadline = min(nextDeadline, waitEnd(of: replica))
+        return true
+    }
+
+    func runTimers() {
+        if nextDeadline <= shard.now { proposeWaiting() }
+    }
+
+    /// Groups that still have to wait set the deadline again.
+    private func proposeWaiting() {
+        nextDeadline = .distantFuture
+        for replica in shard.allReplicas where replica.hasPending { shard.enqueue(replica) }
+    }
+
+    /// Whether some group's entries have the time of this node's clock alone, because no majority was heard.
+    package var goesByOwnClock: Bool {
+        !cluster.isKnown && shard.allReplicas.contains { $0.isLeader && knowsTime($0, now: shard.now) }
+    }
+
+    /// The milliseconds by which this node's clock is ahead of most nodes' clocks; negative if it is behind.
+    package var error: Int64 { cluster.error }
+}

@@ -1,0 +1,109 @@
+import Primitives
+import Raft
+
+// A leader's appends: attaching their entries, and holding them back while the link or the follower is busy.
+extension Shard {
+    /// Sends an append with its entries, or after they have been read from disk. Appends to one follower stay in order.
+    func send(_ order: AppendOrder, of replica: Replica) {
+        // Another store than the member's would be sent the log for nothing.
+        guard follows(order.to, replica) else { return }
+        guard replica.leadership?.waitingAppends[order.to]?.isEmpty ?? true else {
+            replica.leadership?.waitingAppends[order.to]?.append(order)
+            return
+        }
+        guard let rest = sendAvailable(order, of: replica) else { return }
+        var waiting = Ring<AppendOrder>()
+        waiting.append(rest)
+        replica.leadership?.waitingAppends[order.to] = waiting
+        goOn(with: rest, of: replica)
+    }
+
+    /// Bytes of entries at which a message is closed.
+    private static let appendLimit = 1 << 20
+
+    /// Sends what is in memory, in messages of bounded size; returns what is not, or what is too much for the link or
+    /// this tick.
+    private func sendAvailable(_ order: AppendOrder, of replica: Replica) -> AppendOrder? {
+        var rest = order.append
+        while true {
+            if rest.count > 0 && isFull(order.to) { return AppendOrder(to: order.to, append: rest) }
+            var entries: [Entry] = []
+            var size = 0
+            var index = rest.prevIndex.next
+            while index <= rest.lastIndex, size < Shard.appendLimit {
+                guard let entry = replica.entry(at: index, for: .follower(order.to)) else { break }
+                entries.append(entry)
+                size += entry.bytes.count
+                index = index.next
+            }
+            if entries.isEmpty && rest.count > 0 { return AppendOrder(to: order.to, append: rest) }
+            guard entries.count < Int(rest.count) else {
+                write(rest, entries, size, of: replica, to: order.to)
+                return nil
+            }
+            let parts = rest.split(after: UInt64(entries.count))
+            write(parts.first, entries, size, of: replica, to: order.to)
+            rest = parts.rest
+        }
+    }
+
+    private func write(_ append: Append, _ entries: [Entry], _ size: Int, of replica: Replica, to node: NodeID) {
+        peers.outboxes[node]?.outbox.append(.raft, group: replica.group, sizeHint: size + 64) {
+            RaftMessage.append(append).encode(into: &$0)
+            for entry in entries { $0.write(entry.bytes) }
+        }
+    }
+
+    /// Goes on with the appends that waited for the disk.
+    func sendWaitingAppends(_ replica: Replica, to node: NodeID) {
+        while let order = replica.leadership?.waitingAppends[node]?.first {
+            replica.leadership?.waitingAppends[node]?.popFirst()
+            guard let rest = sendAvailable(order, of: replica) else { continue }
+            replica.leadership?.waitingAppends[node]?.prepend(rest)
+            goOn(with: rest, of: replica)
+            return
+        }
+    }
+
+    /// Whether entries to the peer have to wait: for its link, or for the next tick.
+    private func isFull(_ node: NodeID) -> Bool {
+        peers[node]?.isBackedUp ?? false || peers.outboxes[node]?.outbox.byteCount ?? 0 >= configuration.tickBytesLimit
+    }
+
+    /// Queues an append that could not be sent: for a read of its entries, or for a later tick if the link is full.
+    private func goOn(with rest: AppendOrder, of replica: Replica) {
+        guard isFull(rest.to) else { return catchUps.enqueue(replica, of: rest.to, from: rest.append.prevIndex.next) }
+        agenda.postponedAppends.append((replica.group, rest.to))
+    }
+
+    /// Goes on with the appends that waited for the link or for another tick.
+    func sendPostponedAppends() {
+        guard !agenda.postponedAppends.isEmpty else { return }
+        let due = agenda.postponedAppends
+        agenda.postponedAppends = []
+        for (group, node) in due {
+            if peers[node]?.isBackedUp ?? false {
+                agenda.postponedAppends.append((group, node))
+            } else if let replica = replicas[group] {
+                sendWaitingAppends(replica, to: node)
+            }
+        }
+    }
+
+    /// Clients' commands come first in a tick: where they and appends are more than it takes, every other one is left
+    /// to the appends.
+    func takeTurns() {
+        for peer in peerNodes {
+            guard let state = peers[peer], !state.isBackedUp else { continue }
+            let isNext = !state.isAppendsTurn && agenda.postponedAppends.contains { $0.to == peer }
+            // Mostly nothing waits, and writing costs more than looking.
+            if isNext != state.isAppendsTurn { peers[peer]?.isAppendsTurn = isNext }
+        }
+    }
+
+    /// Starts again after what the follower has acknowledged; what still waits for the disk is superseded.
+    func retransmit(_ replica: Replica, to node: NodeID) {
+        replica.leadership?.waitingAppends[node] = nil
+        step(replica) { $0.retransmit(node, into: &$1) }
+    }
+}

@@ -1,0 +1,139 @@
+import Primitives
+import Raft
+
+// Commands become entries, committed entries reach the state machines.
+extension Shard {
+    // MARK: Proposing
+
+    /// Turns waiting commands into entries, as long as few enough are on their way: the more a group has to do, the
+    /// larger its entries become.
+    func propose(_ replica: Replica) {
+        // Which data directories the nodes have comes before any queue that is declared in this term.
+        guard replica.group != .topology || replica.isServing else { return }
+        guard replica.hasPending, !clock.awaitsTime(replica, now: now) else { return }
+        while let leadership = replica.leadership, !leadership.pending.isEmpty, hasWindow(replica) {
+            guard proposeEntry(replica, leadership) else { return }
+        }
+    }
+
+    /// Whether a leader may propose another entry.
+    private func hasWindow(_ replica: Replica) -> Bool {
+        // Entries stay in memory until this node's disk has them, even if the followers have committed them.
+        guard barriers.entryBytes < proposalBacklogLimit(of: replica) || replica.group == .topology else {
+            awaitDisk(replica)
+            balancer.handOverIfDiskLags(replica)
+            return false
+        }
+        guard replica.raft.lastIndex > replica.raft.commit else { return true }
+        guard replica.raft.lastIndex - replica.raft.commit < configuration.entriesInFlightLimit else { return false }
+        var bytes = 0
+        var index = replica.raft.commit.next
+        while index <= replica.raft.lastIndex {
+            bytes += replica.tail[index]?.bytes.count ?? 0
+            index = index.next
+        }
+        return bytes < configuration.bytesInFlightLimit
+    }
+
+    /// A busy queue uses half of the backlog, which leaves room for the groups that this node follows. A queue with
+    /// nothing waiting for the disk may always add one entry below the full limit, so that others cannot starve it.
+    private func proposalBacklogLimit(of replica: Replica) -> Int {
+        if replica.isVolatile { return configuration.backlogLimit / 4 * 3 }
+        let isWritten = replica.raft.durableIndex >= replica.raft.lastIndex
+        return isWritten ? configuration.backlogLimit : configuration.backlogLimit / 2
+    }
+
+    /// Has the replica wait until the backlog of the disk has shrunk.
+    func awaitDisk(_ replica: Replica) { agenda.awaitingDisk.insert(replica.group) }
+
+    /// Lets the groups continue that were waiting for the disk, in random order so that none is always last.
+    func resumeAwaitingDisk() {
+        guard !agenda.awaitingDisk.isEmpty, barriers.entryBytes < configuration.backlogLimit else { return }
+        let waiting = agenda.awaitingDisk.sorted().shuffled(using: &random)
+        agenda.awaitingDisk.removeAll()
+        for group in waiting {
+            guard let replica = replicas[group] else { continue }
+            snapshotReceiver.resume(replica)
+            enqueue(replica)
+        }
+    }
+
+    private func proposeEntry(_ replica: Replica, _ leadership: Leadership) -> Bool {
+        let wasIdle = !inPlace(&replica.raft) { $0.hasUncommitted }
+        replica.raft.recipients = recipients(replica)
+        ready.removeAll()
+        let waiting = leadership.pending.batchCount
+        guard let index = replica.raft.propose(count: 1, into: &ready), let commands = leadership.pending.takeEntry()
+        else { return false }
+        if wasIdle { leadership.lastProgress = now }
+        if leadership.timed == nil { leadership.timed = (index, now) }
+        if !leadership.traced.isEmpty {
+            tracer.entryAppended(replica, in: index, batches: waiting - leadership.pending.batchCount)
+        }
+        let entry = commands.headers.withUnsafeBytes { headers in
+            commands.bodies.withUnsafeBytes { bodies in
+                Entry(
+                    kind: .commands, group: replica.group, index: index, term: replica.raft.term,
+                    timestamp: clock.time(of: replica, now: now), headers: headers, bodies: bodies)
+            }
+        }
+        perform(replica, incoming: [entry])
+        noteSpares(replica, entry)
+        return true
+    }
+
+    /// Lets commands wait for an entry; they are dropped where this node does not lead.
+    func submit(_ batch: Proposal, to replica: Replica) {
+        guard let leadership = replica.leadership else { return }
+        leadership.pending.append(batch)
+        enqueue(replica)
+    }
+
+    // MARK: Applying
+
+    /// Applies what is committed, as far as it is in memory and the tick's budget goes.
+    func apply(_ replica: Replica, budget: inout Int) {
+        guard replica.machine != nil else { return }
+        let before = replica.applied
+        applyCommitted(replica, &budget)
+        if replica.isCatchingUp { lifecycle.noteReplay(replica, Int(replica.applied - before)) }
+    }
+
+    private func applyCommitted(_ replica: Replica, _ budget: inout Int) {
+        while replica.applied < replica.applicableIndex, budget > 0 {
+            let index = replica.applied.next
+            guard let entry = replica.entry(at: index, for: .apply) else {
+                entryLoader.read(replica, from: index, for: .apply)
+                return
+            }
+            budget -= 1
+            apply(entry, to: replica)
+        }
+        if replica.applied == replica.raft.commit { replica.windows[.apply] = nil }
+    }
+
+    /// Applies what is committed of the topology before the end of the tick.
+    func applyTopologySoon() {
+        guard let replica = replicas[.topology], replica.applied < replica.raft.commit else { return }
+        var budget = configuration.applyLimit
+        apply(replica, budget: &budget)
+    }
+
+    private func apply(_ entry: Entry, to replica: Replica) {
+        precondition(entry.index == replica.applied.next)
+        precondition(entry.term == replica.term(at: entry.index), "not the entry that was committed")
+        replica.groupTime.adjust(to: entry.header.timestamp, at: now)
+        replica.applied = entry.index
+        replica.machine?.apply(entry, now: now)
+        awaitTimeout(replica)
+        if entry.index == replica.leadership?.noop {
+            // All may have answered while the log was still being read: no further step of the core would tell.
+            readiness.noteProgress(replica)
+            membership.review(replica)
+            replica.machine?.startServing()
+            // Unless somebody who is drained, too, has just handed it over.
+            if balancer.isDraining && !replica.raft.isTransferCandidacy { balancer.handOver(replica) }
+        }
+        if entry.header.kind == .configuration || entry.group == .topology { readiness.checkRejoined() }
+    }
+}

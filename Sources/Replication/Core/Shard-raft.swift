@@ -1,0 +1,350 @@
+package import LogStore
+package import Primitives
+package import Raft
+
+// Turns the results of Raft steps into records, messages and work.
+extension Shard {
+    /// Performs a step of the core and everything it asks for.
+    func step(_ replica: Replica, _ body: (inout RaftCore, inout RaftReady) -> Void) {
+        step(replica, incoming: [], body)
+    }
+
+    /// The same for a step that appends entries from a leader.
+    private func step(_ replica: Replica, incoming: [Entry], _ body: (inout RaftCore, inout RaftReady) -> Void) {
+        ready.removeAll()
+        body(&replica.raft, &ready)
+        perform(replica, incoming: incoming)
+        if readiness.hasLate { readiness.noteProgress(replica) }
+        while let group = agenda.suspectedAgain.popLast() {
+            if let replica = replicas[group] { leaderSuspected(replica) }
+        }
+        reportEligibility()
+    }
+
+    /// The replica may now vote or lead, which its leader has to be told.
+    func eligibilityChanged(_ replica: Replica) { agenda.permitted.append(replica.group) }
+
+    /// Repeats the acknowledgement of followers that may now vote or lead. An idle leader would not ask again.
+    func reportEligibility() {
+        while let group = agenda.permitted.popLast() {
+            guard let replica = replicas[group], let leader = replica.knownLeader, leader != node else { continue }
+            step(replica) { $0.retransmit(leader, into: &$1) }
+        }
+    }
+
+    func perform(_ replica: Replica, incoming: [Entry]) {
+        let (hardState, persisted) = (ready.hardState, ready.persist)
+        if let state = hardState {
+            write(.hardState(group: replica.group, term: state.term, vote: state.vote), of: replica)
+            barriers.add(.hardState(replica.group, state))
+        }
+        if let from = ready.truncateFrom { truncate(replica, from: from) }
+        if let range = ready.persist { takeConfigurations(in: incoming, range, replica) }
+        if replica.isNoteStale || replica.configurationIndex != inPlace(&replica.raft, { $0.configurationIndex }) {
+            if replica.isNoteStale { writeNote(replica) }
+            configurationChanged(replica)
+        }
+        if let role = ready.role { roleChanged(replica, to: role) }
+        if let noop = ready.noopAt {
+            replica.leadership?.noop = noop
+            let entry = Entry(
+                kind: .noop, group: replica.group, index: noop, term: replica.raft.term,
+                timestamp: clock.time(of: replica, now: now), headers: UnsafeRawBufferPointer(start: nil, count: 0),
+                bodies: UnsafeRawBufferPointer(start: nil, count: 0))
+            append(replica, entry)
+        }
+        if let range = ready.persist {
+            for entry in incoming where range.contains(entry.index) && entry.index == replica.tail.end {
+                append(replica, entry)
+            }
+            barriers.add(
+                .entries(
+                    replica.group, term: replica.term(at: range.upperBound) ?? replica.raft.term,
+                    through: range.upperBound))
+            activate(replica)
+        }
+        for envelope in ready.sendNow { send(envelope.message, to: envelope.to, group: replica.group) }
+        for envelope in ready.sendAfterDurable {
+            barriers.add(envelope.message, to: envelope.to, group: replica.group)
+        }
+        for order in ready.appends { send(order, of: replica) }
+        for node in ready.snapshotNeeded { snapshotSender.offer(replica, to: node) }
+        if let change = ready.leader { leaderChanged(replica, to: change.leader) }
+        // Installing a snapshot of the metadata creates replicas, whose steps overwrite `ready`.
+        let (readable, failedReads, violations) = (ready.readable, ready.failedReads, ready.violations)
+        let isCommitNew = ready.commit != nil
+        if ready.snapshotInstalled != nil { snapshotReceiver.completeInstallation(replica) }
+        if isCommitNew {
+            if replica.reception.isActive { snapshotReceiver.abandonIfOvertaken(replica) }
+            if replica.doubt != .none { doubts.resolveIfPossible(replica) }
+            noteCommit(replica)
+            enqueue(replica)
+            activate(replica)
+        } else if persisted != nil && replica.doubtWatch.isWaiting {
+            doubts.resolveIfPossible(replica)
+        }
+        if !readable.isEmpty || !failedReads.isEmpty {
+            linearizableReads.readIndexAnswered(
+                replica, readable: readable.map { ($0.context, $0.index) }, failed: failedReads)
+        }
+        for violation in violations {
+            if case .forgotAcknowledged(let peer, _) = violation { rollbacks.forgotAcknowledged(peer) }
+            output.events.append(.violation(replica.group, violation))
+        }
+        if replica.leadership?.traced.isEmpty == false { tracer.follow(replica) }
+        if replica.isVolatile { countAtOnce(replica, hardState, persisted) }
+    }
+
+    /// A volatile group does not wait for the disk, because it does not have to survive its node.
+    private func countAtOnce(_ replica: Replica, _ hardState: HardState?, _ entries: ClosedRange<LogIndex>?) {
+        guard hardState != nil || entries != nil else { return }
+        step(replica) { core, ready in
+            if let hardState { core.durable(hardState: hardState, into: &ready) }
+            if let entries { core.durable(term: core.term, through: entries.upperBound, into: &ready) }
+        }
+    }
+
+    /// Appends an entry to the cache and to this tick's records.
+    func append(_ replica: Replica, _ entry: Entry) {
+        if histories.needsRecord && !replica.peers.isEmpty {
+            histories.recordBeforeEntries(isNewTerm: entry.header.kind == .noop)
+        }
+        replica.tail.append(entry)
+        replica.groupTime.adjust(to: entry.header.timestamp, at: now)
+        cache.added(entry.bytes.count, group: replica.group, index: entry.index, term: entry.term)
+        barriers.add(entryBytes: entry.bytes.count)
+        write(.entry(entry), of: replica)
+    }
+
+    private func truncate(_ replica: Replica, from index: LogIndex) {
+        precondition(index > replica.applied, "an applied entry is never truncated")
+        output.records.append(.truncate(group: replica.group, from: index))
+        // On disk, the truncation also drops the entries that a snapshot transfer has brought.
+        snapshotReceiver.abandon(replica)
+        cache.freed(replica.tail.truncate(from: index))
+        barriers.add(.unneeded(replica.locations.truncate(from: index)))
+        replica.damaged.forget { $0 >= index }
+        if replica.damaged.isEmpty { repair.finish(replica) }
+        replica.windows.removeAll()
+        guard replica.descriptors.keys.contains(where: { $0 >= index }) else { return }
+        replica.descriptors = replica.descriptors.filter { $0.key < index }
+        replica.isNoteStale = true
+    }
+
+    // MARK: Sending
+
+    func send(_ message: RaftMessage, to node: NodeID, group: GroupID) {
+        switch message {
+        case .vote, .voteReply: histories.send(beforeVoteTo: node)
+        default: break
+        }
+        peers.outboxes[node]?.outbox.append(.raft, group: group) { message.encode(into: &$0) }
+    }
+
+    // MARK: Roles
+
+    private func roleChanged(_ replica: Replica, to role: RaftRole) {
+        if role == .candidate {
+            note(.campaigned(replica.group, replica.raft.term), of: replica)
+            replica.election.campaignedAt = now
+        }
+        if role == .leader {
+            let before = replica.election.lastLeader.map { last in
+                LostLeader(node: last.node, isUp: isUp(last.node), gap: now - last.until)
+            }
+            note(.elected(replica.group, replica.raft.term, after: before), of: replica)
+            if !replica.isVolatile { reports.times.elections.note(now - replica.election.campaignedAt) }
+            replica.leadership = Leadership(now: now)
+            replica.machine?.didBecomeLeader()
+            if !replica.isVolatile {
+                output.events.append(.becameLeader(replica.group, replica.raft.term, after: before))
+            }
+            replica.election.lastLeader = nil
+        } else if replica.leadership != nil {
+            stoppedLeading(replica)
+        }
+    }
+
+    private func stoppedLeading(_ replica: Replica) {
+        replica.machine?.didStepDown()
+        membership.end(replica)
+        repair.endCaretaking(replica)
+        replica.leadership = nil
+        replica.windows = replica.windows.filter { $0.key == .apply }
+        output.events.append(.steppedDown(replica.group, replica.raft.term))
+        note(.steppedDown(replica.group, replica.raft.term))
+    }
+
+    private func leaderChanged(_ replica: Replica, to leader: NodeID?) {
+        let isLaterTerm = replica.raft.term > replica.election.term
+        if leader == nil, let last = replica.knownLeader { replica.election.lastLeader = (last, now) }
+        leaders.setLeader(of: replica, from: replica.knownLeader, to: leader)
+        if leader == nil { campaigns.noteLeaderless(replica) } else { campaigns.noteLed(replica) }
+        if leader == nil {
+            if replica.election.campaignAt == nil {
+                campaigns.scheduleAfterLeaderLoss(replica, hasVoted: isLaterTerm && replica.raft.vote != nil)
+            }
+        } else {
+            if leader != node { replica.election.lastLeader = nil }
+            replica.election.campaignAt = nil
+            campaigns.end(replica.group)
+            // Campaigns against a suspected leader that still answers keep backing off.
+            if leader == node || !(leader.flatMap { peers[$0]?.isSuspected } ?? false) { replica.election.attempts = 0 }
+        }
+        output.leaderChanges.append((replica.group, leader, replica.raft.term))
+        if replica.group == .topology { metadataProposer.leaderChanged(leader) }
+        // An append that was on its way when its sender died must not bring its leadership back.
+        if let leader, leader != node, peers[leader]?.isSuspected ?? false {
+            agenda.suspectedAgain.append(replica.group)
+        }
+    }
+
+    // MARK: The node log's answers
+
+    /// Records became durable.
+    package func logCompleted(_ completions: [LogCompletion], now: Instant) {
+        self.now = now
+        for completion in completions {
+            for location in completion.locations { note(location) }
+            let (facts, messages) = barriers.complete(through: completion.ticket)
+            for fact in facts {
+                switch fact {
+                case .entries(let group, let term, let through):
+                    guard let replica = replicas[group] else { continue }
+                    step(replica) { $0.durable(term: term, through: through, into: &$1) }
+                case .hardState(let group, let state):
+                    guard let replica = replicas[group] else { continue }
+                    step(replica) { $0.durable(hardState: state, into: &$1) }
+                case .snapshot(let group):
+                    guard let replica = replicas[group] else { continue }
+                    snapshotTaker.snapshotDurable(replica)
+                case .installation(let group):
+                    guard let replica = replicas[group] else { continue }
+                    snapshotReceiver.installationDurable(replica)
+                case .unneeded(let locations): release(locations)
+                case .snapshotPart(let group, let index, let through):
+                    guard let replica = replicas[group] else { continue }
+                    snapshotReceiver.partDurable(replica, snapshot: index, through: through)
+                }
+            }
+            for held in messages { send(held.message, to: held.to, group: held.group) }
+        }
+        resumeAwaitingDisk()
+    }
+
+    private func note(_ location: EntryLocation) {
+        // An entry that was truncated while it was being written must not take the place of its successor.
+        guard let replica = replicas[location.group] else { return release(location) }
+        if replica.reception.claim(location) { return }
+        if replica.damaged.arrived(location) { return repair.entryDurable(location, replica) }
+        guard replica.term(at: location.index) == location.term else { return release(location) }
+        if replica.locations.append(location) { return }
+        // A second copy: the first may stand before a truncation that drops it at the next start.
+        if let old = replica.locations[location.index], replica.move(old, to: location) {
+            release(old)
+        } else {
+            release(location)
+        }
+    }
+
+    /// Tells the node log that the entries at these locations are no longer needed.
+    func release(_ locations: [EntryLocation]) {
+        for location in locations { release(location) }
+    }
+
+    func release(_ location: EntryLocation) {
+        if let last = output.releases.indices.last, output.releases[last].segment == location.segment {
+            output.releases[last].bytes += Int(location.length)
+            output.releases[last].count += 1
+        } else {
+            output.releases.append(
+                SegmentRelease(segment: location.segment, bytes: Int(location.length), count: 1))
+        }
+    }
+
+    // MARK: Messages of other cores
+
+    func received(raft content: Bytes, group: GroupID, from node: NodeID) throws(DecodingFailure) {
+        let (message, entries) = try Shard.decodeRaft(content, group: group)
+        // A message for an unknown group never creates it; but its creation may be committed and not applied yet.
+        if replicas[group] == nil { applyTopologySoon() }
+        guard let replica = replicas[group] else { return }
+        // Whoever asks may know newer members. What is answered counts only from those that this replica knows.
+        if message.isAnswer && !isMember(node, of: replica) {
+            guard case .appendReply(var reply) = message, follows(node, replica) else { return }
+            reply.mayVote = false
+            reply.mayLead = false
+            return receive(.appendReply(reply), entries, replica, from: node)
+        }
+        receive(message, entries, replica, from: node)
+    }
+
+    func receive(_ message: RaftMessage, _ entries: [Entry], _ replica: Replica, from node: NodeID) {
+        if case .append = message {
+            // Nothing comes between a snapshot's last record and its effect.
+            guard !replica.reception.isInstalling else {
+                replica.reception.hold(message, entries, from: node)
+                return
+            }
+            if !entries.isEmpty {
+                // The metadata have extra room, so that busy queues cannot keep this node from following them.
+                let limit = configuration.backlogLimit + (replica.group == .topology ? configuration.catchUpLimit : 0)
+                guard barriers.entryBytes <= limit else { return }
+                activate(replica)
+            }
+        } else if case .timeoutNow = message {
+            guard !replica.reception.isInstalling, !replica.hasReplayBacklog else { return }
+        } else if case .appendReply = message {
+            if replica.raft.configuration.voters.contains(node) { replica.leadership?.lastProgress = now }
+            replica.followers.heard[node] = nil
+            if replica.isReconciling { enqueue(replica) }
+        }
+        let configurations = Shard.configurations(in: entries).map {
+            PlacedConfiguration(index: $0.index, configuration: replica.configuration(of: $0.descriptor))
+        }
+        step(replica, incoming: entries) { $0.receive(message, from: node, configurations: configurations, into: &$1) }
+        if case .appendReply(let reply) = message, !reply.mayVote { membership.noteVoteless(node, replica) }
+    }
+
+    /// A Raft message and the entries behind it, which must be those that it announces.
+    package static func decodeRaft(
+        _ content: Bytes, group: GroupID
+    ) throws(DecodingFailure) -> (RaftMessage, [Entry]) {
+        let (message, offset) = try content.withUnsafeBytes { buffer throws(DecodingFailure) in
+            var reader = ByteReader(buffer)
+            return (try RaftMessage(decoding: &reader), reader.offset)
+        }
+        guard case .append(let append) = message else {
+            guard offset == content.count else { throw .invalid("raft message length") }
+            return (message, [])
+        }
+        var entries: [Entry] = []
+        var start = offset
+        while start < content.count {
+            let rest = content[start..<content.count]
+            let header = try rest.withUnsafeBytes { buffer throws(DecodingFailure) in
+                try EntryHeader(decoding: buffer)
+            }
+            let entry = try Entry(rest[0..<header.encodedLength])
+            guard entry.group == group, entry.index == append.prevIndex + UInt64(entries.count + 1),
+                entry.term == append.entriesTerm, entry.isIntact
+            else { throw .invalid("appended entry") }
+            if entry.header.kind == .configuration { _ = try GroupDescriptor(decoding: entry.headers) }
+            // A small entry must not keep a large payload alive while it is cached: deliveries may be in it, too.
+            entries.append(entry.bytes.count * 4 < entry.bytes.heldByteCount ? entry.compacted() : entry)
+            start += header.encodedLength
+        }
+        guard entries.count == Int(append.count) else { throw .invalid("append entry count") }
+        return (message, entries)
+    }
+}
+
+extension RaftMessage {
+    /// Whether it is worth something to the receiver only if the sender is who it is taken for.
+    fileprivate var isAnswer: Bool {
+        switch self {
+        case .preVoteReply, .voteReply, .appendReply: true
+        case .preVote, .vote, .append, .timeoutNow, .leaderGone: false
+        }
+    }
+}

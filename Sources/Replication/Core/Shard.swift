@@ -1,0 +1,271 @@
+package import LogStore
+import PeerLink
+package import Primitives
+import Raft
+package import Topology
+
+/// Hosts all replicas of a node on one event loop. This is the pure core of replication.
+///
+/// Inputs are methods; they change state and collect what is to be done. `flush` ends a tick: it turns the commands of
+/// the tick into entries, applies what is committed and returns the work as a value. The shard has no clock, no
+/// randomness but its seed, and does no I/O. It is confined to its loop.
+///
+/// The shard itself implements the path of an entry: proposing, replicating and applying. Everything else belongs to
+/// one of its `ShardComponents`.
+package final class Shard {
+    let identity: PeerIdentity
+    let configuration: ShardConfiguration
+    /// The time of the current input.
+    var now = Instant.zero
+    var random: SeededRandom
+
+    /// The local copy of the cluster's metadata.
+    package internal(set) var topology = Topology()
+    var replicas: [GroupID: Replica] = [:]
+    /// The groups in ascending order. All iteration uses this, so that it is deterministic.
+    var groups: [GroupID] = []
+    var peers = Peers()
+
+    // A tick's work.
+    var agenda = Agenda()
+    var ready = RaftReady()
+    var output = ShardOutput()
+
+    // Entries and snapshots, in memory and on the disk.
+    var cache: EntryCacheBudget
+    var barriers = DurabilityBarriers()
+    var heldRecords = HeldRecords()
+
+    /// Set once, by the initializer, because the components refer to the shard.
+    private(set) var components: ShardComponents!
+    /// The members of the metadata group have changed since `followMembers` last ran.
+    var areMembersNew = false
+    /// See `nextQuestion`.
+    private var lastQuestion: UInt64 = 0
+    /// The registered kinds of state machines. Set once, by the initializer.
+    private(set) var services: [(kind: GroupKind, service: any MachineService)] = []
+    var reports = Reports()
+
+    /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
+    var planted = BugSwitch<ShardBug>()
+
+    /// This node.
+    package var node: NodeID { identity.node }
+    /// The incarnation of this process.
+    package var incarnation: Incarnation { identity.incarnation }
+    /// The identity of this node's data directory.
+    package var store: StoreID { identity.store }
+    /// Index of the last topology entry applied here.
+    package var topologyApplied: LogIndex { replicas[.topology]?.applied ?? .zero }
+
+    /// - Parameters:
+    ///   - peers: all other configured nodes.
+    ///   - recovered: what the node log held.
+    ///   - services: one for each kind of group, other than the metadata, that this node can host.
+    ///   - seed: the source of all jitter.
+    package init(
+        node: NodeID, peers: [NodeID], recovered: RecoveredStore, configuration: ShardConfiguration,
+        services: [any MachineService.Type], seed: UInt64, now: Instant
+    ) {
+        self.identity = PeerIdentity(node: node, store: recovered.storeID, incarnation: recovered.incarnation)
+        self.configuration = configuration
+        self.random = SeededRandom(seed: seed)
+        self.cache = EntryCacheBudget(limit: configuration.cacheLimit)
+        self.now = now
+        self.components = ShardComponents(self, recovered: recovered)
+        let host = MachineHost(self)
+        self.services = services.map { ($0.kind, $0.init(host: host)) }
+        precondition(Set(self.services.map(\.kind) + [.metadata]).count == services.count + 1, "one service per kind")
+        for peer in peers { addPeer(peer) }
+        histories.restore(recovered)
+        for group in recovered.groups { lifecycle.restore(group) }
+        histories.write()
+        followMembers()
+        lifecycle.removeDeleted(at: topologyApplied)
+        stores.metadataRestored()
+        // The queues that the metadata's snapshot covers already exist, unless their creation record is damaged.
+        lifecycle.hostAllQueues()
+        readiness.replicasRestored()
+    }
+
+    /// Whether the local metadata has caught up with this start of the node. Until then it is being replayed, and may
+    /// show what was revoked long ago.
+    package var isMetadataCurrent: Bool { topology.incarnation(of: node) == incarnation }
+
+    /// The members that founded the cluster; empty before that.
+    package var founders: [GroupDescriptor.Member] { replicas[.topology]?.founding.members ?? [] }
+
+    /// Returns a number that no other request of this shard has, whether to the disk, to followers or to a machine.
+    func nextQuestion() -> UInt64 {
+        lastQuestion += 1
+        return lastQuestion
+    }
+
+    // MARK: Replicas
+
+    /// All replicas, in the order of their groups.
+    var allReplicas: ReplicaSequence { ReplicaSequence(self) }
+
+    func addReplica(_ replica: Replica) {
+        replicas[replica.group] = replica
+        groups.insert(replica.group, at: place(of: replica.group))
+        lossRecovery.replicaAdded(replica)
+        readiness.replicaAdded(replica)
+        if rollbacks.isHeldBack { rollbacks.holdBack(replica) }
+    }
+
+    /// Returns the position in `groups` at which a group is or would be inserted.
+    func place(of group: GroupID) -> Int { groups.firstPlace { $0 >= group } }
+
+    /// Returns the leader of a group and its term, as far as this node knows. For a group without a replica here and
+    /// without an announced leader, returns a member that is up and can redirect, with term 0.
+    package func leader(of group: GroupID) -> (node: NodeID?, term: Term) {
+        if let replica = replicas[group] { return (replica.knownLeader, replica.raft.term) }
+        if let distant = leaders.announcedLeader(of: group), isUp(distant.node) { return (distant.node, distant.term) }
+        let members = topology.queue(group: group)?.members ?? []
+        return (members.first { isUp($0) }, .zero)
+    }
+
+    /// Creates the topology group. Called once, when `Formation` says so: to found the cluster, or on an empty store in
+    /// the place of a founder's.
+    /// - Parameter members: the founders.
+    package func found(members: [GroupDescriptor.Member], now: Instant) {
+        self.now = now
+        guard replicas[.topology] == nil, let first = members.map(\.node).min() else { return }
+        lifecycle.create(.topology, GroupDescriptor(members: members, preferredLeader: first))
+        // The metadata may already be here, if only its creation record was damaged.
+        lifecycle.removeDeleted(at: topologyApplied)
+        lifecycle.hostAllQueues()
+    }
+
+    /// Removes a replica because a committed command deleted its group.
+    /// - Parameter index: of the metadata that says so.
+    func removeReplica(_ group: GroupID, at index: LogIndex) {
+        replicas[group]?.machine?.willBeRemoved()
+        guard let replica = replicas.removeValue(forKey: group) else { return }
+        readiness.replicaRemoved(group)
+        campaigns.end(group)
+        membership.end(replica)
+        leaders.setLeader(of: replica, from: replica.knownLeader, to: nil)
+        campaigns.noteLed(replica)
+        dropCachedEntries(of: replica)
+        var locations: [EntryLocation] = []
+        replica.locations.forEach { locations.append($0) }
+        barriers.add(.unneeded(locations))
+        snapshotReceiver.abandon(replica)
+        groups.remove(at: place(of: group))
+        write(.groupRemoved(group: group, at: index), of: replica)
+        output.events.append(.replicaRemoved(group))
+    }
+
+    func enqueue(_ replica: Replica) {
+        guard !replica.listed.isQueued else { return }
+        replica.listed.isQueued = true
+        agenda.queued.append(replica.group)
+    }
+
+    /// Records activity of the replica, and includes it in the next sweep.
+    func activate(_ replica: Replica) {
+        replica.election.lastActivity = now
+        stayActive(replica)
+    }
+
+    // MARK: The end of a tick
+
+    /// Ends the tick: proposes, applies, and returns all work.
+    package func flush(now: Instant, wall: WallTime) -> ShardOutput {
+        self.now = now
+        clock.note(wall, at: now)
+        if areMembersNew { followMembers() }
+        sendPostponedAppends()
+        var budget = configuration.applyLimit
+        var postponed: [GroupID] = []
+        while let group = agenda.queued.popFirst() {
+            guard let replica = replicas[group] else { continue }
+            replica.listed.isQueued = false
+            apply(replica, budget: &budget)
+            propose(replica)
+            if replica.isReconciling { membership.advance(replica) }
+            if !replica.reads.isEmpty { linearizableReads.answerApplied(replica) }
+            if group == .topology { metadataQueries.metadataAdvanced() }
+            let hasOutputLeft = replica.machine?.flush() ?? false
+            if replica.refersToNothing && !hasOutputLeft { dropUnneeded(replica) }
+            if replica.machine?.isUrgent ?? false, replica.raft.needsCommitBroadcast {
+                step(replica) { $0.broadcastCommit(into: &$1) }
+            }
+            let isUnfinished = (budget == 0 && replica.applied < replica.raft.commit) || hasOutputLeft
+            if isUnfinished && !replica.listed.isQueued {
+                replica.listed.isQueued = true
+                postponed.append(group)
+            }
+        }
+        for group in postponed { agenda.queued.append(group) }
+        reportEligibility()
+        catchUps.serveWaiting()
+        evict()
+        entryLoader.startReads(now: now)
+        let held = holdRecordsBack()
+        for free in barriers.takeUnblocked(hasRecords: !output.records.isEmpty) {
+            send(free.message, to: free.to, group: free.group)
+        }
+        for peer in peerNodes {
+            guard let box = peers.outboxes[peer] else { continue }
+            for payload in box.outbox.take() { output.payloads.append((peer, payload)) }
+        }
+        takeTurns()
+        output.ticket = barriers.close(hasRecords: !output.records.isEmpty, now: now)
+        defer {
+            output = ShardOutput()
+            output.records = held
+        }
+        return output
+    }
+
+    /// Adds a record to this tick's output.
+    func write(_ record: LogRecord, of replica: Replica) {
+        output.records.append(record)
+        if replica.isVolatile { heldRecords.addUnhurried() }
+    }
+
+    /// Removes and returns the records that can wait for a later tick.
+    private func holdRecordsBack() -> [LogRecord] {
+        guard !output.records.isEmpty,
+            heldRecords.holds(
+                output.records.count, bytes: barriers.collectedBytes, now: now, delay: configuration.volatileDelay)
+        else { return [] }
+        defer { output.records = [] }
+        return output.records
+    }
+
+    /// Work is left for another tick although no input may come: call `flush` again soon.
+    package var hasPostponedWork: Bool {
+        !agenda.queued.isEmpty || agenda.postponedAppends.contains { !(peers[$0.to]?.isBackedUp ?? false) }
+    }
+
+    /// The next moment at which `tick` has something to do.
+    package var nextDeadline: Instant {
+        var next = min(min(agenda.next, heldRecords.until), components.nextDeadline)
+        for (_, service) in services { next = min(next, service.nextDeadline) }
+        return next
+    }
+
+    /// Lets time pass: campaigns, retransmissions, expiries.
+    package func tick(now: Instant) {
+        self.now = now
+        campaigns.runTimers()
+        entryLoader.runTimers()
+        for (_, service) in services { service.runTimers() }
+        runTimeouts()
+        metadataProposer.runTimers()
+        runSpares()
+        for (_, service) in services { service.runLateTimers() }
+        absences.runTimers()
+        balancer.runTimers()
+        stores.runTimers()
+        rollbacks.runTimers()
+        histories.runTimers()
+        metadataQueries.runTimers()
+        clock.runTimers()
+        sweep()
+    }
+}

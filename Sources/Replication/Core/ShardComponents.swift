@@ -1,0 +1,102 @@
+import LogStore
+import Primitives
+
+/// The components of a shard. Each keeps its state private, and sees the shard only through its own host protocol.
+final class ShardComponents {
+    let membership: MembershipReconciler
+    let readiness: ReplicaReadiness
+    let snapshotTaker: SnapshotTaker
+    let snapshotJobs: SnapshotJobs
+    let snapshotSender: SnapshotSender
+    let snapshotReceiver: SnapshotReceiver
+    let repair: EntryRepair
+    let doubts: DoubtResolver
+    let histories: HistoryExchange
+    let rollbacks: RollbackDetector
+    let stores: StoreRegistry
+    let lossRecovery: LossRecovery
+    let campaigns: CampaignScheduler
+    let balancer: LeadershipBalancer
+    let leaders: LeaderDirectory
+    let absences: AbsenceDetector
+    let metadataQueries: MetadataQueries
+    let metadataProposer: MetadataProposer
+    let lifecycle: ReplicaLifecycle
+    let entryLoader: EntryLoader
+    let linearizableReads: LinearizableReads
+    let catchUps: CatchUpScheduler
+    let clock: EntryClock
+    let tracer: MessageTracer
+
+    init(_ shard: Shard, recovered: RecoveredStore) {
+        membership = MembershipReconciler(shard)
+        readiness = ReplicaReadiness(shard)
+        snapshotTaker = SnapshotTaker(shard)
+        snapshotJobs = SnapshotJobs(shard)
+        snapshotSender = SnapshotSender(shard)
+        snapshotReceiver = SnapshotReceiver(shard)
+        repair = EntryRepair(shard)
+        doubts = DoubtResolver(shard)
+        histories = HistoryExchange(shard)
+        rollbacks = RollbackDetector(shard)
+        stores = StoreRegistry(shard)
+        lossRecovery = LossRecovery(shard)
+        campaigns = CampaignScheduler(shard)
+        balancer = LeadershipBalancer(shard)
+        leaders = LeaderDirectory(shard)
+        absences = AbsenceDetector(shard)
+        metadataQueries = MetadataQueries(shard)
+        metadataProposer = MetadataProposer(shard)
+        lifecycle = ReplicaLifecycle(shard, recovered)
+        entryLoader = EntryLoader(shard)
+        linearizableReads = LinearizableReads(shard)
+        catchUps = CatchUpScheduler(shard)
+        clock = EntryClock(shard)
+        tracer = MessageTracer(shard)
+    }
+
+    /// The earliest time at which a component's `runTimers` has work to do.
+    var nextDeadline: Instant {
+        var next = min(campaigns.nextDeadline, balancer.nextDeadline)
+        next = min(next, min(entryLoader.nextDeadline, absences.nextDeadline))
+        next = min(next, min(metadataProposer.nextDeadline, metadataQueries.nextDeadline))
+        next = min(next, min(stores.nextDeadline, rollbacks.nextDeadline))
+        next = min(next, min(histories.nextDeadline, clock.nextDeadline))
+        return next
+    }
+}
+
+extension Shard {
+    var membership: MembershipReconciler { components.membership }
+    package var readiness: ReplicaReadiness { components.readiness }
+    var snapshotTaker: SnapshotTaker { components.snapshotTaker }
+    package var snapshotJobs: SnapshotJobs { components.snapshotJobs }
+    var snapshotSender: SnapshotSender { components.snapshotSender }
+    var snapshotReceiver: SnapshotReceiver { components.snapshotReceiver }
+    package var repair: EntryRepair { components.repair }
+    var doubts: DoubtResolver { components.doubts }
+    package var histories: HistoryExchange { components.histories }
+    package var rollbacks: RollbackDetector { components.rollbacks }
+    package var stores: StoreRegistry { components.stores }
+    package var lossRecovery: LossRecovery { components.lossRecovery }
+    package var campaigns: CampaignScheduler { components.campaigns }
+    package var balancer: LeadershipBalancer { components.balancer }
+    package var leaders: LeaderDirectory { components.leaders }
+    package var absences: AbsenceDetector { components.absences }
+    package var metadataQueries: MetadataQueries { components.metadataQueries }
+    var metadataProposer: MetadataProposer { components.metadataProposer }
+    package var lifecycle: ReplicaLifecycle { components.lifecycle }
+    package var entryLoader: EntryLoader { components.entryLoader }
+    var linearizableReads: LinearizableReads { components.linearizableReads }
+    var catchUps: CatchUpScheduler { components.catchUps }
+    package var clock: EntryClock { components.clock }
+    package var tracer: MessageTracer { components.tracer }
+    package var inspector: ShardInspector { ShardInspector(self) }
+}
+
+extension Shard: MembershipReconcilerHost, ReplicaReadinessHost, SnapshotTakerHost, SnapshotJobsHost,
+    SnapshotSenderHost, SnapshotReceiverHost, EntryRepairHost, DoubtResolverHost, HistoryExchangeHost,
+    RollbackDetectorHost, StoreRegistryHost, LossRecoveryHost, CampaignSchedulerHost, LeadershipBalancerHost,
+    LeaderDirectoryHost, AbsenceDetectorHost, MetadataQueriesHost, MetadataProposerHost, ReplicaLifecycleHost,
+    EntryLoaderHost, LinearizableReadsHost, CatchUpSchedulerHost
+{}

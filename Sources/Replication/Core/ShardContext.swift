@@ -1,0 +1,47 @@
+import PeerLink
+import Primitives
+import Topology
+
+/// What every component may use of its shard: the node's identity, the time, the replicas, the peers and the output.
+///
+/// A component that needs more declares it in a protocol that refines this one. The shard owns its components and
+/// outlives them.
+protocol ShardContext: AnyObject {
+    var node: NodeID { get }
+    var configuration: ShardConfiguration { get }
+    /// The time of the current input. A component sets it at the start of each input that comes from outside the shard.
+    var now: Instant { get set }
+    var topology: Topology { get }
+    var replicas: [GroupID: Replica] { get }
+    var allReplicas: ReplicaSequence { get }
+    var peers: Peers { get set }
+    var peerNodes: [NodeID] { get }
+    var output: ShardOutput { get set }
+
+    func isUp(_ other: NodeID) -> Bool
+    func isLinked(_ other: NodeID) -> Bool
+    /// Has the replica propose and apply at the end of the tick.
+    func enqueue(_ replica: Replica)
+    /// Records activity of the replica, and includes it in the next sweep.
+    func activate(_ replica: Replica)
+    /// Includes the replica in the next sweep.
+    func stayActive(_ replica: Replica)
+}
+
+/// A shard's replicas in the order of their groups. A replica that is removed during the iteration is skipped.
+struct ReplicaSequence: Sequence, IteratorProtocol {
+    private let shard: Shard
+    private var groups: ArraySlice<GroupID>
+
+    init(_ shard: Shard) {
+        self.shard = shard
+        groups = shard.groups[...]
+    }
+
+    mutating func next() -> Replica? {
+        while let group = groups.popFirst() {
+            if let replica = shard.replicas[group] { return replica }
+        }
+        return nil
+    }
+}

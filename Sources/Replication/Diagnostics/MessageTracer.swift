@@ -1,0 +1,76 @@
+package import Primitives
+import Raft
+import Topology
+
+/// An entry with a traced message, on its way to the disks of its queue's members.
+struct TracedEntry {
+    fileprivate let trace: String
+    /// The batches that wait to become entries, up to and including the one with the message.
+    fileprivate var waiting: Int
+    /// Zero until the entry is made.
+    fileprivate var index = LogIndex.zero
+    fileprivate var isCommitted = false
+    /// The members that have stored it.
+    fileprivate var stored: [NodeID] = []
+}
+
+/// Records when the entry of a traced message is appended, stored and committed in a queue that this node leads.
+package final class MessageTracer {
+    /// The most entries of a queue that are followed at once. Further ones displace the oldest.
+    private static let tracedLimit = 64
+
+    private unowned let shard: any ShardContext
+    package private(set) var journal = TraceJournal()
+
+    init(_ shard: any ShardContext) { self.shard = shard }
+
+    /// Marks the group's latest commands as holding a traced message. Does nothing if this node does not lead the
+    /// group.
+    package func trace(_ trace: String, in group: GroupID) {
+        guard let replica = shard.replicas[group], let leadership = replica.leadership else { return }
+        if leadership.traced.count == Self.tracedLimit { leadership.traced.removeFirst() }
+        leadership.traced.append(TracedEntry(trace: trace, waiting: leadership.pending.batchCount))
+        // Commands from another node are already in the log.
+        guard leadership.pending.isEmpty else { return }
+        entryAppended(replica, in: replica.raft.lastIndex, batches: 0)
+        follow(replica)
+    }
+
+    /// The leader has made an entry from this many batches.
+    func entryAppended(_ replica: Replica, in index: LogIndex, batches: Int) {
+        guard let leadership = replica.leadership else { return }
+        for position in leadership.traced.indices where leadership.traced[position].index == .zero {
+            leadership.traced[position].waiting -= batches
+            guard leadership.traced[position].waiting <= 0 else { continue }
+            leadership.traced[position].index = index
+            record(.appended, of: leadership.traced[position], replica)
+        }
+    }
+
+    /// Records the progress of the traced entries.
+    func follow(_ replica: Replica) {
+        guard let leadership = replica.leadership, !leadership.traced.isEmpty else { return }
+        let members = [shard.node] + replica.peers
+        for position in leadership.traced.indices where leadership.traced[position].index > .zero {
+            let entry = leadership.traced[position]
+            for member in members where !entry.stored.contains(member) {
+                let stored = member == shard.node ? replica.raft.durableIndex : replica.match(of: member)
+                guard stored >= entry.index else { continue }
+                leadership.traced[position].stored.append(member)
+                record(.stored, of: entry, replica, on: member)
+            }
+            guard !entry.isCommitted, replica.raft.commit >= entry.index else { continue }
+            leadership.traced[position].isCommitted = true
+            record(.committed, of: entry, replica)
+        }
+        leadership.traced.removeAll { $0.isCommitted && $0.stored.count >= members.count }
+    }
+
+    private func record(_ step: TraceStep, of entry: TracedEntry, _ replica: Replica, on member: NodeID? = nil) {
+        guard let queue = shard.topology.queue(group: replica.group) else { return }
+        var item = TraceRecord(trace: entry.trace, at: shard.now, step: step, vhost: queue.vhost, queue: queue.name)
+        item.index = entry.index
+        item.member = member
+        journal.note(item)
+    }
+}

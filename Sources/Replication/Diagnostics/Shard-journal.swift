@@ -1,0 +1,33 @@
+import Primitives
+import Raft
+
+/// What a shard records for operators. None of its decisions depends on it.
+struct Reports {
+    var journal = EventJournal()
+    var times = ShardTimes()
+}
+
+extension Shard {
+    /// Recent events of the peers and of this node's leaderships.
+    package internal(set) var journal: EventJournal {
+        get { reports.journal }
+        _modify { yield &reports.journal }
+    }
+    /// How long commits and elections took.
+    package var times: ShardTimes { reports.times }
+}
+
+// What the journal is told.
+extension Shard {
+    func note(_ event: JournalEvent) { reports.journal.note(event, at: now) }
+
+    /// An alarm of this node.
+    package func note(_ alarm: NodeAlarm, isRaised: Bool) {
+        note(isRaised ? .alarmRaised(alarm) : .alarmCleared(alarm))
+    }
+
+    /// Records a step of an election, except in volatile groups, which may be created a thousand times a second.
+    func note(_ event: JournalEvent, of replica: Replica) {
+        if !replica.isVolatile { note(event) }
+    }
+}

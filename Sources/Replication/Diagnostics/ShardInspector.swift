@@ -1,0 +1,105 @@
+package import LogStore
+package import Primitives
+import Raft
+
+/// Lets the simulator and tests look into a shard's replicas, and provoke rare operations.
+package struct ShardInspector {
+    private let shard: Shard
+
+    init(_ shard: Shard) { self.shard = shard }
+
+    /// Returns the configurations of the group's log, ascending. The first applies at its base, and the last now.
+    package func configurations(of group: GroupID) -> [GroupConfiguration] {
+        shard.replicas[group]?.configurations ?? []
+    }
+
+    /// On a leader, returns how far a member's acknowledgements count.
+    package func counted(of member: NodeID, in group: GroupID) -> LogIndex? {
+        shard.replicas[group]?.raft.progress(of: member)?.counted
+    }
+
+    /// Returns the term of an entry; nil beyond the log.
+    package func term(of group: GroupID, at index: LogIndex) -> Term? { shard.replicas[group]?.raft.term(at: index) }
+
+    /// Returns the last index that the group's newest snapshot covers; zero without one.
+    package func base(of group: GroupID) -> LogIndex { shard.replicas[group]?.locations.base ?? .zero }
+
+    /// Returns the size of the entries that the group's state refers to.
+    package func neededBytes(of group: GroupID) -> Int {
+        guard let replica = shard.replicas[group], let machine = replica.machine?.state else { return 0 }
+        return replica.locations.byteCount(in: machine.liveIndices)
+    }
+
+    /// Returns the entries that the group's state refers to and that are neither in memory nor on disk.
+    package func missingEntries(of group: GroupID) -> [LogIndex] {
+        guard let replica = shard.replicas[group], let machine = replica.machine?.state else { return [] }
+        var missing: [LogIndex] = []
+        for range in machine.liveIndices {
+            for index in range.lowerBound.rawValue...range.upperBound.rawValue {
+                let index = LogIndex(index)
+                if replica.locations[index] == nil && replica.tail[index] == nil { missing.append(index) }
+            }
+        }
+        return missing
+    }
+
+    package func entryInMemory(of group: GroupID, at index: LogIndex) -> Entry? {
+        shard.replicas[group]?.entry(at: index, for: .apply)
+    }
+
+    /// Returns the locations of all entries of the group.
+    package func locations(of group: GroupID) -> [EntryLocation] {
+        var found: [EntryLocation] = []
+        shard.replicas[group]?.locations.forEach { found.append($0) }
+        return found
+    }
+
+    /// Returns the location of a durable entry.
+    package func location(of group: GroupID, at index: LogIndex) -> EntryLocation? {
+        shard.replicas[group]?.locations[index]
+    }
+
+    /// Whether the entry may still be asked for.
+    package func isOwed(_ location: EntryLocation) -> Bool {
+        shard.replicas[location.group]?.isOwed(location.index) ?? false
+    }
+
+    /// Returns the damaged entries of a group, with their terms where these are known.
+    package func damagedEntries(of group: GroupID) -> [LogIndex: Term?] { shard.replicas[group]?.damaged.terms ?? [:] }
+
+    /// Whether a replica still has committed entries to replay.
+    package func isReplaying(_ group: GroupID) -> Bool { shard.replicas[group]?.hasReplayBacklog ?? false }
+
+    /// The bytes of entries in memory, counted from the buffers themselves and not from their budgets.
+    package var memoryUse: ShardMemoryUse {
+        var use = ShardMemoryUse(undurable: shard.barriers.entryBytes, reading: shard.entryLoader.readingBytes)
+        for replica in shard.allReplicas {
+            use.cached += replica.tail.byteCount
+            for window in replica.windows.values { use.windows += window.byteCount }
+        }
+        return use
+    }
+
+    // MARK: Provoking
+
+    /// Has a group's leader remove a member that the others can spare, and add it again at once.
+    package func dismiss(_ member: NodeID, from group: GroupID) {
+        guard let replica = shard.replicas[group], replica.isServing || replica.raft.planted(.changesBeforeBarrier),
+            replica.descriptor.member(member) != nil, shard.membership.canSpare(member, replica)
+        else { return }
+        var next = replica.descriptor
+        next.members.removeAll { $0.node == member }
+        shard.proposeConfiguration(replica, to: next)
+        shard.membership.review(replica)
+    }
+
+    /// Has a group's leader start a transfer to a member, or abort the transfer if `member` is nil.
+    package func transfer(_ group: GroupID, to member: NodeID?) {
+        guard let replica = shard.replicas[group], replica.isLeader else { return }
+        guard let member else {
+            replica.raft.abortTransfer()
+            return shard.enqueue(replica)
+        }
+        shard.step(replica) { _ = $0.transfer(to: member, into: &$1) }
+    }
+}

@@ -1,0 +1,27 @@
+package import Primitives
+
+/// Where a node's log of a group ends.
+package struct LogEnd: Hashable, Comparable {
+    var term: Term
+    var index: LogIndex
+    /// The node could lead the group with this log.
+    var mayLead: Bool
+
+    /// The order that elections use.
+    package static func < (a: LogEnd, b: LogEnd) -> Bool { (a.term, a.index) < (b.term, b.index) }
+
+    /// Decodes a `PeerMessageKind.logEnds` message.
+    package static func decode(_ content: Bytes) throws(DecodingFailure) -> [GroupID: LogEnd] {
+        try content.withUnsafeBytes { buffer throws(DecodingFailure) in
+            var reader = ByteReader(buffer)
+            var ends: [GroupID: LogEnd] = [:]
+            while !reader.isAtEnd {
+                let group = GroupID(try reader.read())
+                ends[group] = LogEnd(
+                    term: Term(try reader.read()), index: LogIndex(try reader.read()),
+                    mayLead: try reader.read(UInt8.self) == 1)
+            }
+            return ends
+        }
+    }
+}

@@ -1,0 +1,169 @@
+import Primitives
+import Raft
+import Topology
+
+/// What `LossRecovery` needs of its shard.
+protocol LossRecoveryHost: ShardContext {
+    var isMetadataCurrent: Bool { get }
+    var clusterMembers: [NodeID] { get }
+    var readiness: ReplicaReadiness { get }
+    var histories: HistoryExchange { get }
+
+    func clusterStore(of node: NodeID) -> StoreID?
+    func propose(_ command: TopologyCommand, now: Instant) -> TopologyRequestID
+}
+
+/// Lets the surviving nodes go on after a majority of the data directories was permanently lost; see `GroupLosses`.
+///
+/// A survivor knows only the members that its own log names, and one that lags could elect itself and truncate what
+/// another survivor has. A replica therefore campaigns only after all survivors have reported where their logs end.
+package final class LossRecovery {
+    private unowned let shard: any LossRecoveryHost
+    /// The permanently lost data directories and their nodes, according to the notes of the local replicas.
+    private var lostStores: [StoreID: NodeID] = [:]
+    /// Where the logs of linked nodes end. They are requested only after a loss.
+    private var logEnds: [NodeID: [GroupID: LogEnd]] = [:]
+    /// The nodes that were last reported as awaited.
+    private var awaited: [NodeID] = []
+    /// See `startsOnAcceptedCopy`.
+    private var isOnAcceptedCopy = false
+
+    init(_ shard: any LossRecoveryHost) { self.shard = shard }
+
+    // MARK: Lost directories
+
+    /// Takes the losses that a replica's note names.
+    func replicaAdded(_ replica: Replica) {
+        let isOver = !hasOpenLosses(replica)
+        for member in replica.losses where !isOver || member.store != .whole(of: member.node) {
+            lostStores[member.store] = member.node
+        }
+    }
+
+    func isLost(_ store: StoreID) -> Bool { lostStores[store] != nil }
+
+    func isLost(_ store: StoreID, of node: NodeID) -> Bool { lostStores[store] == node }
+
+    /// Whether a node's data directory is permanently lost. A node that has had another one since may know more.
+    private func isLost(_ peer: NodeID, for replica: Replica) -> Bool {
+        // A queue waits for the metadata, which knows each node's directory. The metadata group uses its own members.
+        guard replica.group == .topology else {
+            if lostStores[.whole(of: peer)] == peer { return true }
+            guard let store = shard.clusterStore(of: peer), !store.isAwaited else {
+                return lostStores.values.contains(peer)
+            }
+            return lostStores[store] == peer
+        }
+        let losses = replica.losses.filter { $0.node == peer }.map(\.store)
+        guard !losses.isEmpty, !losses.contains(.whole(of: peer)) else { return !losses.isEmpty }
+        return replica.descriptor.member(peer).map { losses.contains($0.store) } ?? true
+    }
+
+    /// Whether the replica's group still has members that an operator has named as lost.
+    private func hasOpenLosses(_ replica: Replica) -> Bool {
+        replica.descriptor.members.contains { member in
+            replica.losses.contains { $0.node == member.node && $0.store == member.store }
+        }
+    }
+
+    /// The nodes whose permanent loss the local metadata does not show yet, ascending.
+    var unreportedLosses: [NodeID] {
+        Set(lostStores.filter { shard.clusterStore(of: $0.value) == $0.key }.map(\.value)).sorted()
+    }
+
+    /// Proposes to record the losses once the local metadata is current. Its leader may not have been told of them.
+    func reportLosses() {
+        guard !lostStores.isEmpty, shard.isMetadataCurrent else { return }
+        for node in unreportedLosses {
+            guard let store = shard.clusterStore(of: node) else { continue }
+            _ = shard.propose(.replaceStore(node, store, by: store.awaited), now: shard.now)
+        }
+    }
+
+    /// An operator has accepted an older copy of this node's directory. Nodes with newer data are to lead.
+    package func startsOnAcceptedCopy() {
+        isOnAcceptedCopy = true
+        shard.histories.acceptOwnStart()
+        shard.readiness.markAllLate()
+    }
+
+    /// Whether a replica is still as old as the accepted copy. Once it has caught up, it campaigns like any other.
+    private func isAsAccepted(_ replica: Replica) -> Bool {
+        isOnAcceptedCopy && shard.readiness.isLate(replica.group)
+    }
+
+    // MARK: Campaigns
+
+    /// Whether a replica may campaign. After a loss, all survivors must have reported. A queue also waits for current
+    /// metadata that shows the losses, because the metadata may have removed this node from the queue.
+    func allowsCampaign(_ replica: Replica) -> Bool {
+        guard !replica.losses.isEmpty || isAsAccepted(replica) else { return true }
+        guard knowsAllSurvivors(replica) else { return false }
+        guard replica.group != .topology else { return true }
+        return shard.isMetadataCurrent && replica.losses.allSatisfy { shard.clusterStore(of: $0.node) != $0.store }
+    }
+
+    /// Whether all survivors have reported, and none of them could lead with a longer log.
+    private func knowsAllSurvivors(_ replica: Replica) -> Bool {
+        guard hasOpenLosses(replica) || isAsAccepted(replica) else { return true }
+        let unheard = unheardSurvivors(of: replica)
+        guard unheard.isEmpty else {
+            if awaited != unheard { shard.output.events.append(.awaitsSurvivors(unheard)) }
+            awaited = unheard
+            return false
+        }
+        let own = LogEnd(term: replica.raft.lastTerm, index: replica.raft.lastIndex, mayLead: true)
+        return logEnds.values.allSatisfy { ends in
+            ends[replica.group].map { !$0.mayLead || $0 <= own } ?? true
+        }
+    }
+
+    /// Returns the surviving nodes that have not reported their logs.
+    private func unheardSurvivors(of replica: Replica) -> [NodeID] {
+        let others = Set(shard.peerNodes + shard.clusterMembers + replica.descriptor.members.map(\.node))
+        return others.filter { peer in
+            guard peer != shard.node, !isLost(peer, for: replica) else { return false }
+            // An older release cannot report them, so its link has to suffice.
+            if let level = shard.peers[peer]?.featureLevel, level < ClusterFeature.returningStores.level {
+                return !(shard.peers[peer]?.isLinked ?? false)
+            }
+            return logEnds[peer] == nil
+        }.sorted()
+    }
+
+    // MARK: Messages
+
+    /// Asks a newly linked peer where its logs end, if this node is recovering from a loss.
+    func linkUp(_ peer: NodeID) {
+        guard !lostStores.isEmpty || isOnAcceptedCopy,
+            shard.peers[peer]?.featureLevel ?? .first >= ClusterFeature.returningStores.level
+        else { return }
+        shard.peers.outboxes[peer]?.outbox.append(.logInquiry, group: .topology) { _ in }
+    }
+
+    func linkDown(_ peer: NodeID) { logEnds[peer] = nil }
+
+    /// Sends for each group: u64 group, u64 term, u64 index, and a u8 that is 1 if this node could lead.
+    func sendLogEnds(to peer: NodeID) {
+        let known = shard.allReplicas.filter { !$0.isVolatile }
+        shard.peers.outboxes[peer]?.outbox.append(.logEnds, group: .topology, sizeHint: 25 * known.count) { writer in
+            for replica in known {
+                writer.write(replica.group.rawValue)
+                writer.write(replica.raft.lastTerm.rawValue)
+                writer.write(replica.raft.lastIndex.rawValue)
+                writer.write(UInt8(replica.raft.canCampaign ? 1 : 0))
+            }
+        }
+    }
+
+    func receive(logEnds content: Bytes, from peer: NodeID) throws(DecodingFailure) {
+        logEnds[peer] = try LogEnd.decode(content)
+    }
+
+    #if TEST_HOOKS
+        /// See `ShardBug.skipsSurvivorReports`.
+        func assumeEmptyLogs() {
+            for peer in shard.peerNodes { logEnds[peer] = [:] }
+        }
+    #endif
+}

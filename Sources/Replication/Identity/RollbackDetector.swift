@@ -1,0 +1,208 @@
+package import PeerLink
+package import Primitives
+import Raft
+package import Topology
+
+/// What `RollbackDetector` needs of its shard.
+protocol RollbackDetectorHost: ShardContext {
+    var membership: MembershipReconciler { get }
+    var readiness: ReplicaReadiness { get }
+    var histories: HistoryExchange { get }
+
+    func reachableVoters(of replica: Replica) -> [NodeID]
+    func reaches(_ other: NodeID) -> Bool
+    func step(_ replica: Replica, _ body: (inout RaftCore, inout RaftReady) -> Void)
+    func propose(_ command: TopologyCommand, now: Instant) -> TopologyRequestID
+}
+
+/// What happens to a node that wants to be linked.
+package enum StoreVerdict: Hashable, Sendable {
+    case welcome
+    /// Its data directory is an older copy of itself, and every group has a majority without it. The node can set its
+    /// data aside and be refilled.
+    case isReplaceable
+    /// Its data directory is an older copy of itself, and some group cannot do without it. The node must not vote.
+    case isOlder
+    /// Its data directory looks like an older copy, but a majority may have gone on with it. The node is admitted so
+    /// that both can compare their `StoreHistories`, and its other messages are ignored until then.
+    case awaitsHistory
+    /// A later process has used its data directory. Its incarnation cannot show whether it has what that one wrote.
+    case isOutrun(by: Incarnation)
+}
+
+/// Detects data directories that were rolled back, by remembering how far each node's log was durable.
+package final class RollbackDetector {
+    /// The metadata's leader records the nodes' log positions at this interval.
+    private static let reportInterval = Interval.seconds(60)
+    /// It does so this soon after an operator has accepted a directory.
+    private static let acceptanceDelay = Interval.seconds(1)
+
+    private unowned let shard: any RollbackDetectorHost
+    private var memory = StoreMemory()
+    private var nextReport: Instant
+    /// This node's own directory was rolled back; see `holdBack(now:)`.
+    package private(set) var isHeldBack = false
+
+    init(_ shard: any RollbackDetectorHost) {
+        self.shard = shard
+        nextReport = shard.now + Self.reportInterval
+    }
+
+    var nextDeadline: Instant { nextReport }
+
+    // MARK: Log positions
+
+    /// Whether the cluster tracks data directories. After a start, the local metadata may not show that yet.
+    private var isEnabled: Bool { shard.topology.isEnabled(.returningStores) || memory.isRemembering }
+
+    /// A peer's heartbeat has said how far its log is durable.
+    package func heard(_ identity: PeerIdentity, frame: UInt64) {
+        memory.heard(identity, frame: frame)
+        shard.histories.noteFrame(frame, of: identity)
+    }
+
+    /// Returns the last durable frame of a directory, and the process that reported it.
+    func reach(of store: StoreID) -> (incarnation: Incarnation, frame: UInt64)? { memory.reach(of: store) }
+
+    /// What this node's next start should know about the other directories. Empty until the cluster tracks them.
+    package var knownStores: [StoreID: ProcessFrame] { isEnabled ? memory.known : [:] }
+
+    /// Takes the `knownStores` of an earlier start.
+    package func remember(_ known: [StoreID: ProcessFrame]) {
+        memory.remember(known)
+        shard.histories.remember(known)
+    }
+
+    /// A process has said that an operator accepted its data directory as it is.
+    package func accepted(_ identity: PeerIdentity) {
+        // The metadata must learn this before the node starts again.
+        shard.histories.clearSuspicion(of: identity.store)
+        if memory.accept(identity) {
+            nextReport = min(nextReport, shard.now + Self.acceptanceDelay)
+        }
+    }
+
+    /// On the metadata's leader, records the nodes' log positions for the nodes that have not heard them.
+    func runTimers() {
+        guard nextReport <= shard.now else { return }
+        nextReport = shard.now + Self.reportInterval
+        guard shard.topology.isEnabled(.returningStores), shard.replicas[.topology]?.isServing ?? false else { return }
+        let reports = shard.peerNodes.compactMap { peer -> StoreReach? in
+            // A process that was heard but not admitted says nothing about what its directory held before.
+            guard let store = shard.topology.store(of: peer), let (incarnation, frame) = memory.reach(of: store),
+                shard.peers[peer]?.process == incarnation, !shard.histories.hasSuspect(on: store),
+                !memory.isKnownToHaveForgotten(PeerIdentity(node: peer, store: store, incarnation: incarnation))
+            else { return nil }
+            let reach = StoreReach(node: peer, store: store, incarnation: incarnation, frame: frame)
+            return shard.topology.reach(of: peer) == reach ? nil : reach
+        }
+        if !reports.isEmpty { _ = shard.propose(.storesReached(reports), now: shard.now) }
+    }
+
+    /// Has the metadata's leader record the log positions in the next tick.
+    package func reportSoon() { nextReport = shard.now }
+
+    // MARK: Other nodes
+
+    /// Decides whether a node may be linked.
+    ///
+    /// - Parameters:
+    ///   - found: what the node found in its data directory when it started; nil for an older release.
+    ///   - level: the feature level of its release.
+    package func verdict(
+        on identity: PeerIdentity, found: StoreMark?, knowing level: FeatureLevel = .first
+    ) -> StoreVerdict {
+        guard isEnabled else { return .welcome }
+        if let known = memory.reach(of: identity.store)?.incarnation, known > identity.incarnation {
+            return .isOutrun(by: known)
+        }
+        guard memory.hasGoneBack(identity, found: found) || isBehindRecord(identity, found) else {
+            return .welcome
+        }
+        // Its earlier acknowledgements no longer count, including those that are still in flight.
+        shard.peers[identity.node]?.isOverruled = true
+        for replica in shard.allReplicas where replica.isLeader { replica.raft.peerRestarted(identity.node) }
+        if level >= ClusterFeature.storeHistories.level && !memory.isKnownToHaveForgotten(identity) {
+            shard.histories.suspect(identity)
+            return .awaitsHistory
+        }
+        return canReplace(identity.node) ? .isReplaceable : .isOlder
+    }
+
+    /// Whether this node would notice that a process found less in its directory than earlier ones had written.
+    package func wouldNotice(_ identity: PeerIdentity, finding mark: StoreMark) -> Bool {
+        shard.topology.isEnabled(.returningStores)
+            && (memory.hasGoneBack(identity, found: mark) || isBehindRecord(identity, mark))
+    }
+
+    /// Whether the metadata records more of a directory than a later process found there.
+    private func isBehindRecord(_ identity: PeerIdentity, _ found: StoreMark?) -> Bool {
+        guard let found, let known = shard.topology.reach(of: identity.node), known.store == identity.store,
+            known.incarnation < identity.incarnation
+        else { return false }
+        return found.frame < known.frame || found.incarnation < known.incarnation
+    }
+
+    /// A peer lacks entries that an earlier process on its directory acknowledged to this leader.
+    func forgotAcknowledged(_ peer: NodeID) {
+        guard let store = shard.peers[peer]?.store, let process = shard.peers[peer]?.process else { return }
+        memory.forgot(PeerIdentity(node: peer, store: store, incarnation: process))
+        shard.output.events.append(.wentBack(node: peer, store: store))
+    }
+
+    /// A process has less than it had itself, because its machine was restored together with its memory.
+    package func rewound(_ process: PeerIdentity) {
+        guard isEnabled else { return }
+        memory.forgot(process)
+        guard let peer = shard.peers[process.node], peer.isLinked, !peer.isOverruled,
+            peer.process == process.incarnation
+        else { return }
+        shard.peers[process.node]?.isOverruled = true
+        shard.output.events.append(.wentBack(node: process.node, store: process.store))
+    }
+
+    /// Whether the metadata has a leader and a majority that this node reaches without a peer.
+    func hasMetadataMajority(without peer: NodeID) -> Bool {
+        shard.replicas[.topology].map { hasMajority(in: $0, without: peer) } ?? false
+    }
+
+    /// Whether a peer may be emptied: every group that it votes in has a leader and a majority without it. Otherwise a
+    /// second node could be emptied while the first is still being refilled. Queues with one or two voters never have
+    /// such a majority, and do not count.
+    func canReplace(_ peer: NodeID) -> Bool {
+        hasMetadataMajority(without: peer)
+            && shard.allReplicas.allSatisfy { replica in
+                let voters = replica.raft.configuration.voters
+                return !voters.contains(peer) || voters.count <= replica.quorum
+                    || hasMajority(in: replica, without: peer)
+            }
+    }
+
+    private func hasMajority(in replica: Replica, without peer: NodeID) -> Bool {
+        guard let leader = replica.knownLeader, leader != peer, shard.reaches(leader) else { return false }
+        let others = shard.reachableVoters(of: replica).filter { voter in
+            voter != peer && shard.histories.hasAdmitted(voter)
+                && (!replica.isLeader || shard.membership.hasCaughtUp(voter, replica))
+        }
+        return others.count + (replica.isVoter && replica.raft.mayVoteNow ? 1 : 0) >= replica.quorum
+    }
+
+    // MARK: This node
+
+    /// Withdraws this node's votes until the process ends, because its directory is an older copy of itself and the
+    /// other nodes are not known to be a majority.
+    package func holdBack(now: Instant) {
+        shard.now = now
+        isHeldBack = true
+        for replica in shard.allReplicas { holdBack(replica) }
+    }
+
+    func holdBack(_ replica: Replica) {
+        guard !replica.isVolatile else { return }
+        replica.raft.forbidVoting()
+        // No commit can make up for what the directory has forgotten.
+        replica.doubtWatch.stopWaiting()
+        shard.readiness.voteLost(replica.group)
+        if replica.isLeader { shard.step(replica) { $0.quorumLost(into: &$1) } }
+    }
+}

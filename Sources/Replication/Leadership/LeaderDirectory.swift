@@ -1,0 +1,177 @@
+package import Primitives
+import Raft
+import Topology
+
+/// What `LeaderDirectory` needs of its shard.
+protocol LeaderDirectoryHost: ShardContext {
+    var balancer: LeadershipBalancer { get }
+
+    func follows(_ peer: NodeID, _ replica: Replica) -> Bool
+    func retransmit(_ replica: Replica, to node: NodeID)
+    func leaderSuspected(_ replica: Replica)
+}
+
+/// Keeps the nodes' knowledge of who leads each group in agreement.
+///
+/// Heartbeats carry a digest of the leaderships that two nodes share, which reveals one that has ended unnoticed. Nodes
+/// without a replica of a queue are sent announcements, because they forward their clients' commands to its leader.
+package final class LeaderDirectory {
+    /// How long two digests may differ before the groups are compared. A leadership may just be changing.
+    private static let mismatchTimeout = Interval.milliseconds(250)
+
+    private unowned let shard: any LeaderDirectoryHost
+    /// The announced leaders of queues.
+    private var announced: [GroupID: (node: NodeID, term: Term)] = [:]
+    private var haveDigestsChanged = true
+
+    init(_ shard: any LeaderDirectoryHost) { self.shard = shard }
+
+    // MARK: Announcements
+
+    func announcedLeader(of group: GroupID) -> (node: NodeID, term: Term)? { announced[group] }
+
+    func groupDeleted(_ group: GroupID) { announced[group] = nil }
+
+    /// Tells the nodes without a replica that this node leads a queue.
+    func announce(_ replica: Replica) {
+        guard !replica.isVolatile, replica.machine?.servesOtherNodes == true else { return }
+        for peer in shard.peerNodes where replica.descriptor.member(peer) == nil { tell(peer, of: [replica]) }
+    }
+
+    /// Tells a peer of all queues that this node leads and the peer has no replica of.
+    func announceAll(to peer: NodeID) {
+        let led = shard.allReplicas.filter { replica in
+            replica.isServing && !replica.isVolatile && replica.machine?.servesOtherNodes == true
+                && replica.descriptor.member(peer) == nil
+        }
+        tell(peer, of: led)
+    }
+
+    private func tell(_ peer: NodeID, of led: [Replica]) {
+        // An older release does not accept the message.
+        guard shard.topology.isEnabled(.membership), !led.isEmpty, shard.peers[peer]?.isLinked ?? false else { return }
+        send(.leadershipNews, leaderships: led.map { ($0.group, $0.raft.term) }, to: peer)
+    }
+
+    func receive(news content: Bytes, from node: NodeID) throws(DecodingFailure) {
+        // An empty announcement asks for the sender's preferred leaderships.
+        if content.isEmpty { shard.balancer.scheduleReturn(of: node) }
+        for (group, term) in try Self.decodeLeaderships(content) where !shard.topology.isDeleted(group) {
+            if let known = announced[group], known.term >= term { continue }
+            announced[group] = (node, term)
+            if shard.replicas[group] == nil { shard.output.leaderChanges.append((group, node, term)) }
+        }
+    }
+
+    // MARK: Digests
+
+    /// Returns whether a digest has changed since the last call.
+    func takeDigestChange() -> Bool {
+        defer { haveDigestsChanged = false }
+        return haveDigestsChanged
+    }
+
+    /// Returns the digest for heartbeats to a peer. It covers the groups that this node leads and the peer follows.
+    package func digest(for peer: NodeID) -> UInt64 { shard.peers[peer]?.ledDigest ?? 0 }
+
+    /// Compares the digest in a peer's heartbeat with the groups that the peer is believed to lead. After a lasting
+    /// difference, the groups are compared one by one.
+    package func receive(digest: UInt64, from node: NodeID, now: Instant) {
+        shard.now = now
+        guard let peer = shard.peers[node], !peer.isForeign else { return }
+        let timeout = peer.isLinked ? Self.mismatchTimeout : Self.mismatchTimeout * 8
+        let isLasting = shard.peers[node]?.mismatch.lasts(digest ^ peer.believedDigest, patience: timeout, now: now)
+        guard isLasting ?? false else { return }
+        if peer.isLinked { return inquire(of: node) }
+        // The peer is up but cannot be asked. Without the link, it may have stepped down unnoticed.
+        for replica in shard.allReplicas where replica.knownLeader == node { shard.leaderSuspected(replica) }
+    }
+
+    private static func digest(_ group: GroupID, _ term: Term) -> UInt64 {
+        var mix = SeededRandom(seed: group.rawValue &* 0x9E37_79B9 ^ term.rawValue)
+        return mix.next()
+    }
+
+    /// Records the leader of a replica and updates the digests.
+    func setLeader(of replica: Replica, from old: NodeID?, to new: NodeID?) {
+        if let old { toggleDigest(replica, leader: old, term: replica.election.term) }
+        replica.election.leader = new
+        replica.election.term = replica.raft.term
+        if let new { toggleDigest(replica, leader: new, term: replica.election.term) }
+    }
+
+    private func toggleDigest(_ replica: Replica, leader: NodeID, term: Term) {
+        let value = Self.digest(replica.group, term)
+        haveDigestsChanged = true
+        if leader == shard.node {
+            for peer in replica.peers { shard.peers[peer]?.ledDigest ^= value }
+        } else {
+            shard.peers[leader]?.believedDigest ^= value
+        }
+    }
+
+    /// Adds or removes a follower of a group that this node leads.
+    func toggleFollower(_ replica: Replica, _ peer: NodeID) {
+        haveDigestsChanged = true
+        shard.peers[peer]?.ledDigest ^= Self.digest(replica.group, replica.election.term)
+    }
+
+    /// Adds a group to the digests of a new peer, which leads or follows it.
+    func toggleDigest(of replica: Replica, for peer: NodeID) {
+        guard replica.knownLeader == peer else { return toggleFollower(replica, peer) }
+        shard.peers[peer]?.believedDigest ^= Self.digest(replica.group, replica.election.term)
+    }
+
+    private func inquire(of node: NodeID) {
+        let believed = shard.allReplicas.filter { $0.knownLeader == node }
+        send(.leadershipInquiry, leaderships: believed.map { ($0.group, $0.election.term) }, to: node)
+    }
+
+    /// Answers a peer's list of the groups that it believes this node to lead. Wrong ones are denied, and missing ones
+    /// are sent an append.
+    func receive(inquiry content: Bytes, from node: NodeID) throws(DecodingFailure) {
+        let believed = try Self.decodeLeaderships(content)
+        var named: Set<GroupID> = []
+        var denied: [(GroupID, Term)] = []
+        for (group, term) in believed {
+            if let replica = shard.replicas[group], replica.isLeader, replica.raft.term == term {
+                named.insert(group)
+            } else {
+                denied.append((group, term))
+            }
+        }
+        if !denied.isEmpty { send(.leadershipDenial, leaderships: denied, to: node) }
+        for replica in shard.allReplicas where replica.isLeader && shard.follows(node, replica) {
+            if !named.contains(replica.group) { shard.retransmit(replica, to: node) }
+        }
+    }
+
+    /// A peer has denied that it leads these groups in these terms.
+    func receive(denial content: Bytes, from node: NodeID) throws(DecodingFailure) {
+        for (group, term) in try Self.decodeLeaderships(content) {
+            guard let replica = shard.replicas[group], replica.knownLeader == node, replica.election.term == term else {
+                continue
+            }
+            shard.leaderSuspected(replica)
+        }
+    }
+
+    private func send(_ kind: PeerMessageKind, leaderships: [(GroupID, Term)], to peer: NodeID) {
+        shard.peers.outboxes[peer]?.outbox.append(kind, group: .topology, sizeHint: 16 * leaderships.count) { writer in
+            for (group, term) in leaderships {
+                writer.write(group.rawValue)
+                writer.write(term.rawValue)
+            }
+        }
+    }
+
+    /// Decodes the groups and terms of an inquiry, a denial or an announcement.
+    package static func decodeLeaderships(_ content: Bytes) throws(DecodingFailure) -> [(GroupID, Term)] {
+        try content.withUnsafeBytes { buffer throws(DecodingFailure) in
+            var reader = ByteReader(buffer)
+            var result: [(GroupID, Term)] = []
+            while !reader.isAtEnd { result.append((GroupID(try reader.read()), Term(try reader.read()))) }
+            return result
+        }
+    }
+}

@@ -1,0 +1,233 @@
+package import Primitives
+import Raft
+import Topology
+
+/// What `LeadershipBalancer` needs of its shard.
+protocol LeadershipBalancerHost: ShardContext {
+    var barriers: DurabilityBarriers { get set }
+    var membership: MembershipReconciler { get }
+    var campaigns: CampaignScheduler { get }
+
+    func reachableVoters(of replica: Replica) -> [NodeID]
+    func hearsMajority(_ replica: Replica) -> Bool
+    func reaches(_ other: NodeID) -> Bool
+    func linkedPeer(_ peer: NodeID, knows feature: ClusterFeature) -> Bool
+    func step(_ replica: Replica, _ body: (inout RaftCore, inout RaftReady) -> Void)
+}
+
+/// Transfers leaderships while the node keeps running: away from a draining node, back to a queue's preferred leader,
+/// and to voters with better connectivity or a faster disk.
+package final class LeadershipBalancer {
+    private static let returnRetry = Interval.seconds(1)
+    /// The most entries that a preferred leader may lack. It receives them during the transfer.
+    private static let lagLimit: UInt64 = 64
+    private static let reviewInterval = Interval.milliseconds(500)
+    /// A node is not ready when a partial partition has kept a queue's leader from it for this long.
+    private static let partitionTimeout = Interval.seconds(5)
+
+    private unowned let shard: any LeadershipBalancerHost
+    private var returns = LeaderReturns()
+    private var connectivity = Connectivity()
+    /// The node hands its leaderships over, and takes new ones only if no other node does.
+    package private(set) var isDraining = false
+
+    init(_ shard: any LeadershipBalancerHost) { self.shard = shard }
+
+    var nextDeadline: Instant { min(returns.next, connectivity.nextReview) }
+
+    /// Returns due leaderships to their preferred leaders, or moves them to better connected voters.
+    func runTimers() {
+        while let peer = returns.popNode(due: shard.now) {
+            let wanted = shard.allReplicas.filter { isPreferred(peer, by: $0) }
+            let due = wanted.filter { isDue($0, for: peer) }
+            returns.add(due.map(\.group), now: shard.now)
+            // The node may still be replaying or catching up.
+            if due.count < wanted.count { returns.retry(peer, at: shard.now + Self.returnRetry) }
+        }
+        reviewConnectivity()
+        for group in returns.takeGroups(due: shard.now, pause: shard.configuration.leaderReturnInterval) {
+            guard let replica = shard.replicas[group] else { continue }
+            if let voter = betterConnectedVoter(of: replica) {
+                transfer(replica, to: voter)
+            } else {
+                returnLeadership(of: replica)
+            }
+        }
+    }
+
+    // MARK: Transfers
+
+    /// Whether a follower has said that it could serve at once: it has a vote, no damage and nothing to replay.
+    private func mayLead(_ follower: NodeID, _ replica: Replica) -> Bool {
+        replica.raft.progress(of: follower)?.mayLead ?? false
+    }
+
+    /// Returns the voter that could take over best: caught up if possible, then well connected, then with the longest
+    /// log.
+    ///
+    /// - Parameter target: the group's future members, if only they may be chosen.
+    func bestSuccessor(of replica: Replica, among target: GroupDescriptor? = nil) -> NodeID? {
+        let candidates = shard.reachableVoters(of: replica).filter { voter in
+            mayLead(voter, replica) && target.map { $0.member(voter) != nil } ?? true
+        }
+        let whole = candidates.filter { shard.membership.hasCaughtUp($0, replica) }
+        return (whole.isEmpty ? candidates : whole).max {
+            (connectivity.advantage(of: $0), replica.match(of: $0), $1)
+                < (connectivity.advantage(of: $1), replica.match(of: $1), $0)
+        }
+    }
+
+    /// Starts to transfer a leadership. The replica keeps leading if the transfer times out.
+    func transfer(_ replica: Replica, to successor: NodeID) {
+        guard replica.leadership?.transferEndsAt == nil else { return }
+        replica.leadership?.transferEndsAt = shard.now + shard.configuration.transferLimit
+        shard.step(replica) { _ = $0.transfer(to: successor, into: &$1) }
+        shard.activate(replica)
+    }
+
+    func abortIfTimedOut(_ replica: Replica) {
+        guard let end = replica.leadership?.transferEndsAt else { return }
+        shard.stayActive(replica)
+        guard shard.now >= end else { return }
+        replica.leadership?.transferEndsAt = nil
+        replica.raft.abortTransfer()
+        shard.enqueue(replica)
+    }
+
+    /// Hands a group over when the followers have stored everything and only the leader's disk holds it up. Nodes with
+    /// equally slow disks keep their leaderships.
+    func handOverIfDiskLags(_ replica: Replica) {
+        guard replica.isServing, replica.leadership?.transferEndsAt == nil, !replica.raft.hasUncommitted,
+            replica.raft.durableIndex < replica.raft.commit,
+            shard.barriers.oldestAge(at: shard.now) >= shard.configuration.stallLimit,
+            let successor = bestSuccessor(of: replica), connectivity.advantage(of: successor) >= 0
+        else { return }
+        transfer(replica, to: successor)
+    }
+
+    // MARK: Draining
+
+    /// Hands over every leadership until `revive(now:)`. The caller repeats this until `ledGroups` is 0 or it gives up.
+    package func handOver(now: Instant) {
+        shard.now = now
+        isDraining = true
+        for replica in shard.allReplicas where replica.isLeader { handOver(replica) }
+    }
+
+    func handOver(_ replica: Replica) {
+        let successor = isDraining ? bestSuccessor(of: replica) : nil
+        let isWaiting = isDraining && successor == nil && !shard.reachableVoters(of: replica).isEmpty
+        replica.leadership?.awaitsSuccessor = isWaiting
+        if isWaiting { shard.stayActive(replica) }
+        if let successor { transfer(replica, to: successor) }
+    }
+
+    /// Ends the draining.
+    package func revive(now: Instant) {
+        shard.now = now
+        guard isDraining else { return }
+        isDraining = false
+        for replica in shard.allReplicas where replica.knownLeader == nil { shard.campaigns.scheduleFirst(replica) }
+    }
+
+    /// The number of groups with other members that this node leads.
+    package var ledGroups: Int { shard.allReplicas.count { $0.isLeader && !$0.isAlone } }
+
+    // MARK: Preferred leaders
+
+    /// Asks the other nodes to return this node's preferred leaderships, as they would after a restart.
+    package func reclaimLeaderships(now: Instant) {
+        shard.now = now
+        // The request is an empty announcement, which older releases ignore.
+        guard shard.topology.isEnabled(.membership) else { return }
+        for peer in shard.peerNodes where shard.peers[peer]?.isLinked ?? false {
+            shard.peers.outboxes[peer]?.outbox.append(.leadershipNews, group: .topology) { _ in }
+        }
+    }
+
+    /// Schedules the return of the leaderships that a node should have, after it has had time to settle.
+    func scheduleReturn(of peer: NodeID) {
+        returns.expect(peer, at: shard.now + shard.configuration.leaderReturnDelay)
+    }
+
+    /// Transfers a group to its preferred leader, or tries again later if that node is not ready.
+    func returnLeadership(of replica: Replica) {
+        guard let preferred = shard.topology.queue(group: replica.group)?.preferredLeader else { return }
+        if isDue(replica, for: preferred) {
+            transfer(replica, to: preferred)
+        } else if isPreferred(preferred, by: replica) {
+            returns.retry(preferred, at: shard.now + Self.returnRetry)
+        }
+    }
+
+    /// Whether this node leads a queue whose preferred leader is the given reachable voter.
+    private func isPreferred(_ peer: NodeID, by replica: Replica) -> Bool {
+        replica.isLeader && shard.topology.queue(group: replica.group)?.preferredLeader == peer
+            && shard.reachableVoters(of: replica).contains(peer)
+    }
+
+    /// Whether the preferred leader could take over at once and would reach as many nodes as this one.
+    private func isDue(_ replica: Replica, for peer: NodeID) -> Bool {
+        guard replica.isServing, !replica.isReconciling, replica.leadership?.transferEndsAt == nil,
+            isPreferred(peer, by: replica), mayLead(peer, replica), connectivity.advantage(of: peer) >= 0
+        else { return false }
+        return replica.match(of: peer).rawValue + Self.lagLimit >= replica.raft.lastIndex.rawValue
+    }
+
+    // MARK: Connectivity
+
+    /// Tells the peers if the set of reachable nodes has changed.
+    ///
+    /// - Parameter newLink: a peer that is told in any case.
+    func updateConnectivity(newLink: NodeID? = nil) {
+        let nodes = shard.peerNodes.filter(shard.reaches)
+        let hasChanged = Set(nodes) != connectivity.own
+        for peer in connectivity.update(own: Set(nodes), now: shard.now) { scheduleReturn(of: peer) }
+        for peer in shard.peerNodes
+        where (hasChanged || peer == newLink) && shard.linkedPeer(peer, knows: .partialPartitions) {
+            shard.peers.outboxes[peer]?.outbox.append(.reachableNodes, group: .topology) { writer in
+                for other in nodes { writer.write(other.rawValue) }
+            }
+        }
+    }
+
+    func linkDown(_ peer: NodeID) {
+        connectivity.forget(peer)
+        updateConnectivity()
+    }
+
+    func receive(reachableNodes content: Bytes, from peer: NodeID) throws(DecodingFailure) {
+        let nodes = try Connectivity.decode(content)
+        guard shard.isLinked(peer) else { return }
+        connectivity.report(nodes, by: peer)
+        updateConnectivity()
+    }
+
+    /// Queues the leaderships that a better connected voter should take.
+    private func reviewConnectivity() {
+        guard connectivity.nextReview <= shard.now else { return }
+        connectivity.nextReview = shard.now + Self.reviewInterval
+        guard !returns.hasGroups else { return }
+        returns.add(shard.allReplicas.filter { betterConnectedVoter(of: $0) != nil }.map(\.group), now: shard.now)
+    }
+
+    /// Returns a voter that has lastingly reached more nodes than this leader, and could take over.
+    private func betterConnectedVoter(of replica: Replica) -> NodeID? {
+        guard replica.isServing, connectivity.hasBetterPeer, let voter = bestSuccessor(of: replica) else {
+            return nil
+        }
+        let better = connectivity.betterPeers(for: Connectivity.settlingTime, now: shard.now)
+        return better.contains(voter) ? voter : nil
+    }
+
+    /// The number of queues that this node cannot serve because their leader is probably on a node that only others can
+    /// reach.
+    var partitionedQueues: Int {
+        guard shard.campaigns.leaderlessGroups > 0,
+            !connectivity.betterPeers(for: Self.partitionTimeout, now: shard.now).isEmpty
+        else { return 0 }
+        return shard.allReplicas.count { replica in
+            replica.knownLeader == nil && shard.hearsMajority(replica) && !replica.peers.allSatisfy(shard.reaches)
+        }
+    }
+}

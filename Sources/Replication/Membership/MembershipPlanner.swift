@@ -1,0 +1,80 @@
+package import Primitives
+
+/// Chooses the next configuration on the way from a group's current members to its target members.
+///
+/// Each step adds a learner, promotes one learner or removes one member. The leader never removes itself.
+package struct MembershipPlanner {
+    private let leader: NodeID
+    private let current: GroupDescriptor
+    private let target: GroupDescriptor
+    private let isReplaced: (GroupDescriptor.Member) -> Bool
+    private let canSpare: (NodeID) -> Bool
+    private let keepsSeat: (GroupDescriptor.Member) -> Bool
+    private let hasCaughtUp: (NodeID) -> Bool
+
+    /// - Parameters:
+    ///   - isReplaced: whether another data directory has replaced the member's.
+    ///   - canSpare: whether the other voters form a working quorum without the node.
+    ///   - keepsSeat: whether a replaced voter has to stay until its successor has the log.
+    ///   - hasCaughtUp: whether the node has nearly the whole log.
+    package init(
+        leader: NodeID, current: GroupDescriptor, target: GroupDescriptor,
+        isReplaced: @escaping (GroupDescriptor.Member) -> Bool, canSpare: @escaping (NodeID) -> Bool,
+        keepsSeat: @escaping (GroupDescriptor.Member) -> Bool, hasCaughtUp: @escaping (NodeID) -> Bool
+    ) {
+        self.leader = leader
+        self.current = current
+        self.target = target
+        self.isReplaced = isReplaced
+        self.canSpare = canSpare
+        self.keepsSeat = keepsSeat
+        self.hasCaughtUp = hasCaughtUp
+    }
+
+    /// Returns the next configuration; nil if no step can be taken now.
+    package func next() -> GroupDescriptor? {
+        let others = current.members.filter { $0.node != leader }
+        for member in others where isSuperseded(member) {
+            if member.role == .learner || canSpare(member.node) && !keepsSeat(member) { return step(without: member) }
+        }
+        if let unwanted = others.first(where: { $0.role == .learner && target.member($0.node) == nil }) {
+            return step(without: unwanted)
+        }
+        if var learner = target.members.first(where: { current.member($0.node) == nil }) {
+            learner.role = .learner
+            return step(current.members + [learner])
+        }
+        if current.members.count(where: { $0.role == .voter }) < GroupDescriptor.voterLimit,
+            let learner = others.first(where: { $0.role == .learner && hasCaughtUp($0.node) })
+        {
+            var voter = learner
+            voter.role = .voter
+            return step(current.members.filter { $0 != learner } + [voter])
+        }
+        // Voters leave only when all target members vote.
+        guard target.members.allSatisfy({ current.members.contains($0) }) else { return nil }
+        if let leaving = others.first(where: { target.member($0.node) == nil && canSpare($0.node) }) {
+            return step(without: leaving)
+        }
+        return current.members == target.members && current.revision != target.revision ? step(current.members) : nil
+    }
+
+    /// Whether the member's node is to have another replica or data directory. A directory that the metadata does not
+    /// know is not superseded: after a start, the local metadata may be behind the group.
+    private func isSuperseded(_ member: GroupDescriptor.Member) -> Bool {
+        let successor = target.member(member.node)
+        return isReplaced(member) && successor?.store != member.store
+            || member.since != successor?.since ?? member.since
+    }
+
+    private func step(without member: GroupDescriptor.Member) -> GroupDescriptor {
+        step(current.members.filter { $0 != member })
+    }
+
+    /// The revision is never below that of a remaining member, which may come from metadata that was lost since.
+    private func step(_ members: [GroupDescriptor.Member]) -> GroupDescriptor {
+        GroupDescriptor(
+            members: members, preferredLeader: target.preferredLeader,
+            revision: members.reduce(target.revision) { max($0, $1.since) })
+    }
+}

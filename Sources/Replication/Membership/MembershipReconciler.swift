@@ -1,0 +1,343 @@
+import Primitives
+import Raft
+import Topology
+
+/// What `MembershipReconciler` needs of its shard.
+protocol MembershipReconcilerHost: ShardContext {
+    var clusterMembers: [NodeID] { get }
+    var snapshotSender: SnapshotSender { get }
+    var stores: StoreRegistry { get }
+    var lossRecovery: LossRecovery { get }
+    var balancer: LeadershipBalancer { get }
+    var leaders: LeaderDirectory { get }
+
+    func isMember(_ node: NodeID, of replica: Replica) -> Bool
+    func follows(_ peer: NodeID, _ replica: Replica) -> Bool
+    func reachableVoters(of replica: Replica) -> [NodeID]
+    func upVoters(of replica: Replica, among voters: [NodeID]) -> Int
+    func clusterStore(of node: NodeID) -> StoreID?
+    func retransmit(_ replica: Replica, to node: NodeID)
+    func propose(_ command: TopologyCommand, now: Instant) -> TopologyRequestID
+    func proposeConfiguration(_ replica: Replica, to next: GroupDescriptor)
+}
+
+/// The state of a membership change, which lasts no longer than the leadership.
+struct Reconciliation {
+    fileprivate(set) var isRunning = false
+    /// Nodes on new data directories have not been sent anything yet.
+    fileprivate var mustGreet = false
+    /// The revision that was last reported to the metadata as settled, and when the report is repeated.
+    fileprivate var dismissal = (revision: UInt64(0), again: Instant.zero)
+}
+
+/// What a leader has observed of the members that cannot vote yet.
+struct MemberObservations {
+    fileprivate var catchUps: [NodeID: CatchUp] = [:]
+    /// Members whose acknowledgements do not count although the configuration is as it should be.
+    fileprivate var voteless: [NodeID: VotelessMember] = [:]
+
+    mutating func memberRestarted(_ node: NodeID) { catchUps[node] = nil }
+}
+
+/// A process whose replica is a member of a group and reports that it may not vote.
+private struct VotelessMember {
+    /// The member gets this long to recover its vote without help.
+    static let timeout = Interval.seconds(5)
+
+    var process: Incarnation
+    var since: Instant
+    /// The leader has repeated the configuration for it.
+    var isTold = false
+}
+
+/// Changes the members of the groups that this node leads until they match the metadata.
+///
+/// Each change is one configuration entry, which `MembershipPlanner` chooses. A new member may have to be sent a whole
+/// log, so only `ShardConfiguration.reconciliationLimit` groups are changed at a time.
+final class MembershipReconciler {
+    private unowned let shard: any MembershipReconcilerHost
+    private var running = 0
+    private var waiting = Ring<GroupID>()
+
+    init(_ shard: any MembershipReconcilerHost) { self.shard = shard }
+
+    // MARK: The target
+
+    /// Returns the members that a group should have, all as voters. Returns nil if the local metadata does not know the
+    /// group, or knows only an older revision of it.
+    private func target(for replica: Replica) -> GroupDescriptor? {
+        guard replica.group != .topology else {
+            let placements = shard.clusterMembers.map { QueueCopy(node: $0, since: 0) }
+            return descriptor(placements, preferredLeader: replica.descriptor.preferredLeader, revision: 0)
+                .map { keepingReturningStores($0, of: replica) }
+        }
+        // Metadata that has issued the revision's number but does not have the revision lost it together with a
+        // majority of the disks.
+        guard let queue = shard.topology.queue(group: replica.group),
+            queue.membershipRevision >= replica.descriptor.revision
+                || shard.topology.hasGivenOut(replica.descriptor.revision)
+        else { return nil }
+        return descriptor(
+            queue.copies.filter { !$0.isLeaving }, preferredLeader: queue.preferredLeader,
+            revision: queue.membershipRevision)
+    }
+
+    private func descriptor(_ placements: [QueueCopy], preferredLeader: NodeID, revision: UInt64) -> GroupDescriptor? {
+        let members = placements.compactMap { copy -> GroupDescriptor.Member? in
+            // No member can be on a directory that is permanently lost, or on the placeholder for its successor.
+            let node = copy.node
+            guard let store = shard.clusterStore(of: node), !store.isAwaited, !shard.stores.isReplaced(store, of: node)
+            else { return nil }
+            return GroupDescriptor.Member(node: node, store: store, since: copy.since)
+        }
+        guard (1...GroupDescriptor.voterLimit).contains(members.count) else { return nil }
+        return GroupDescriptor(members: members, preferredLeader: preferredLeader, revision: revision)
+    }
+
+    /// Keeps a replaced data directory in the metadata group while queues still count on it, so that it can complete
+    /// the majority that its return requires. Meanwhile the node's new directory receives the metadata without a vote.
+    private func keepingReturningStores(_ target: GroupDescriptor, of replica: Replica) -> GroupDescriptor {
+        var next = target
+        for place in next.members.indices {
+            guard let member = replica.descriptor.member(next.members[place].node), member.role == .voter,
+                member.store != next.members[place].store, shard.topology.isCountedOn(member.store)
+            else { continue }
+            next.members[place] = member
+        }
+        return next
+    }
+
+    /// Whether the group has its target members, and every former member has been told to delete its replica.
+    private func isSettled(_ replica: Replica, _ target: GroupDescriptor) -> Bool {
+        replica.descriptor.members == target.members && replica.descriptor.revision == target.revision
+            && shard.topology.queue(group: replica.group)?.membership?.leaving.isEmpty ?? true
+    }
+
+    // MARK: Starting and ending
+
+    /// Starts to change the members of a group that this node leads, if they differ from the target. The group waits if
+    /// too many others are being changed.
+    func review(_ replica: Replica) {
+        guard replica.isServing, !replica.isVolatile, !replica.isReconciling,
+            let target = target(for: replica), !isSettled(replica, target)
+        else { return }
+        guard running < shard.configuration.reconciliationLimit else {
+            if !replica.listed.awaitsReconciliation {
+                replica.listed.awaitsReconciliation = true
+                waiting.append(replica.group)
+            }
+            return
+        }
+        begin(replica)
+    }
+
+    private func begin(_ replica: Replica) {
+        replica.leadership?.reconciliation.isRunning = true
+        replica.followers.membership.catchUps = [:]
+        running += 1
+        // Nothing is sent here, because another group may have freed its slot in the middle of a Raft step.
+        replica.leadership?.reconciliation.mustGreet = true
+        shard.activate(replica)
+        shard.enqueue(replica)
+    }
+
+    /// Frees the group's slot, because its members are settled or this node no longer leads it.
+    func end(_ replica: Replica) {
+        guard replica.isReconciling else { return }
+        replica.leadership?.reconciliation.isRunning = false
+        running -= 1
+        while running < shard.configuration.reconciliationLimit,
+            let group = waiting.popFirst()
+        {
+            guard let next = shard.replicas[group] else { continue }
+            next.listed.awaitsReconciliation = false
+            review(next)
+        }
+    }
+
+    /// Lets waiting groups go first when the new members make no progress, for example because their disk is full. The
+    /// members are still sent what they lack.
+    private func yieldIfStuck(_ replica: Replica) {
+        guard !waiting.isEmpty, !replica.listed.awaitsReconciliation, !shard.snapshotSender.isSending(replica) else {
+            return
+        }
+        let late = replica.followers.membership.catchUps.keys.filter { !hasCaughtUp($0, replica) }
+        guard !late.isEmpty,
+            late.allSatisfy({ replica.followers.membership.catchUps[$0]?.isStuck(now: shard.now) ?? true })
+        else { return }
+        replica.listed.awaitsReconciliation = true
+        waiting.append(replica.group)
+        end(replica)
+    }
+
+    // MARK: Steps
+
+    /// Takes the next step once the previous one is committed. A change that needs an unlinked node ends, and starts
+    /// again when the node is linked.
+    func advance(_ replica: Replica) {
+        guard replica.isServing, let target = target(for: replica) else { return end(replica) }
+        guard !isSettled(replica, target) else {
+            end(replica)
+            shard.leaders.announce(replica)
+            return shard.balancer.returnLeadership(of: replica)
+        }
+        greet(replica)
+        guard replica.raft.configurationIndex <= replica.raft.commit || replica.raft.planted(.changesTwice) else {
+            return
+        }
+        if let next = planner(for: replica, target).next() {
+            shard.proposeConfiguration(replica, to: next)
+        } else if replica.descriptor.members == target.members {
+            dismissLeaving(replica, revision: target.revision)
+        } else if isSurplus(replica, target), canSpare(shard.node, replica) || !hasLaggingMember(replica),
+            let successor = shard.balancer.bestSuccessor(of: replica, among: target)
+        {
+            shard.balancer.transfer(replica, to: successor)
+        } else if hasLaggingMember(replica) {
+            remindStuckMember(replica)
+            yieldIfStuck(replica)
+        } else if !isSurplus(replica, target) || shard.reachableVoters(of: replica).isEmpty {
+            // A leader that is to leave keeps waiting until one of its reachable voters has finished its replay.
+            end(replica)
+        }
+    }
+
+    private func planner(for replica: Replica, _ target: GroupDescriptor) -> MembershipPlanner {
+        MembershipPlanner(
+            leader: shard.node, current: replica.descriptor, target: target,
+            isReplaced: { self.shard.stores.isReplaced($0.store, of: $0.node) },
+            canSpare: { self.canSpare($0, replica) },
+            keepsSeat: { self.keepsSeat($0, replica, after: target) },
+            hasCaughtUp: { self.hasCaughtUp($0, replica) })
+    }
+
+    /// Starts to send the log to nodes on new data directories.
+    private func greet(_ replica: Replica) {
+        guard replica.leadership?.reconciliation.mustGreet ?? false else { return }
+        replica.leadership?.reconciliation.mustGreet = false
+        for peer in replica.peers where !shard.isMember(peer, of: replica) && isFollowing(peer, replica) {
+            shard.retransmit(replica, to: peer)
+        }
+    }
+
+    /// Records in the metadata that the leaving members have left. The command is repeated, because it may be lost.
+    private func dismissLeaving(_ replica: Replica, revision: UInt64) {
+        guard let last = replica.leadership?.reconciliation.dismissal,
+            last.revision != revision || shard.now >= last.again
+        else { return }
+        replica.leadership?.reconciliation.dismissal = (revision, shard.now + shard.configuration.topologyTimeout)
+        _ = shard.propose(.queueMembersSettled(replica.group.rawValue, revision: revision), now: shard.now)
+    }
+
+    /// Whether the only remaining step is the removal of this leader.
+    private func isSurplus(_ replica: Replica, _ target: GroupDescriptor) -> Bool {
+        target.member(shard.node) == nil
+            && replica.descriptor.members.filter { $0.node != shard.node } == target.members
+    }
+
+    /// Whether a replaced data directory that may return stays a voter until its successor has the log. This costs an
+    /// odd number of voters nothing: without that voter, the group would need just as many of the others.
+    private func keepsSeat(_ member: GroupDescriptor.Member, _ replica: Replica, after target: GroupDescriptor) -> Bool
+    {
+        guard shard.topology.isEnabled(.returningStores), member.role == .voter,
+            !shard.lossRecovery.isLost(member.store),
+            shard.topology.isReplaced(member.store, of: member.node),
+            !shard.topology.isRetired(member.store, of: member.node),
+            let successor = target.member(member.node), successor.since == member.since,
+            replica.descriptor.members.count(where: { $0.role == .voter }) % 2 == 1
+        else { return false }
+        return shard.peers[member.node]?.store != successor.store || !hasCaughtUp(member.node, replica)
+    }
+
+    // MARK: Members without a vote
+
+    /// Repeats the configuration once for each process that has the whole log and still may not vote. If its note was
+    /// damaged, it has lost the configuration and waits for an entry that contains it.
+    private func remindStuckMember(_ replica: Replica) {
+        let member = replica.followers.membership.catchUps.keys.sorted().first { member in
+            guard let catchUp = replica.followers.membership.catchUps[member], !catchUp.isTold,
+                catchUp.isStuck(now: shard.now),
+                isFollowing(member, replica), let progress = replica.raft.progress(of: member)
+            else { return false }
+            return catchUp.isNear(progress.match, commit: replica.raft.commit) && progress.counted < progress.match
+        }
+        guard let member else { return }
+        if repeatConfiguration(replica) { replica.followers.membership.catchUps[member]?.isTold = true }
+    }
+
+    /// Proposes the current configuration again, and returns whether that was possible.
+    private func repeatConfiguration(_ replica: Replica) -> Bool {
+        let before = replica.raft.configurationIndex
+        shard.proposeConfiguration(replica, to: replica.descriptor)
+        return replica.raft.configurationIndex > before
+    }
+
+    /// A member has reported that it may not vote.
+    func noteVoteless(_ member: NodeID, _ replica: Replica) {
+        guard replica.isLeader, !replica.isVolatile, shard.isMember(member, of: replica),
+            let process = shard.peers[member]?.process
+        else { return }
+        if replica.followers.membership.voteless[member]?.process != process {
+            replica.followers.membership.voteless[member] = VotelessMember(process: process, since: shard.now)
+        }
+        if replica.followers.membership.voteless[member]?.isTold == false { shard.stayActive(replica) }
+    }
+
+    /// Does the same as `remindStuckMember` in a group whose members are settled.
+    func remindVotelessMembers(_ replica: Replica) {
+        guard !replica.followers.membership.voteless.isEmpty else { return }
+        guard replica.isServing, !replica.isReconciling else { return shard.stayActive(replica) }
+        for member in replica.followers.membership.voteless.keys.sorted() {
+            guard let known = replica.followers.membership.voteless[member], !known.isTold else { continue }
+            guard shard.peers[member]?.process == known.process, let progress = replica.raft.progress(of: member),
+                progress.counted < progress.match
+            else {
+                replica.followers.membership.voteless[member] = nil
+                continue
+            }
+            shard.stayActive(replica)
+            guard shard.now - known.since >= VotelessMember.timeout, progress.match >= replica.raft.commit else {
+                continue
+            }
+            if repeatConfiguration(replica) { replica.followers.membership.voteless[member]?.isTold = true }
+        }
+    }
+
+    // MARK: The progress of members
+
+    /// Whether the other voters form a quorum that is linked and has caught up. A voter that is still catching up does
+    /// not count: it would lose its vote if it crashed now.
+    func canSpare(_ peer: NodeID, _ replica: Replica) -> Bool {
+        let others = replica.raft.configuration.voters.filter { $0 != peer }
+        let present = others.filter { $0 == shard.node || hasCaughtUp($0, replica) }
+        return shard.upVoters(of: replica, among: present) >= others.count / 2 + 1
+    }
+
+    /// Whether a member, or the data directory that will replace it, is reachable and has nearly the whole log.
+    func hasCaughtUp(_ peer: NodeID, _ replica: Replica) -> Bool {
+        guard let progress = replica.raft.progress(of: peer) else { return false }
+        let counted = shard.isMember(peer, of: replica) ? progress.counted : progress.match
+        if replica.raft.planted(.promotesAtOnce) { return true }
+        let commit = replica.raft.commit
+        var catchUp =
+            replica.followers.membership.catchUps[peer] ?? CatchUp(counted: counted, commit: commit, now: shard.now)
+        let isComplete = catchUp.isComplete(
+            counted: counted, commit: commit, received: progress.match, now: shard.now)
+        replica.followers.membership.catchUps[peer] = catchUp
+        return isComplete && isFollowing(peer, replica) && shard.peers[peer]?.isUp ?? false
+            && progress.pendingSnapshot == nil && counted >= replica.raft.baseIndex
+    }
+
+    /// Whether some reachable member is not a voter yet, or lacks part of the log.
+    private func hasLaggingMember(_ replica: Replica) -> Bool {
+        replica.descriptor.members.contains { member in
+            member.node != shard.node && isFollowing(member.node, replica)
+                && (member.role == .learner || !shard.isMember(member.node, of: replica)
+                    || !hasCaughtUp(member.node, replica))
+        }
+    }
+
+    private func isFollowing(_ peer: NodeID, _ replica: Replica) -> Bool {
+        shard.peers[peer]?.isLinked ?? false && shard.follows(peer, replica)
+    }
+}

@@ -1,0 +1,196 @@
+package import Primitives
+import Raft
+import Topology
+
+/// What `ReplicaReadiness` needs of its shard.
+protocol ReplicaReadinessHost: ShardContext {
+    var store: StoreID { get }
+    var groups: [GroupID] { get }
+    var isMetadataCurrent: Bool { get }
+    var histories: HistoryExchange { get }
+    var balancer: LeadershipBalancer { get }
+    var lifecycle: ReplicaLifecycle { get }
+
+    func isReachable(_ node: NodeID, of replica: Replica) -> Bool
+    func hearsMajority(_ replica: Replica) -> Bool
+    func reaches(_ other: NodeID) -> Bool
+    func clusterStore(of node: NodeID) -> StoreID?
+}
+
+/// Tracks the local replicas that cannot be relied on yet, and derives from them whether the node is ready for clients
+/// and whether it can be stopped.
+package final class ReplicaReadiness {
+    private unowned let shard: any ReplicaReadinessHost
+    /// Replicas that may not vote because their logs are in doubt.
+    private var voteless: Set<GroupID> = []
+    /// Replicas that are not voters in their group's configuration.
+    private var outsiders: Set<GroupID> = []
+    private var late = LateCopies()
+    /// When the node returned without its data; nil once it has everything again.
+    private var rejoiningSince: Instant?
+
+    init(_ shard: any ReplicaReadinessHost) { self.shard = shard }
+
+    // MARK: Changes of replicas
+
+    func replicaAdded(_ replica: Replica) {
+        if !replica.isVoter { outsiders.insert(replica.group) }
+        if !replica.raft.mayVoteNow && !replica.isVolatile { voteless.insert(replica.group) }
+    }
+
+    func replicaRemoved(_ group: GroupID) {
+        voteless.remove(group)
+        outsiders.remove(group)
+        late.remove(group)
+    }
+
+    func configurationChanged(_ replica: Replica) {
+        if replica.isVoter { outsiders.remove(replica.group) } else { outsiders.insert(replica.group) }
+    }
+
+    func voteLost(_ group: GroupID) { voteless.insert(group) }
+
+    func voteRegained(_ group: GroupID) { voteless.remove(group) }
+
+    // MARK: Rejoining
+
+    /// Whether the node has returned without its data and does not have everything again yet.
+    package var isRejoining: Bool { rejoiningSince != nil }
+
+    func beginRejoining() { rejoiningSince = shard.now }
+
+    /// Called when the replicas are restored. Continues a rejoin that the previous process did not finish.
+    func replicasRestored() {
+        if !outsiders.isEmpty { beginRejoining() }
+        for replica in shard.allReplicas { noteMissed(replica) }
+    }
+
+    /// Ends the rejoin once the node is a voter wherever it should be.
+    func checkRejoined() {
+        guard let since = rejoiningSince, outsiders.isEmpty, shard.topology.store(of: shard.node) == shard.store,
+            let replica = shard.replicas[.topology], replica.applied == replica.raft.commit
+        else { return }
+        rejoiningSince = nil
+        shard.output.events.append(.rejoined(queues: shard.groups.count - 1, after: shard.now - since))
+    }
+
+    /// Nil unless replicas that were in an earlier data directory are still missing.
+    private var rejoinProgress: RejoinProgress? {
+        guard !outsiders.isEmpty else { return nil }
+        let missing = outsiders.compactMap { shard.topology.queue(group: $0) }.filter { wasLost($0) }
+        guard !missing.isEmpty else { return nil }
+        let whole = shard.groups.count { group in
+            group != .topology && shard.replicas[group].map { $0.isVoter && !$0.isVolatile } ?? false
+        }
+        let orphans = missing.filter { queue in queue.copies.allSatisfy { $0.node == shard.node } }
+        return RejoinProgress(queues: whole + missing.count, whole: whole, orphans: orphans.map(\.group).sorted())
+    }
+
+    /// Whether the node had its replica of a queue in an earlier data directory. Nothing depends on a replica that was
+    /// assigned later, because the previous members keep the queue until it is complete.
+    private func wasLost(_ queue: QueueRecord) -> Bool {
+        guard let copy = queue.copy(on: shard.node), !copy.isLeaving else { return false }
+        // One counter numbers queues, membership changes and data directories. A directory that returns counts as a new
+        // one, because it lacks what was confirmed in its absence.
+        return shard.topology.stores(of: shard.node).dropFirst().contains { $0.since >= max(queue.id, copy.since) }
+    }
+
+    // MARK: Late replicas
+
+    /// Whether some replica may lack entries that were committed while the node was down.
+    var hasLate: Bool { !late.isEmpty }
+
+    func isLate(_ group: GroupID) -> Bool { late.contains(group) }
+
+    /// Marks every durable replica as late, including those without other members: they may have gained some since.
+    func markAllLate() {
+        for replica in shard.allReplicas where !replica.isVolatile { late.insert(replica.group) }
+    }
+
+    /// Marks a replica as late, because its group may have committed entries while this node was down.
+    func noteMissed(_ replica: Replica) {
+        if !replica.isVolatile && !replica.isAlone { late.insert(replica.group) }
+    }
+
+    /// A replica is late until it has replayed its own log and has stored everything that its leader had committed when
+    /// this process first heard from it.
+    func noteProgress(_ replica: Replica) {
+        guard late.contains(replica.group) else { return }
+        if replica.isServing { return late.remove(replica.group) }
+        guard !replica.isCatchingUp, let commit = replica.raft.heardCommit else { return }
+        late.note(replica.group, has: replica.raft.acknowledgedIndex, of: commit)
+    }
+
+    /// The number of replicas that are late or far behind. Groups without a majority are left out, because nobody could
+    /// send them what they lack.
+    package var lateReplicas: Int {
+        shard.groups.count { group in
+            guard let replica = shard.replicas[group], late.contains(group) || isBehind(replica) else { return false }
+            return replica.isVoter && !replica.isVolatile && shard.hearsMajority(replica)
+        }
+    }
+
+    /// The number of replicas that have been late since the start.
+    private var lateSinceStart: Int {
+        late.groups.count { group in shard.replicas[group].map { $0.isVoter && shard.hearsMajority($0) } ?? false }
+    }
+
+    private func isBehind(_ replica: Replica) -> Bool { !replica.isLeader && !replica.raft.hasMostCommitted }
+
+    // MARK: Readiness
+
+    /// Why clients should use another node; nil if the node is ready.
+    ///
+    /// Operators rely on nil when they restart nodes or replace disks one at a time: it means that every replica from a
+    /// lost data directory is complete again, and that the others have what was committed while the node was down.
+    /// Except during a rejoin, the cost does not depend on the number of queues.
+    package var serviceObstacle: ServiceObstacle? {
+        if let reason = shard.histories.obstacle { return reason }
+        // A start replays old metadata first. Once that is current, every earlier queue has its replica here.
+        guard let metadata = shard.replicas[.topology], shard.isMetadataCurrent else { return .metadataBehind }
+        guard let leader = metadata.knownLeader, shard.reaches(leader) else { return .noMetadataLeader }
+        guard shard.clusterStore(of: shard.node) == shard.store else { return .notTakenIn }
+        guard metadata.raft.configuration.voters.count(where: { shard.reaches($0) }) >= metadata.quorum else {
+            return .cutOff
+        }
+        if case let queues = shard.balancer.partitionedQueues, queues > 0 { return .partitioned(queues) }
+        guard shard.lifecycle.mayVote else { return .recordsLost }
+        // These replicas make no progress that could be reported.
+        if votelessReplicas > 0 { return .voteless(votelessReplicas) }
+        if let progress = rejoinProgress { return .refilling(progress) }
+        if case let count = lateSinceStart, count > 0 { return .late(count) }
+        // The node joins the metadata group last, after the queues.
+        return metadata.isVoter ? nil : .notTakenIn
+    }
+
+    /// The number of replicas that should vote but may not, because their logs are in doubt.
+    package var votelessReplicas: Int {
+        voteless.count { group in
+            shard.replicas[group]?.isVoter ?? false
+                || shard.topology.queue(group: group)?.copy(on: shard.node).map { !$0.isLeaving } ?? false
+        }
+    }
+
+    /// The groups that would lose their majority if this node stopped, ascending.
+    package var groupsThatNeedThisNode: [GroupID] { groupsThatNeedThisNode(apart: [:]) }
+
+    /// Returns the groups that would lose their majority if this node stopped, ascending. Another voter counts only if
+    /// it is up and linked on its known data directory. A group with an uncommitted membership change needs every
+    /// member.
+    ///
+    /// - Parameter apart: the nodes that each node has no link to, in both directions. The next leader has to reach a
+    ///   majority.
+    package func groupsThatNeedThisNode(apart: [NodeID: Set<NodeID>]) -> [GroupID] {
+        shard.groups.filter { group in
+            guard let replica = shard.replicas[group], !replica.isVolatile else { return false }
+            // The other members may still use the previous configuration.
+            guard replica.raft.configurationIndex <= replica.raft.commit else { return true }
+            let voters = replica.raft.configuration.voters
+            guard voters.contains(shard.node) else { return false }
+            let others = voters.filter { $0 != shard.node && shard.isUp($0) && shard.isReachable($0, of: replica) }
+            return !others.contains { leader in
+                others.count { !(apart[leader]?.contains($0) ?? false) } >= replica.quorum
+            }
+        }
+    }
+}

@@ -1,0 +1,123 @@
+import LogStore
+import Primitives
+import Raft
+import Topology
+
+// The configurations in a group's log, and which nodes are their members.
+extension Shard {
+    /// Whether the linked process of a node uses the data directory that the group's configuration names. False if the
+    /// node has never been linked.
+    func isMember(_ node: NodeID, of replica: Replica) -> Bool {
+        guard let member = replica.descriptor.member(node), let store = peers[node]?.store else { return false }
+        return member.store == store || planted(.acceptsAnyStore)
+    }
+
+    /// Whether a node is a linked member of the group.
+    func isReachable(_ node: NodeID, of replica: Replica) -> Bool {
+        peers[node]?.isLinked ?? false && isMember(node, of: replica)
+    }
+
+    /// Whether a node is sent the group's log: as a member, or on the data directory that will replace the member's. A
+    /// queue sends it to the latter only while its members are being changed.
+    func follows(_ peer: NodeID, _ replica: Replica) -> Bool {
+        if isMember(peer, of: replica) { return true }
+        guard topology.isEnabled(.returningStores), let member = replica.descriptor.member(peer),
+            let store = peers[peer]?.store, topology.store(of: peer) == store
+        else { return false }
+        return replica.group == .topology
+            || replica.isReconciling
+                && topology.queue(group: replica.group)?.copy(on: peer)?.since == member.since
+    }
+
+    /// Returns the other voters that are up and linked.
+    func reachableVoters(of replica: Replica) -> [NodeID] {
+        replica.raft.configuration.voters.filter { $0 != node && isUp($0) && isReachable($0, of: replica) }
+    }
+
+    /// Whether a quorum of the group's voters is up.
+    func hearsMajority(_ replica: Replica) -> Bool {
+        upVoters(of: replica, among: replica.raft.configuration.voters) >= replica.quorum
+    }
+
+    /// Counts the given voters that are up and not known to be on another data directory.
+    func upVoters(of replica: Replica, among voters: [NodeID]) -> Int {
+        voters.count { voter in
+            guard voter != node else { return true }
+            guard let peer = peers[voter], peer.isUp else { return false }
+            return peer.store == nil || isMember(voter, of: replica)
+        }
+    }
+
+    /// Returns the configurations among entries that were validated on arrival.
+    static func configurations(in entries: [Entry]) -> [(index: LogIndex, descriptor: GroupDescriptor)] {
+        entries.compactMap { entry in
+            guard entry.header.kind == .configuration, let descriptor = try? GroupDescriptor(decoding: entry.headers)
+            else { return nil }
+            return (entry.index, descriptor)
+        }
+    }
+
+    /// Records the configurations that are new to the log, before their entries are written.
+    func takeConfigurations(in entries: [Entry], _ range: ClosedRange<LogIndex>, _ replica: Replica) {
+        for (index, descriptor) in Shard.configurations(in: entries) where range.contains(index) {
+            replica.descriptors[index] = descriptor
+            replica.isNoteStale = true
+        }
+    }
+
+    /// Adopts the configuration that the Raft core now uses.
+    func configurationChanged(_ replica: Replica) {
+        let before = replica.peers
+        replica.adoptConfiguration()
+        if replica.knownLeader == node {
+            for peer in before where !replica.peers.contains(peer) { leaders.toggleFollower(replica, peer) }
+            for peer in replica.peers where !before.contains(peer) { leaders.toggleFollower(replica, peer) }
+        }
+        for peer in before where replica.descriptor.member(peer) == nil {
+            replica.leadership?.waitingAppends[peer] = nil
+            replica.windows[.follower(peer)] = nil
+            replica.followers.heard[peer] = nil
+        }
+        if replica.group == .topology { areMembersNew = true }
+        output.events.append(.membersChanged(replica.group, replica.configurationIndex))
+        if replica.isLeader {
+            note(.membersChanged(replica.group, replica.descriptor.members.map(\.node)), of: replica)
+        }
+        readiness.configurationChanged(replica)
+    }
+
+    /// Appends a configuration entry, unless the Raft core refuses the change.
+    func proposeConfiguration(_ replica: Replica, to next: GroupDescriptor) {
+        let wasIdle = !replica.raft.hasUncommitted
+        ready.removeAll()
+        let index: LogIndex
+        do throws(ConfigurationRefusal) {
+            index = try replica.raft.proposeConfiguration(replica.configuration(of: next), into: &ready)
+        } catch {
+            return
+        }
+        if wasIdle { replica.leadership?.lastProgress = now }
+        let entry = next.encoded().withUnsafeBytes { headers in
+            Entry(
+                kind: .configuration, group: replica.group, index: index, term: replica.raft.term,
+                timestamp: clock.time(of: replica, now: now), headers: headers,
+                bodies: UnsafeRawBufferPointer(start: nil, count: 0))
+        }
+        perform(replica, incoming: [entry])
+    }
+
+    /// Writes the replica's `ReplicaNote`, which the next start needs in addition to the log.
+    func writeNote(_ replica: Replica) {
+        replica.isNoteStale = false
+        var note = ReplicaNote(replica.doubt)
+        note.losses = replica.losses
+        if replica.group == .topology { note.histories = histories.recordable }
+        for (index, descriptor) in replica.descriptors.sorted(by: { $0.key < $1.key }) where index > .zero {
+            note.configurations.append(
+                ReplicaNote.Configuration(
+                    index: index, term: replica.raft.term(at: index) ?? .zero, descriptor: descriptor))
+        }
+        note.installation = replica.reception.installationNote(founding: replica.founding)
+        output.records.append(.configuration(group: replica.group, note.encoded()))
+    }
+}

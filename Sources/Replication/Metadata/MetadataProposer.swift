@@ -1,0 +1,128 @@
+import Primitives
+import Raft
+import Topology
+
+/// What `MetadataProposer` needs of its shard.
+protocol MetadataProposerHost: ShardContext {
+    var incarnation: Incarnation { get }
+    var topologyLeader: NodeID? { get }
+    var clusterMembers: [NodeID] { get }
+    var stores: StoreRegistry { get }
+
+    func obstacle(to feature: ClusterFeature) -> String?
+    func submit(_ batch: Proposal, to replica: Replica)
+}
+
+/// Sends this node's metadata commands to the metadata's leader until they are applied or expire.
+final class MetadataProposer {
+    private unowned let shard: any MetadataProposerHost
+    private var requests = TopologyRequests()
+    /// The highest feature level that this node has proposed as the leader, and the term in which it did.
+    private var proposedLevel = (level: FeatureLevel.first, term: Term.zero)
+
+    init(_ shard: any MetadataProposerHost) { self.shard = shard }
+
+    var nextDeadline: Instant { requests.nextDeadline }
+
+    /// See `Shard.propose(_:now:)`.
+    func propose(_ command: TopologyCommand) -> TopologyRequestID {
+        let (id, encoded, isDue) = requests.add(
+            command, node: shard.node, incarnation: shard.incarnation,
+            deadline: shard.now + shard.configuration.topologyTimeout)
+        if let reason = command.feature.flatMap({ shard.obstacle(to: $0) }) {
+            requests.applied(id.counter)
+            shard.output.topologyApplied.append(TopologyApplied(request: id, outcome: .invalid(reason), changes: []))
+            return id
+        }
+        // A request that no leader accepts would hold up the ones that follow it.
+        if encoded.withUnsafeBytes({ (try? TopologyRequest.validate($0)) == nil }) {
+            requests.applied(id.counter)
+            shard.output.topologyExpired.append(id.counter)
+        } else if isDue {
+            forward([encoded])
+        }
+        return id
+    }
+
+    /// The local metadata has applied one of this process's requests.
+    func requestApplied(_ counter: UInt64) { requests.applied(counter) }
+
+    /// Answers the requests that a snapshot covers, because no entry will, and sends the others again.
+    func metadataReplaced(by newer: Topology) {
+        let answered = requests.takeApplied(in: newer)
+        for (request, outcome) in zip(answered, newer.answers(to: answered.map(\.command))) {
+            shard.output.topologyApplied.append(TopologyApplied(request: request.id, outcome: outcome, changes: []))
+        }
+        if !requests.isEmpty { forward(requests.encoded) }
+        forwardDue()
+    }
+
+    func leaderChanged(_ leader: NodeID?) {
+        guard leader != nil, !requests.isEmpty else { return }
+        forward(requests.encoded)
+    }
+
+    func linkUp(_ peer: NodeID) {
+        guard shard.topologyLeader == peer, !requests.isEmpty else { return }
+        forward(requests.encoded)
+    }
+
+    private func forward(_ commands: [Bytes]) {
+        guard let replica = shard.replicas[.topology], let leader = replica.knownLeader else { return }
+        if leader == shard.node {
+            for request in commands {
+                shard.submit(Proposal(headers: request, bodies: Bytes(), commandCount: 1), to: replica)
+            }
+        } else {
+            // Each is a message of its own, because together they may not fit into an entry.
+            for request in commands {
+                shard.peers.outboxes[leader]?.outbox.append(
+                    .topologyCommands, group: .topology, sizeHint: request.count
+                ) {
+                    $0.write(request)
+                }
+            }
+        }
+    }
+
+    /// Sends the requests that were held back behind older ones.
+    func forwardDue() {
+        let due = requests.takeDue()
+        if !due.isEmpty { forward(due) }
+    }
+
+    /// On the leader, proposes the commands that another node has forwarded.
+    func receive(topologyCommands content: Bytes, from node: NodeID) throws(DecodingFailure) {
+        let count = try content.withUnsafeBytes { buffer throws(DecodingFailure) in
+            try TopologyRequest.validate(buffer)
+        }
+        guard let replica = shard.replicas[.topology], count > 0 else { return }
+        shard.submit(Proposal(headers: content, bodies: Bytes(), commandCount: count), to: replica)
+    }
+
+    func runTimers() {
+        guard requests.nextDeadline <= shard.now else { return }
+        while let counter = requests.popExpired(now: shard.now) { shard.output.topologyExpired.append(counter) }
+        forwardDue()
+        shard.stores.checkAllStores()
+    }
+
+    /// On the leader, raises the feature level to the highest that all nodes support. All of them must be linked,
+    /// because a node that is down may return with an older release.
+    func raiseFeatureLevelIfPossible() {
+        guard shard.topology.featureLevel < .newest, let replica = shard.replicas[.topology], replica.isServing else {
+            return
+        }
+        var level = FeatureLevel.newest
+        for member in shard.clusterMembers where member != shard.node {
+            guard let peer = shard.peers[member], peer.isLinked, let known = peer.featureLevel else { return }
+            level = min(level, known)
+        }
+        let term = replica.raft.term
+        guard level > shard.topology.featureLevel,
+            proposedLevel.term < term || proposedLevel.level < level
+        else { return }
+        proposedLevel = (level, term)
+        _ = propose(.raiseFeatureLevel(level))
+    }
+}

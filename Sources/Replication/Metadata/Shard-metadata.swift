@@ -1,0 +1,28 @@
+package import Primitives
+package import Topology
+
+// The shard's interface to the cluster's metadata.
+extension Shard {
+    /// The leader of the metadata group, as far as this node knows.
+    package var topologyLeader: NodeID? { replicas[.topology]?.knownLeader }
+
+    /// Proposes a change of the metadata. The outcome arrives as a `TopologyApplied` with the returned id once the
+    /// local replica has applied it, or in `ShardOutput.topologyExpired`.
+    package func propose(_ command: TopologyCommand, now: Instant) -> TopologyRequestID {
+        self.now = now
+        return metadataProposer.propose(command)
+    }
+
+    /// Returns why the cluster cannot use a feature yet: a node runs an older release, or may do so. Nil means that no
+    /// leader would be sent a command that it does not understand.
+    package func obstacle(to feature: ClusterFeature) -> String? {
+        guard !topology.isEnabled(feature) else { return nil }
+        let others = clusterMembers.filter { $0 != node }
+        let older = others.filter { peers[$0]?.featureLevel.map { $0 < feature.level } ?? false }
+        let unknown = others.filter { peers[$0]?.featureLevel == nil }
+        guard let first = older.first ?? unknown.first else { return nil }
+        return "upgrade all nodes first: '\(feature.rawValue)' requires support on every node, and node "
+            + "\(first.rawValue) "
+            + (older.isEmpty ? "has not been reachable yet" : "runs an older release")
+    }
+}

@@ -1,0 +1,149 @@
+package import PeerLink
+package import Primitives
+import Raft
+package import Topology
+
+// How the shard reacts when links and nodes come and go.
+extension Shard {
+    /// Whether the data connection to another node is open.
+    package func isLinked(_ other: NodeID) -> Bool { peers[other]?.isLinked ?? false }
+
+    /// Whether a node is up and linked. This node reaches itself.
+    func reaches(_ other: NodeID) -> Bool { other == node || isUp(other) && isLinked(other) }
+
+    /// Whether the release of a linked peer knows a feature, so that it can be sent the feature's messages.
+    func linkedPeer(_ peer: NodeID, knows feature: ClusterFeature) -> Bool {
+        isLinked(peer) && peers[peer]?.featureLevel ?? .first >= feature.level
+    }
+
+    /// The data connection to a peer is open. Its handshake has given its identity and feature level.
+    package func linkUp(_ identity: PeerIdentity, knowing level: FeatureLevel = .newest, now: Instant) {
+        self.now = now
+        let node = identity.node
+        guard peers[node] != nil else { return }
+        let isSameStore = peers[node]?.store == identity.store
+        let isNewProcess = peers[node]?.process != identity.incarnation || !isSameStore
+        peers[node]?.store = identity.store
+        peers[node]?.process = identity.incarnation
+        peers[node]?.featureLevel = level
+        peers[node]?.isForeign = false
+        peers[node]?.isOverruled = false
+        peers[node]?.isLinked = true
+        peers[node]?.storeDoubtedUntil = .zero
+        stores.checkForeign(node)
+        guard !(peers[node]?.isForeign ?? true) else { return }
+        histories.linkUp(node)
+        balancer.updateConnectivity(newLink: node)
+        stores.linkUp(node, on: identity.store)
+        // The backlog of the previous connection is gone.
+        setBackedUp(node, false, now: now)
+        for replica in allReplicas {
+            if replica.isLeader { replica.machine?.peerChanged(node, .returned) }
+            if isNewProcess && replica.isLeader {
+                replica.raft.peerRestarted(node, isSameStore: isSameStore)
+                replica.followers.membership.memberRestarted(node)
+            }
+            membership.review(replica)
+            guard follows(node, replica) || replica.knownLeader == node else { continue }
+            retransmit(replica, to: node)
+            if replica.isLeader {
+                activate(replica)
+            } else if replica.knownLeader == nil && replica.election.campaignAt == nil {
+                campaigns.scheduleFirst(replica)
+            }
+        }
+        stores.checkStore(of: node)
+        metadataProposer.raiseFeatureLevelIfPossible()
+        lossRecovery.linkUp(node)
+        leaders.announceAll(to: node)
+        metadataProposer.linkUp(node)
+    }
+
+    /// The data connection to a peer is closed, and messages in flight may be lost.
+    package func linkDown(_ node: NodeID, now: Instant) {
+        self.now = now
+        guard peers[node] != nil else { return }
+        peers[node]?.isLinked = false
+        lossRecovery.linkDown(node)
+        catchUps.linkDown(node)
+        histories.linkDown(node)
+        balancer.linkDown(node)
+        for replica in allReplicas {
+            replica.leadership?.transmission.linkLost(to: node)
+            if replica.isLeader { replica.machine?.peerChanged(node, .linkLost) }
+            guard replica.peers.contains(node) || replica.knownLeader == node else { continue }
+            replica.leadership?.waitingAppends[node] = nil
+            replica.windows[.follower(node)] = nil
+            step(replica) { $0.peerReset(node, into: &$1) }
+        }
+    }
+
+    /// A node's heartbeats are heard: for the first time, again, or from a new process.
+    package func nodeUp(_ node: NodeID, _ incarnation: Incarnation, now: Instant) {
+        self.now = now
+        guard peers[node] != nil else { return }
+        let isNewProcess = peers[node]?.incarnation.map { $0 < incarnation } ?? false
+        peers[node]?.isUp = true
+        peers[node]?.isSuspected = false
+        peers[node]?.end = .open
+        peers[node]?.incarnation = incarnation
+        peers[node]?.mismatch = DigestMismatch()
+        balancer.scheduleReturn(of: node)
+        balancer.updateConnectivity()
+        for replica in allReplicas {
+            if replica.peers.contains(node) || replica.knownLeader == node {
+                if isNewProcess && replica.knownLeader == node { leaderSuspected(replica) }
+                if replica.knownLeader == nil && replica.election.campaignAt == nil { campaigns.scheduleFirst(replica) }
+            }
+            if replica.isLeader { replica.machine?.peerChanged(node, .returned) }
+            membership.review(replica)
+        }
+        stores.checkStore(of: node)
+    }
+
+    /// A node's heartbeats have stopped. All groups that it led elect at once, those with recent traffic first.
+    ///
+    /// - Parameter hasEnded: the node has closed its connections or announced its shutdown.
+    package func nodeSuspected(_ node: NodeID, hasEnded: Bool = false, now: Instant) {
+        self.now = now
+        guard peers[node] != nil else { return }
+        if hasEnded { peers[node]?.end = .alleged }
+        if isUp(node) { peers[node]?.lostAt = now }
+        peers[node]?.isUp = false
+        peers[node]?.isSuspected = true
+        clock.forget(node)
+        balancer.updateConnectivity()
+        absences.watch(node)
+        let affected = allReplicas.sorted {
+            ($1.election.lastActivity, $0.group) < ($0.election.lastActivity, $1.group)
+        }
+        for replica in affected {
+            if replica.knownLeader == node { leaderSuspected(replica) }
+            if replica.isLeader && !hearsMajority(replica) { step(replica) { $0.quorumLost(into: &$1) } }
+            if replica.isLeader { replica.machine?.peerChanged(node, .suspected) }
+        }
+    }
+
+    /// The link to a peer has more data than it can take, or has drained. Appends and deliveries wait meanwhile.
+    package func setBackedUp(_ peer: NodeID, _ isBackedUp: Bool, now: Instant) {
+        self.now = now
+        guard peers[peer]?.isBackedUp ?? isBackedUp != isBackedUp else { return }
+        peers[peer]?.isBackedUp = isBackedUp
+        for replica in allReplicas where replica.isLeader {
+            if replica.peers.contains(peer) { step(replica) { $0.setPaused(peer, isBackedUp, into: &$1) } }
+            if !isBackedUp { enqueue(replica) }
+        }
+    }
+
+    /// This node was paused for so long that it may have been replaced, so it steps down wherever it has other voters.
+    package func nodeStalled(now: Instant) {
+        self.now = now
+        for replica in allReplicas where replica.isLeader && !replica.isAlone {
+            step(replica) { $0.quorumLost(into: &$1) }
+        }
+    }
+
+    func leaderSuspected(_ replica: Replica) {
+        step(replica) { $0.leaderSuspected(into: &$1) }
+    }
+}

@@ -1,0 +1,83 @@
+package import Primitives
+
+// What arrives over the peer links.
+extension Shard {
+    /// A payload of a peer. A malformed message ends the payload; the caller resets the link when false is returned.
+    package func receive(_ payload: Bytes, from node: NodeID, now: Instant) -> Bool {
+        self.now = now
+        guard let peer = peers[node], !peer.isForeign, !peer.isOverruled else { return true }
+        var reader = PeerPayloadReader(payload)
+        var isAdmitted = peer.history.admitsMessages
+        do {
+            while let message = try reader.next() {
+                guard isAdmitted || message.kind == .storeHistories else { continue }
+                try receive(message.kind, message.content, group: message.group, from: node)
+                guard message.kind == .storeHistories else { continue }
+                guard let peer = peers[node], !peer.isOverruled else { return true }
+                isAdmitted = peer.history.admitsMessages
+            }
+            return true
+        } catch {
+            output.events.append(.malformedMessage(from: node, "\(error)"))
+            return false
+        }
+    }
+
+    private func receive(
+        _ kind: PeerMessageKind, _ content: Bytes, group: GroupID, from node: NodeID
+    ) throws(DecodingFailure) {
+        switch kind {
+        case .raft where histories.isIsolated, .snapshot where histories.isIsolated,
+            .repair where histories.isIsolated, .repairRequest where histories.isIsolated:
+            break
+        case .storeHistories: try histories.receive(histories: content, from: node)
+        case .raft: try received(raft: content, group: group, from: node)
+        case .client, .leader, .leaderToLoop:
+            try kind.groupKind.flatMap { service(for: $0) }?.receive(kind, content, group: group, from: node)
+        case .topologyCommands: try metadataProposer.receive(topologyCommands: content, from: node)
+        case .leadershipInquiry: try leaders.receive(inquiry: content, from: node)
+        case .leadershipDenial: try leaders.receive(denial: content, from: node)
+        case .leadershipNews: try leaders.receive(news: content, from: node)
+        case .gateway: output.gatewayMessages.append((node, 0, content))
+        case .gatewayToLoop:
+            let inner = try LoopContent(decoding: content)
+            output.gatewayMessages.append((node, inner.shard, inner.content))
+        case .snapshot: try received(snapshot: content, group: group, from: node)
+        case .repairRequest: try repair.receive(repairRequest: content, group: group, from: node)
+        case .repair: try repair.receive(repair: content, group: group, from: node)
+        case .reachableNodes: try balancer.receive(reachableNodes: content, from: node)
+        case .logInquiry: lossRecovery.sendLogEnds(to: node)
+        case .logEnds: try lossRecovery.receive(logEnds: content, from: node)
+        case .metadataInquiry: try metadataQueries.receive(metadataInquiry: content, from: node)
+        case .absenceInquiry: try absences.receive(absenceInquiry: content, from: node)
+        case .absenceAnswer: try absences.receive(absenceAnswer: content, from: node)
+        case .metadataAnswer: try metadataQueries.receive(metadataAnswer: content, from: node)
+        }
+    }
+
+    private func received(snapshot content: Bytes, group: GroupID, from node: NodeID) throws(DecodingFailure) {
+        let message = try SnapshotMessage(decoding: content, group: group)
+        guard let replica = replicas[group] else { return }
+        switch message {
+        case .offer(let offer): snapshotReceiver.receiveOffer(offer, replica, from: node)
+        case .request(let name, let after, let offset):
+            guard follows(node, replica) else { return }
+            snapshotSender.partRequested(replica, name, after: after, offset: offset, to: node)
+        case .entries(let name, let after, let through, let entries):
+            snapshotReceiver.receiveEntries(entries, name, after: after, through: through, replica, from: node)
+        case .chunk(let name, let offset, let bytes):
+            snapshotReceiver.receiveChunk(bytes, name, offset: offset, replica, from: node)
+        }
+    }
+
+    /// Sends bytes to the broker of another node's event loop.
+    package func sendToGateway(of peer: NodeID, loop: UInt16, _ payload: Bytes) {
+        let isFirst = loop == 0
+        peers.outboxes[peer]?.outbox.append(
+            isFirst ? .gateway : .gatewayToLoop, group: .topology, sizeHint: payload.count
+        ) {
+            if !isFirst { $0.write(loop) }
+            $0.write(payload)
+        }
+    }
+}

@@ -1,0 +1,69 @@
+package import Primitives
+import Topology
+
+// Which nodes are in the cluster.
+extension Shard {
+    /// Whether a node is heard; true for this one.
+    package func isUp(_ other: NodeID) -> Bool { other == node || peers[other]?.isUp ?? false }
+
+    /// The nodes that are heard, this one included, ascending.
+    package var liveNodes: [NodeID] { ([node] + peerNodes.filter { peers[$0]?.isUp ?? false }).sorted() }
+
+    /// The bytes of client commands that may be forwarded to a leader in this tick. Unlimited if this node is the
+    /// leader; nil while the link is backed up.
+    package func commandRoom(to leader: NodeID) -> Int? {
+        guard let peer = peers[leader], let box = peers.outboxes[leader] else { return Int.max }
+        if peer.isBackedUp { return nil }
+        return peer.isAppendsTurn ? 0 : max(0, configuration.tickBytesLimit - box.outbox.byteCount)
+    }
+
+    /// The data directory that the cluster knows a node with, as far as this node knows.
+    package func clusterStore(of node: NodeID) -> StoreID? {
+        if let store = topology.store(of: node) { return store }
+        return topology.isForgotten(node) ? nil : founders.first { $0.node == node }?.store
+    }
+
+    /// The nodes of the cluster, this one included, as far as it knows; sorted.
+    package var clusterMembers: [NodeID] {
+        let founding = founders.map(\.node).filter { !topology.isForgotten($0) }
+        return Set(founding + topology.members).sorted()
+    }
+
+    /// Adds a node to the peers.
+    package func addPeer(_ peer: NodeID) {
+        guard peer != node, peers[peer] == nil else { return }
+        peers.add(peer)
+        catchUps.peerAdded(peer)
+        clock.setClusterSize(peerNodes.count + 1)
+        // The new peer's digests have to include the existing leaderships.
+        for group in groups {
+            guard let replica = replicas[group], let leader = replica.knownLeader else { continue }
+            if leader == peer || leader == node && replica.peers.contains(peer) {
+                leaders.toggleDigest(of: replica, for: peer)
+            }
+        }
+    }
+
+    /// Whether a node is a member of the metadata's group.
+    func votesOnMetadata(_ peer: NodeID) -> Bool { replicas[.topology]?.descriptor.member(peer) != nil }
+
+    private func removePeer(_ peer: NodeID) {
+        linkDown(peer, now: now)
+        nodeSuspected(peer, now: now)
+        peers.remove(peer)
+        catchUps.peerRemoved(peer)
+        clock.setClusterSize(peerNodes.count + 1)
+    }
+
+    /// Updates the peers from the metadata. A node that the metadata does not know may be joining, and stays. A
+    /// forgotten node stays until it has left the metadata group.
+    func followMembers() {
+        areMembersNew = false
+        let forgotten = peerNodes.filter { topology.isForgotten($0) && !votesOnMetadata($0) }
+        for peer in forgotten { removePeer(peer) }
+        for peer in clusterMembers { addPeer(peer) }
+        if let replica = replicas[.topology] { membership.review(replica) }
+        metadataProposer.raiseFeatureLevelIfPossible()
+        peers.haveChanged = true
+    }
+}

@@ -1,0 +1,67 @@
+import Primitives
+import Raft
+
+/// What `CatchUpScheduler` needs of its shard.
+protocol CatchUpSchedulerHost: ShardContext {
+    var snapshotSender: SnapshotSender { get }
+    var entryLoader: EntryLoader { get }
+}
+
+/// Gives the groups their turns to send stored data to peers that are catching up, within each peer's `CatchUpWindow`.
+final class CatchUpScheduler {
+    private unowned let shard: any CatchUpSchedulerHost
+    private var windows = NodeMap<CatchUpWindow>()
+    /// Some group may be waiting in one of the windows.
+    private var hasWaiting = false
+
+    init(_ shard: any CatchUpSchedulerHost) { self.shard = shard }
+
+    func peerAdded(_ peer: NodeID) { windows[peer] = CatchUpWindow() }
+
+    func peerRemoved(_ peer: NodeID) { windows[peer] = nil }
+
+    func linkDown(_ peer: NodeID) { windows[peer]?.reset() }
+
+    /// Stops counting a group's data for a peer, because it could not be read.
+    func release(_ group: GroupID, of peer: NodeID) { windows[peer]?.release(group) }
+
+    /// Queues a group whose follower needs stored data from `index` on. Earlier batches from there on are superseded.
+    func enqueue(_ replica: Replica, of follower: NodeID, from index: LogIndex) {
+        guard replica.windows[.follower(follower)]?.reading == nil || index == .zero else { return }
+        windows[follower]?.release(replica.group, from: index)
+        windows[follower]?.enqueue(replica.group, isUrgent: replica.group == .topology)
+        hasWaiting = true
+    }
+
+    /// Gives waiting groups their turn, as far as each peer's link and window have room.
+    func serveWaiting() {
+        guard hasWaiting else { return }
+        hasWaiting = false
+        for peer in shard.peerNodes {
+            guard let window = windows[peer] else { continue }
+            if shard.peers[peer]?.isBackedUp == false { serve(window, of: peer) }
+            if window.hasWaiting { hasWaiting = true }
+        }
+    }
+
+    private func serve(_ window: CatchUpWindow, of peer: NodeID) {
+        func isAcknowledged(_ batch: CatchUpWindow.Batch) -> Bool {
+            guard let replica = shard.replicas[batch.group], replica.isLeader else { return true }
+            return replica.match(of: peer) >= batch.through
+        }
+        while let group = window.nextGroup(
+            limit: shard.configuration.catchUpLimit, now: shard.now, isAcknowledged: isAcknowledged)
+        {
+            guard let replica = shard.replicas[group], let leadership = replica.leadership else { continue }
+            if let (through, bytes) = shard.snapshotSender.sendRequestedPart(replica, to: peer) {
+                window.add(group, through: through, bytes: bytes, now: shard.now)
+            }
+            if let order = leadership.waitingAppends[peer]?.first,
+                let (through, bytes) = shard.entryLoader.read(
+                    replica, from: order.append.prevIndex.next, for: .follower(peer))
+            {
+                window.add(group, through: through, bytes: bytes, now: shard.now)
+            }
+        }
+    }
+}

@@ -1,0 +1,137 @@
+package import LogStore
+package import Primitives
+
+/// What `EntryLoader` needs of its shard.
+protocol EntryLoaderHost: ShardContext {
+    var snapshotSender: SnapshotSender { get }
+    var repair: EntryRepair { get }
+    var catchUps: CatchUpScheduler { get }
+
+    func nextQuestion() -> UInt64
+    func sendWaitingAppends(_ replica: Replica, to node: NodeID)
+}
+
+/// Reads entries back from disk that have left memory, with one read at a time for each group and purpose.
+package final class EntryLoader {
+    private struct PendingRead {
+        var group: GroupID
+        var purpose: ReadPurpose
+        var locations: [EntryLocation]
+    }
+
+    /// A failed read is repeated after this time.
+    private static let retryDelay = Interval.seconds(1)
+
+    private unowned let shard: any EntryLoaderHost
+    /// Filled windows and reads in progress each get half of `ShardConfiguration.readBackLimit`.
+    private let halfLimit: Int
+    private var reads: [UInt64: PendingRead] = [:]
+    private var retries = DeadlineQueue<GroupID>()
+    private var budget = ReadBudget()
+
+    init(_ shard: any EntryLoaderHost) {
+        self.shard = shard
+        halfLimit = shard.configuration.readBackLimit / 2
+    }
+
+    var nextDeadline: Instant { min(retries.next, budget.nextExpiry) }
+    /// The bytes of the reads in progress.
+    var readingBytes: Int { budget.readingBytes }
+
+    /// Reads the entries from `index` on. They replace the purpose's window when they arrive.
+    ///
+    /// - Returns: the last index and the size of the read; nil if none was started.
+    @discardableResult
+    func read(_ replica: Replica, from index: LogIndex, for purpose: ReadPurpose) -> (through: LogIndex, bytes: Int)? {
+        var window = replica.windows[purpose] ?? ReadWindow()
+        guard window.reading == nil, window.retryAt <= shard.now else { return nil }
+        // With many readers each reads less, so that they do not evict one another's windows.
+        let readers = budget.windowCount + reads.count + 1
+        let readAhead = max(1, min(shard.configuration.readAhead, halfLimit / readers))
+        var locations: [EntryLocation] = []
+        var size = 0
+        var next = index
+        while size < readAhead, let location = replica.locations.first(from: next),
+            location.index < replica.tail.first
+        {
+            locations.append(location)
+            size += Int(location.length)
+            next = location.index.next
+        }
+        guard locations.first?.index == index else { return nil }
+        window.reading = request(locations, of: replica.group, for: purpose)
+        replica.windows[purpose] = window
+        return (next - 1, size)
+    }
+
+    /// Queues a read and returns its number.
+    @discardableResult
+    func request(_ locations: [EntryLocation], of group: GroupID, for purpose: ReadPurpose) -> UInt64 {
+        let id = shard.nextQuestion()
+        reads[id] = PendingRead(group: group, purpose: purpose, locations: locations)
+        budget.enqueue(ReadRequest(id: id, locations: locations))
+        return id
+    }
+
+    /// Frees old windows and starts waiting reads.
+    func startReads(now: Instant) {
+        while let key = budget.evictWindow(limit: halfLimit, now: now) {
+            guard let replica = shard.replicas[key.group] else { continue }
+            replica.windows[key.purpose]?.dropEntries()
+        }
+        while let request = budget.startRead(limit: halfLimit) { shard.output.reads.append(request) }
+    }
+
+    /// Takes the result of an item of `ShardOutput.reads`.
+    package func readCompleted(_ id: UInt64, _ result: Result<[Entry], EntryReadFailure>, now: Instant) {
+        shard.now = now
+        guard let pending = reads.removeValue(forKey: id) else { return }
+        budget.readFinished(bytes: pending.locations.byteCount)
+        if pending.purpose == .verification { return shard.repair.verificationRead(result) }
+        guard let replica = shard.replicas[pending.group] else { return }
+        if pending.purpose == .machine { return replica.machine?.entriesRead(id, result) ?? () }
+        if case .snapshot(let node, let after) = pending.purpose {
+            return shard.snapshotSender.partRead(id, result, replica, to: node, after: after)
+        }
+        if case .repair(let node) = pending.purpose {
+            return shard.repair.requestedEntriesRead(result, replica, to: node)
+        }
+        guard replica.windows[pending.purpose]?.reading == id else { return }
+        switch result {
+        case .failure(let failure):
+            var window = ReadWindow()
+            // Entries that were relocated are read again at once from their new location.
+            let hasMoved = !pending.locations.allSatisfy { replica.needs($0) }
+            window.retryAt = hasMoved ? now : now + Self.retryDelay
+            replica.windows[pending.purpose] = window
+            switch pending.purpose {
+            case .apply, .delivery: retries.insert(pending.group, at: window.retryAt)
+            // The next retransmission sends the waiting appends again.
+            case .follower(let node):
+                replica.leadership?.waitingAppends[node] = nil
+                shard.catchUps.release(replica.group, of: node)
+            case .snapshot, .repair, .verification, .machine: break
+            }
+            if case .damaged(let location) = failure { shard.repair.noteDamage(replica, location) }
+            if !hasMoved { shard.output.events.append(.readFailed(pending.group, "\(failure)")) }
+            return
+        case .success(let entries):
+            var window = ReadWindow()
+            window.fill(entries)
+            replica.windows[pending.purpose] = window
+            let key = ReadBudget.WindowKey(group: pending.group, purpose: pending.purpose)
+            budget.windowFilled(key, read: id, bytes: window.byteCount, now: now)
+        }
+        switch pending.purpose {
+        case .apply, .delivery: shard.enqueue(replica)
+        case .follower(let node): shard.sendWaitingAppends(replica, to: node)
+        case .snapshot, .repair, .verification, .machine: break
+        }
+    }
+
+    func runTimers() {
+        while let group = retries.pop(due: shard.now) {
+            if let replica = shard.replicas[group] { shard.enqueue(replica) }
+        }
+    }
+}

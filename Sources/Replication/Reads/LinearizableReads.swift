@@ -1,0 +1,91 @@
+import Primitives
+import Raft
+
+/// What `LinearizableReads` needs of its shard.
+protocol LinearizableReadsHost: ShardContext {
+    var metadataQueries: MetadataQueries { get }
+
+    func step(_ replica: Replica, _ body: (inout RaftCore, inout RaftReady) -> Void)
+}
+
+/// A read of a group's state that waits until a quorum has confirmed the leader and the state has caught up.
+struct LinearizableRead {
+    enum Purpose {
+        /// The machine answers it.
+        case machine
+        /// A node asks for the metadata's applied index.
+        case metadata(NodeID, question: UInt64)
+    }
+
+    let id: UInt64
+    let purpose: Purpose
+    /// The last entry that preceded the read, committed or not. The answer has to reflect it.
+    let floor: LogIndex
+    /// The entry that has to be applied first; nil until the quorum has answered.
+    var index: LogIndex?
+}
+
+/// The unanswered reads of a replica. A read that a quorum has confirmed stays valid if the leadership ends.
+struct WaitingReads {
+    /// Ascending by id.
+    fileprivate var waiting: [LinearizableRead] = []
+
+    var isEmpty: Bool { waiting.isEmpty }
+
+    fileprivate func position(of id: UInt64) -> Int? {
+        let position = waiting.firstPlace { $0.id >= id }
+        return position < waiting.count && waiting[position].id == id ? position : nil
+    }
+}
+
+/// Serves linearizable reads with Raft's read index.
+final class LinearizableReads {
+    private unowned let shard: any LinearizableReadsHost
+
+    init(_ shard: any LinearizableReadsHost) { self.shard = shard }
+
+    func begin(_ id: UInt64, of replica: Replica, for purpose: LinearizableRead.Purpose) {
+        let last = replica.raft.lastIndex
+        replica.reads.waiting.append(
+            LinearizableRead(id: id, purpose: purpose, floor: replica.hasPending ? last.next : last))
+        confirmLeadership(replica, id)
+    }
+
+    /// Asks the followers whether this node leads the group; `readIndexAnswered` receives the answer.
+    func confirmLeadership(_ replica: Replica, _ context: UInt64) {
+        if !replica.raft.hasUncommitted && !replica.raft.hasPendingReads {
+            replica.leadership?.lastProgress = shard.now
+        }
+        shard.step(replica) { $0.readIndex(context: context, into: &$1) }
+        shard.activate(replica)
+        shard.enqueue(replica)
+    }
+
+    func readIndexAnswered(_ replica: Replica, readable: [(context: UInt64, index: LogIndex)], failed: [UInt64]) {
+        for (id, index) in readable {
+            if let position = replica.reads.position(of: id) {
+                replica.reads.waiting[position].index = max(index, replica.reads.waiting[position].floor)
+            }
+            replica.machine?.readIndexAnswered(id, index: index)
+        }
+        if !failed.isEmpty {
+            let ids = Set(failed)
+            replica.reads.waiting.removeAll { ids.contains($0.id) }
+            for id in failed { replica.machine?.readIndexAnswered(id, index: nil) }
+        }
+        if !readable.isEmpty { shard.enqueue(replica) }
+    }
+
+    /// Answers the reads whose index is applied.
+    func answerApplied(_ replica: Replica) {
+        guard !replica.reads.waiting.isEmpty else { return }
+        replica.reads.waiting.removeAll { read in
+            guard let index = read.index, index <= replica.applied else { return false }
+            guard case .metadata(let asker, let question) = read.purpose else {
+                return replica.machine?.answerRead(read.id) ?? false
+            }
+            shard.metadataQueries.leaderConfirmed(for: asker, question: question)
+            return true
+        }
+    }
+}

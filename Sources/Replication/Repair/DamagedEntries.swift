@@ -1,0 +1,80 @@
+package import LogStore
+package import Primitives
+import Raft
+
+/// The entries of a replica that are damaged on this disk and have to be fetched from other members.
+package struct DamagedEntries {
+    /// The term of each entry; nil for an entry that only a snapshot's mark names.
+    private(set) var terms: [LogIndex: Term?] = [:]
+    /// Fetched entries that are being written.
+    private var arriving: [LogIndex: Term] = [:]
+    /// No request is sent before this time.
+    var askAt = Instant.zero
+    /// The number of requests so far, which selects the next member to ask.
+    var asked = 0
+    /// These entries are all that keeps the replica from leading.
+    var barLeading = false
+    /// Since when the group has had a majority but no leader while these entries were damaged.
+    var leaderlessSince: Instant?
+
+    package init() {}
+
+    package var isEmpty: Bool { terms.isEmpty }
+
+    package mutating func insert(_ index: LogIndex, _ term: Term?) {
+        guard terms[index] == nil else { return }
+        terms[index] = .some(term)
+        askAt = .zero
+    }
+
+    func hasOne(above base: LogIndex, upTo last: LogIndex) -> Bool {
+        terms.keys.contains { $0 > base && $0 <= last }
+    }
+
+    func contains(_ index: LogIndex) -> Bool { terms[index] != nil }
+
+    /// Returns up to `count` entries with the lowest indices.
+    package func first(_ count: Int) -> [(index: LogIndex, term: Term?)] {
+        terms.keys.sorted().prefix(count).map { ($0, terms[$0] ?? nil) }
+    }
+
+    /// Returns whether a fetched entry is a missing one. If so, the caller has to write it.
+    package mutating func take(_ entry: Entry) -> Bool {
+        guard let term = terms[entry.index], arriving[entry.index] == nil, (term ?? entry.term) == entry.term else {
+            return false
+        }
+        arriving[entry.index] = entry.term
+        return true
+    }
+
+    /// Returns whether a durable entry is one that `take` has accepted. If so, it is no longer damaged.
+    package mutating func arrived(_ location: EntryLocation) -> Bool {
+        guard arriving[location.index] == location.term else { return false }
+        arriving[location.index] = nil
+        terms[location.index] = nil
+        return true
+    }
+
+    /// Removes the entries that the log no longer contains.
+    package mutating func forget(_ isGone: (LogIndex) -> Bool) {
+        for index in terms.keys.sorted() where isGone(index) {
+            terms[index] = nil
+            arriving[index] = nil
+        }
+    }
+}
+
+extension Replica {
+    /// Whether the machine cannot reach `index` by applying the log.
+    func isStuck(before index: LogIndex) -> Bool {
+        applied < index && index <= raft.commit && (machine == nil || damaged.contains(applied.next))
+    }
+
+    /// Whether the machine or a follower may still ask for the entry.
+    func isOwed(_ index: LogIndex) -> Bool { index > locations.base || refersTo(index) }
+
+    /// Whether the machine needs the entry.
+    func refersTo(_ index: LogIndex) -> Bool {
+        machine?.state.liveIndices.contains { $0.contains(index) } ?? false
+    }
+}

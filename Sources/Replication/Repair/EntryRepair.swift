@@ -1,0 +1,300 @@
+package import LogStore
+package import Primitives
+import Raft
+
+/// What `EntryRepair` needs of its shard.
+protocol EntryRepairHost: ShardContext {
+    var groups: [GroupID] { get }
+    var snapshotTaker: SnapshotTaker { get }
+    var snapshotSender: SnapshotSender { get }
+    var campaigns: CampaignScheduler { get }
+    var balancer: LeadershipBalancer { get }
+    var lifecycle: ReplicaLifecycle { get }
+    var entryLoader: EntryLoader { get }
+
+    func isReachable(_ node: NodeID, of replica: Replica) -> Bool
+    func follows(_ peer: NodeID, _ replica: Replica) -> Bool
+    func hearsMajority(_ replica: Replica) -> Bool
+    func step(_ replica: Replica, _ body: (inout RaftCore, inout RaftReady) -> Void)
+    func eligibilityChanged(_ replica: Replica)
+    func writeNote(_ replica: Replica)
+    func release(_ location: EntryLocation)
+    func release(_ locations: [EntryLocation])
+}
+
+/// The damage that a shard has met since its start.
+package struct RepairTotals: Hashable, Sendable {
+    /// Damaged entries that recovery, a read or the scrub has found.
+    package var found = 0
+    /// Entries that were fetched from other members.
+    package var repaired = 0
+    /// Damaged records, other than entries, that were written again.
+    package var rewritten = 0
+
+    package init() {}
+}
+
+/// Repairs damage in the node log.
+///
+/// A damaged entry is fetched from another member by index and term, which identify its content. Any other record is
+/// written again from memory.
+package final class EntryRepair {
+    /// The most entries in one request.
+    private static let requestLimit = 64
+    /// The size at which a reply is closed.
+    private static let replyBytes = 1 << 20
+    /// The next member is asked after this time.
+    private static let requestTimeout = Interval.milliseconds(100)
+    /// How long the intact replicas get to elect a leader among themselves.
+    private static let caretakerDelay = Interval.seconds(1)
+    /// A caretaker steps down after this time: its followers may need an entry that it cannot read.
+    private static let caretakerTimeout = Interval.seconds(1)
+
+    private unowned let shard: any EntryRepairHost
+    private var scrub = Scrub()
+    package private(set) var totals = RepairTotals()
+
+    init(_ shard: any EntryRepairHost) { self.shard = shard }
+
+    // MARK: Finding damage
+
+    /// Records the damage that recovery has found. The sweep requests the entries once a member is linked.
+    func noteDamage(of recovered: RecoveredGroup, _ replica: Replica) {
+        for index in recovered.damaged where replica.locations[index] != nil {
+            replica.damaged.insert(index, replica.locations[index]?.term)
+        }
+        for index in recovered.missing { replica.damaged.insert(index, nil) }
+        // A request for index 0, which no log has, makes the leader offer a snapshot.
+        if replica.machine == nil { replica.damaged.insert(.zero, nil) }
+        guard !replica.damaged.isEmpty else { return }
+        let isWhole = recovered.usableEntries.count == recovered.entries.count
+        replica.damaged.barLeading = recovered.mayVote && isWhole
+        totals.found += recovered.damaged.count + recovered.missing.count
+        let index = replica.damaged.first(1)[0].index
+        shard.output.events.append(.entryDamaged(replica.group, index, at: replica.locations[index]))
+        shard.activate(replica)
+    }
+
+    /// A read has found an entry damaged.
+    func noteDamage(_ replica: Replica, _ location: EntryLocation) {
+        guard replica.needs(location) else { return }
+        shard.output.events.append(.entryDamaged(replica.group, location.index, at: location))
+        totals.found += 1
+        replica.damaged.insert(location.index, location.term)
+        // A replica that cannot apply its log could never serve, so it leads only as a caretaker.
+        if location.index > replica.applied && !replica.peers.isEmpty && !replica.raft.eligibility.isCaretaker {
+            if replica.raft.mayLeadNow { replica.damaged.barLeading = true }
+            replica.raft.forbidLeading()
+            if replica.isLeader { shard.step(replica) { $0.quorumLost(into: &$1) } }
+        }
+        requestEntries(replica)
+    }
+
+    /// Takes the damage that the scrub has found in a cold segment. Must be called in the order of the node log's
+    /// completions.
+    package func scrubbed(_ report: ScrubReport, now: Instant) {
+        shard.now = now
+        for location in report.entries { noteDamage(at: location) }
+        for record in report.records {
+            if let replica = shard.replicas[record.group] { rewrite(record, replica) }
+        }
+        if !report.problems.isEmpty { verifyEntries(in: report.segment) }
+    }
+
+    /// Records a damaged entry, unless it is no longer needed or is already being repaired.
+    private func noteDamage(at location: EntryLocation) {
+        guard let replica = shard.replicas[location.group], replica.isOwed(location.index),
+            !replica.damaged.contains(location.index)
+        else { return }
+        noteDamage(replica, location)
+    }
+
+    /// Reads all needed entries of a segment whose structure is damaged, because the scrub may have missed some of
+    /// them.
+    private func verifyEntries(in segment: UInt32) {
+        guard scrub.isEmpty else { return }
+        for group in shard.groups {
+            shard.replicas[group]?.locations.forEach { location in
+                if location.segment == segment { scrub.add(location) }
+            }
+        }
+        verifyNext()
+    }
+
+    private func verifyNext() {
+        let batch = scrub.beginRead(bytes: shard.configuration.readAhead)
+        if let first = batch.first { shard.entryLoader.request(batch, of: first.group, for: .verification) }
+    }
+
+    /// Takes the result of a read that verifies entries.
+    func verificationRead(_ result: Result<[Entry], EntryReadFailure>) {
+        if let damaged = scrub.endRead(result.map(\.count)) { noteDamage(at: damaged) }
+        verifyNext()
+    }
+
+    private func rewrite(_ record: DamagedRecord, _ replica: Replica) {
+        switch record.kind {
+        case .groupCreated:
+            shard.output.records.append(.groupCreated(group: replica.group, replica.founding.encoded()))
+        case .configuration: shard.writeNote(replica)
+        case .snapshot:
+            guard shard.snapshotTaker.replaceDamaged(replica) else { return }
+        }
+        totals.rewritten += 1
+        shard.output.events.append(.recordDamaged(record))
+    }
+
+    // MARK: Fetching entries
+
+    /// Requests the damaged entries from the next linked member.
+    func requestEntries(_ replica: Replica) {
+        replica.damaged.forget { index in
+            index > replica.raft.lastIndex || (index > .zero && !replica.isOwed(index))
+        }
+        guard !replica.damaged.isEmpty else { return finish(replica) }
+        shard.activate(replica)
+        // All members may have released an applied entry that is no longer needed. After a snapshot nobody asks for it.
+        if replica.damaged.hasOne(above: replica.locations.base, upTo: replica.applied) {
+            shard.snapshotTaker.takeNow(replica)
+        }
+        guard replica.damaged.askAt <= shard.now else { return }
+        let linked = replica.peers.filter { shard.peers[$0]?.isLinked ?? false }
+        guard !linked.isEmpty else { return }
+        replica.damaged.askAt = shard.now + Self.requestTimeout
+        replica.damaged.asked += 1
+        let wanted = replica.damaged.first(Self.requestLimit)
+        let peer = linked[replica.damaged.asked % linked.count]
+        shard.peers.outboxes[peer]?.outbox.append(.repairRequest, group: replica.group, sizeHint: 16 * wanted.count) {
+            writer in
+            for (index, term) in wanted {
+                writer.write(index.rawValue)
+                writer.write(term?.rawValue ?? 0)
+            }
+        }
+    }
+
+    /// Writes the entries that another member has sent.
+    func receive(repair content: Bytes, group: GroupID, from node: NodeID) throws(DecodingFailure) {
+        let entries = try SnapshotMessage.entries(in: content, group: group)
+        guard let replica = shard.replicas[group] else { return }
+        for entry in entries where replica.damaged.take(entry) {
+            shard.output.records.append(.entry(entry.compacted()))
+        }
+    }
+
+    /// A fetched entry is durable.
+    func entryDurable(_ location: EntryLocation, _ replica: Replica) {
+        if let old = replica.locations[location.index] {
+            if replica.move(old, to: location) { shard.release(old) } else { shard.release(location) }
+        } else if location.index <= replica.locations.base {
+            replica.locations.retain(location)
+        } else {
+            shard.release(location)
+        }
+        shard.lifecycle.noteRepaired(replica.group)
+        totals.repaired += 1
+        shard.output.events.append(.entryRepaired(replica.group, location.index))
+        replica.windows.removeAll()
+        shard.enqueue(replica)
+        if replica.damaged.isEmpty { finish(replica) } else { requestEntries(replica) }
+    }
+
+    /// After the installation of a snapshot, keeps only the damage records of entries that are still in use.
+    func forgetDamage(replacedBy incoming: IncomingSnapshot, keepsSuffix: Bool, _ replica: Replica) {
+        let terms = replica.damaged.terms
+        let received = Set(terms.isEmpty ? [] : incoming.received.map(\.index))
+        replica.damaged.forget { index in
+            guard index <= incoming.name.index else { return !keepsSuffix }
+            guard replica.refersTo(index), !received.contains(index) else { return true }
+            // The damaged entry may belong to a branch that the snapshot has replaced.
+            return (terms[index] ?? nil).map { $0 != replica.locations[index]?.term } ?? false
+        }
+    }
+
+    /// Lets a replica lead again that has no damaged entries left.
+    func finish(_ replica: Replica) {
+        guard replica.damaged.barLeading else { return }
+        replica.damaged.barLeading = false
+        endCaretaking(replica)
+        if !replica.doubtWatch.isWaiting { replica.raft.permit(voting: false, leading: true) }
+        shard.eligibilityChanged(replica)
+        if replica.knownLeader == nil && replica.election.campaignAt == nil { shard.campaigns.scheduleFirst(replica) }
+    }
+
+    // MARK: Answering other members
+
+    /// Reads the entries that another member has requested.
+    func receive(repairRequest content: Bytes, group: GroupID, from node: NodeID) throws(DecodingFailure) {
+        let wanted = try content.withUnsafeBytes { buffer throws(DecodingFailure) in
+            guard buffer.count <= 16 * Self.requestLimit else { throw .invalid("repair request length") }
+            var reader = ByteReader(buffer)
+            var wanted: [(LogIndex, Term)] = []
+            while !reader.isAtEnd { wanted.append((LogIndex(try reader.read()), Term(try reader.read()))) }
+            return wanted
+        }
+        guard let replica = shard.replicas[group], shard.follows(node, replica) else { return }
+        // Entries that this log has released can only be replaced by a snapshot.
+        let base = replica.locations.base
+        if replica.isLeader, wanted.contains(where: { $0.0 <= base && replica.locations[$0.0] == nil }) {
+            shard.snapshotSender.offer(replica, to: node)
+        }
+        var locations: [EntryLocation] = []
+        var size = 0
+        for (index, term) in wanted {
+            // Without a term, only a committed entry is known to be the requested one.
+            guard let location = replica.locations[index], size < Self.replyBytes,
+                term == location.term || (term == .zero && index <= replica.raft.commit)
+            else { continue }
+            locations.append(location)
+            size += Int(location.length)
+        }
+        guard !locations.isEmpty else { return }
+        shard.entryLoader.request(locations, of: group, for: .repair(of: node))
+    }
+
+    /// Sends the entries that were read for another member.
+    func requestedEntriesRead(_ result: Result<[Entry], EntryReadFailure>, _ replica: Replica, to node: NodeID) {
+        guard case .success(let entries) = result else { return }
+        let size = entries.reduce(64) { $0 + $1.bytes.count }
+        shard.peers.outboxes[node]?.outbox.append(.repair, group: replica.group, sizeHint: size) { writer in
+            for entry in entries { writer.write(entry.bytes) }
+        }
+    }
+
+    // MARK: Caretakers
+
+    /// Lets a replica with damaged entries lead as a caretaker when its group finds no other leader.
+    ///
+    /// Such a replica cannot serve, so it does not normally campaign. If it has the longest log, however, nobody else
+    /// can be elected, and if the others have replaced the damaged entries by a snapshot, only a leader can repair it.
+    /// A caretaker sends a follower the rest of its log and hands the leadership over. This is as safe as any election,
+    /// because the index and term of every damaged entry are known.
+    func considerCaretaking(_ replica: Replica) {
+        guard replica.damaged.barLeading, replica.doubt == .none, replica.raft.mayVoteNow else { return }
+        if let leadership = replica.leadership { return takeCare(of: replica, leadership) }
+        guard replica.knownLeader == nil, shard.hearsMajority(replica) else { return endCaretaking(replica) }
+        let since = replica.damaged.leaderlessSince ?? shard.now
+        replica.damaged.leaderlessSince = since
+        guard shard.now - since >= Self.caretakerDelay, !replica.raft.eligibility.isCaretaker else { return }
+        replica.raft.eligibility.isCaretaker = true
+        shard.campaigns.schedule(replica, campaignAfter: .zero)
+    }
+
+    func endCaretaking(_ replica: Replica) {
+        replica.raft.eligibility.isCaretaker = false
+        replica.damaged.leaderlessSince = nil
+    }
+
+    private func takeCare(of replica: Replica, _ leadership: Leadership) {
+        guard replica.raft.eligibility.isCaretaker else { return }
+        guard shard.now - leadership.since < Self.caretakerTimeout else {
+            return shard.step(replica) { $0.quorumLost(into: &$1) }
+        }
+        // A follower that is still replaying is better than none: it may be waiting for a commit.
+        let complete = replica.raft.configuration.voters.first { voter in
+            voter != shard.node && shard.isReachable(voter, of: replica) && replica.match(of: voter) >= leadership.noop
+        }
+        guard let complete else { return }
+        shard.balancer.transfer(replica, to: shard.balancer.bestSuccessor(of: replica) ?? complete)
+    }
+}

@@ -1,0 +1,332 @@
+package import LogStore
+package import Primitives
+import Raft
+import Topology
+
+/// What `ReplicaLifecycle` needs of its shard.
+protocol ReplicaLifecycleHost: ShardContext {
+    var incarnation: Incarnation { get }
+    var store: StoreID { get }
+    var groups: [GroupID] { get }
+    var random: SeededRandom { get set }
+    var barriers: DurabilityBarriers { get set }
+    var topologyApplied: LogIndex { get }
+    var isMetadataCurrent: Bool { get }
+    var founders: [GroupDescriptor.Member] { get }
+    var readiness: ReplicaReadiness { get }
+    var repair: EntryRepair { get }
+    var lossRecovery: LossRecovery { get }
+    var campaigns: CampaignScheduler { get }
+    var leaders: LeaderDirectory { get }
+
+    func stateType(of kind: GroupKind) -> (any GroupState.Type)?
+    func eligibilityChanged(_ replica: Replica)
+    func write(_ record: LogRecord, of replica: Replica)
+    func writeNote(_ replica: Replica)
+    func release(_ location: EntryLocation)
+    func release(_ locations: [EntryLocation])
+    func put(_ state: any GroupState, at index: LogIndex, into replica: Replica)
+    func addReplica(_ replica: Replica)
+    func removeReplica(_ group: GroupID, at index: LogIndex)
+}
+
+/// Restores the replicas that the data directory holds, and creates and deletes replicas as the metadata requires.
+package final class ReplicaLifecycle {
+    private unowned let shard: any ReplicaLifecycleHost
+    /// False if the data directory has lost records. A group that it does not know may then be one that it forgot.
+    let mayVote: Bool
+    /// Groups that a committed command has removed from this directory. Replaying their creation has no effect.
+    private let removedGroups: Set<GroupID>
+    /// Recovered groups whose creation record is damaged. They wait for the metadata to name their members.
+    private var undescribed: [GroupID: RecoveredGroup] = [:]
+    /// Recovered groups of a kind that is not registered. A node with such groups must not start. Their logs are kept.
+    package private(set) var unknownGroups: [UnknownGroupKind] = []
+    /// What this start has read for each group.
+    package private(set) var recovery: RecoveryLedger
+
+    init(_ shard: any ReplicaLifecycleHost, _ recovered: RecoveredStore) {
+        self.shard = shard
+        mayVote = recovered.mayVote
+        removedGroups = Set(recovered.removedGroups)
+        recovery = RecoveryLedger(recovered.groups.filter { !$0.isVolatile }, start: shard.now)
+    }
+
+    var hasUndescribed: Bool { !undescribed.isEmpty }
+
+    // MARK: Restoring
+
+    /// Restores the replica of a group that the node log holds.
+    func restore(_ recovered: RecoveredGroup) {
+        guard let created = recovered.created, let founding = try? GroupDescriptor(decoding: created) else {
+            undescribed[recovered.group] = recovered
+            return
+        }
+        let kind = founding.kind(of: recovered.group)
+        guard let stateType = shard.stateType(of: kind) else {
+            undescribed[recovered.group] = recovered
+            unknownGroups.append(UnknownGroupKind(group: recovered.group, kind: kind))
+            return
+        }
+        guard !founding.isVolatile else {
+            // The group ended with the process that wrote it, whether or not the local metadata shows that yet.
+            shard.barriers.add(.unneeded(recovered.retained + recovered.entries))
+            shard.output.records.append(.groupRemoved(group: recovered.group, at: shard.topologyApplied))
+            return
+        }
+        let replica = makeReplica(recovered.group, founding, stateType, RestoredLog(recovered), recovered)
+        shard.addReplica(replica)
+        shard.campaigns.noteLeaderless(replica)
+        writeRestored(replica)
+        shard.campaigns.scheduleFirst(replica)
+    }
+
+    /// - Parameters:
+    ///   - recovered: what the node log held; nil for a group that is new here.
+    ///   - losses: the members of a new group that are already known to be lost.
+    private func makeReplica(
+        _ group: GroupID, _ founding: GroupDescriptor, _ stateType: any GroupState.Type, _ restored: RestoredLog,
+        _ recovered: RecoveredGroup?,
+        losses: [GroupDescriptor.Member] = []
+    ) -> Replica {
+        var restored = restored
+        var state: (any GroupState)? = stateType.initial
+        if let snapshot = recovered?.snapshot {
+            do {
+                state = try stateType.init(decompressing: snapshot.bytes, at: snapshot.index)
+            } catch {
+                // The log cannot be applied. The replica follows until a leader sends it a snapshot.
+                shard.output.events.append(.snapshotUnreadable(group, "\(error)"))
+                state = nil
+                restored.mayLead = false
+            }
+        }
+        let note = Self.note(recovered)
+        let noted = note?.doubt ?? .none
+        // Lost acknowledgements are made good once the log is committed as far as it ever reached.
+        var doubt = LogDoubt(
+            transferredThrough: noted.transferredThrough,
+            lostThrough: max(noted.lostThrough, recovered?.lostThrough ?? .zero))
+        // A transfer is recorded in the note before its entries are written.
+        if let recovered, noted.transferredThrough == .zero {
+            doubt.lostThrough = max(doubt.lostThrough, recovered.strayThrough)
+        }
+        // A crash came between a snapshot and the note that resolves the doubt. What the snapshot covers is committed,
+        // but an incomplete log after it needs a commit first.
+        if doubt.through <= restored.snapshotIndex && restored.mayVote { doubt = .none }
+        // An interrupted transfer can leave falling terms, which then indicate no other damage.
+        let isInOrder = restored.mayVote || (doubt != .none && recovered?.mayVoteOnceWhole ?? false)
+        restored.mayVote = isInOrder && doubt.lostThrough == .zero
+        restored.isJoined = doubt == .none
+        let log = TermLog(restored)
+        let configurations =
+            note?.configurations(base: restored.snapshotIndex) { log.term(at: $0) } ?? []
+        let threshold = shard.configuration.snapshotThreshold
+        let replica = Replica(
+            group: group, founding: founding, stateType: stateType, configurations: configurations,
+            losses: note?.losses ?? losses,
+            node: shard.node, store: shard.store, restored: restored,
+            locations: EntryLocations(
+                base: restored.snapshotIndex, retained: recovered?.retained ?? [],
+                entries: recovered?.usableEntries ?? []),
+            snapshotThreshold: threshold + Int(shard.random.next(below: UInt64(max(threshold, 1)))), now: shard.now)
+        if let state { shard.put(state, at: restored.snapshotIndex, into: replica) }
+        // A loss must be recorded before its evidence can be reclaimed.
+        if noted != doubt || !losses.isEmpty { replica.isNoteStale = true }
+        // Obsolete configurations must be removed from the note before a snapshot covers their index.
+        if let note, note.installation != nil || note.configurations != configurations { replica.isNoteStale = true }
+        replica.snapshots.replacesLog = recovered?.snapshot?.replacesLog ?? false
+        replica.doubtWatch = DoubtWatch(doubt, isResolvable: isInOrder, term: replica.raft.term, now: shard.now)
+        if replica.doubtWatch.isWaiting { shard.activate(replica) }
+        if let recovered {
+            shard.repair.noteDamage(of: recovered, replica)
+            replica.isCatchingUp = true
+            noteReplay(replica, 0)
+        }
+        return replica
+    }
+
+    /// Brings the disk in line with a replica that was just made.
+    private func writeRestored(_ replica: Replica) {
+        if replica.isNoteStale { shard.writeNote(replica) }
+        guard replica.doubt.transferredThrough > .zero else { return }
+        // A transfer may have split the log. The entries after the gap can belong to an abandoned branch, and a later
+        // start would mistake them for the continuation once the log has grown up to them.
+        shard.output.records.append(.truncate(group: replica.group, from: replica.raft.lastIndex.next))
+    }
+
+    private static func note(_ recovered: RecoveredGroup?) -> ReplicaNote? {
+        recovered?.configuration.map { (try? ReplicaNote(decoding: $0)) ?? ReplicaNote(.everything) }
+    }
+
+    /// Counts applied entries that recovery found, and ends the replica's replay after the last one.
+    func noteReplay(_ replica: Replica, _ count: Int) {
+        recovery.replayed(replica.group, count)
+        // Entries that a leader has truncated will never be applied.
+        guard let found = recovery[replica.group],
+            replica.applied >= min(found.lastIndex, replica.raft.lastIndex)
+        else { return }
+        replica.isCatchingUp = false
+        if replica.knownLeader != nil { shard.eligibilityChanged(replica) }
+        recovery.caughtUp(
+            replica.group, leader: found.lastIndex > found.snapshotIndex ? replica.knownLeader : nil, now: shard.now)
+    }
+
+    func noteRepaired(_ group: GroupID) { recovery.repaired(group) }
+
+    // MARK: Creating
+
+    /// Creates a replica, with an empty log unless the disk held one. The creation record precedes all its other
+    /// records. If the member is another data directory of this node, the replica waits for a leader to add it.
+    func create(_ group: GroupID, _ founding: GroupDescriptor) {
+        guard shard.replicas[group] == nil, let stateType = shard.stateType(of: founding.kind(of: group)),
+            !unknownGroups.contains(where: { $0.group == group })
+        else { return }
+        let known = undescribed.removeValue(forKey: group)
+        // In a directory that has lost records, an empty log may be the remains of a full one, so it must not vote. A
+        // volatile group cannot have had a log.
+        let isNew = mayVote || founding.isVolatile
+        let restored = known.map { RestoredLog($0) } ?? RestoredLog(mayVote: isNew, mayLead: isNew)
+        // The metadata may name a group only now whose members have been lost since.
+        let lost = Set(founding.members.filter { shard.lossRecovery.isLost($0.store, of: $0.node) }.map(\.node))
+        let losses = known?.configuration == nil ? founding.losses(of: lost) ?? [] : []
+        let replica = makeReplica(group, founding, stateType, restored, known, losses: losses)
+        shard.addReplica(replica)
+        if !shard.isMetadataCurrent || known != nil { shard.readiness.noteMissed(replica) }
+        shard.write(.groupCreated(group: group, founding.encoded()), of: replica)
+        shard.output.events.append(.replicaCreated(group))
+        writeRestored(replica)
+        if group == .topology && !replica.isVoter { shard.readiness.beginRejoining() }
+        if replica.isVoter && founding.preferredLeader == shard.node {
+            shard.campaigns.campaignAtOnce(replica)
+        } else {
+            shard.campaigns.scheduleFirst(replica)
+        }
+    }
+
+    /// Creates the replicas that the metadata names and that do not exist here.
+    func hostAllQueues() {
+        for record in shard.topology.queues { host(record) }
+    }
+
+    /// Creates the replica of a queue, if this node should have one and does not.
+    func host(_ record: QueueRecord) {
+        leave(record, at: shard.topology.lastApplied)
+        guard let copy = record.copy(on: shard.node), shard.replicas[record.group] == nil,
+            // Only current metadata can tell which replica a log without a creation record belonged to.
+            undescribed[record.group] == nil || shard.isMetadataCurrent,
+            // A start replays old metadata, which names replicas that were deleted since.
+            copy.since > 0 || !removedGroups.contains(record.group),
+            // During a start, the replicas on disk are restored first.
+            shard.replicas[.topology] != nil, let founding = founding(of: record)
+        else { return }
+        create(record.group, founding)
+    }
+
+    /// Returns the first members of a queue's group, which are the same on every node. Returns nil for a node-local
+    /// queue of an earlier process.
+    private func founding(of record: QueueRecord) -> GroupDescriptor? {
+        switch record.placement {
+        case .transient(_, let incarnation, _):
+            guard incarnation == shard.incarnation else { return nil }
+            return GroupDescriptor(
+                members: [GroupDescriptor.Member(node: shard.node, store: shard.store)], preferredLeader: shard.node,
+                isVolatile: true)
+        case .quorum(let nodes, let preferred):
+            // A node that was not registered then, and was not replaced since, is on its founding directory.
+            let members = nodes.compactMap { node -> GroupDescriptor.Member? in
+                let known = shard.topology.store(of: node, at: record.group)
+                guard let store = known ?? shard.founders.first(where: { $0.node == node })?.store, !store.isAwaited
+                else { return nil }
+                return GroupDescriptor.Member(node: node, store: store)
+            }
+            guard (1...RaftLimits.voters).contains(members.count) else { return nil }
+            return GroupDescriptor(
+                members: members, preferredLeader: preferred, revision: record.copy(on: shard.node)?.since ?? 0)
+        }
+    }
+
+    // MARK: Deleting
+
+    /// Deletes the local replica of a queue whose group goes on without it. A replica that is newer than `record`
+    /// stays, because a start replays old metadata.
+    func leave(_ record: QueueRecord, at index: LogIndex) {
+        guard let replica = shard.replicas[record.group], replica.identity.since <= record.membershipRevision,
+            !record.isTransient, record.copy(on: shard.node)?.since != replica.identity.since
+        else { return }
+        shard.barriers.forget(record.group)
+        shard.removeReplica(record.group, at: index)
+        // The local clients continue with the announced leader.
+        if let distant = shard.leaders.announcedLeader(of: record.group) {
+            shard.output.leaderChanges.append((record.group, distant.node, distant.term))
+        }
+    }
+
+    /// Removes the replicas that the metadata's snapshot at `index` shows as deleted. A crash may have come between the
+    /// snapshot and the removal records, or the snapshot may cover both the creation and the deletion.
+    func removeDeleted(at index: LogIndex) {
+        for group in shard.groups where group != .topology && shard.topology.isDeleted(group) {
+            shard.removeReplica(group, at: index)
+        }
+        for group in shard.groups {
+            if let record = shard.topology.queue(group: group) { leave(record, at: index) }
+        }
+        for group in undescribed.keys.sorted() where shard.topology.isDeleted(group) {
+            if let log = undescribed.removeValue(forKey: group) {
+                shard.barriers.add(.unneeded(log.retained + log.entries))
+            }
+            shard.output.records.append(.groupRemoved(group: group, at: index))
+        }
+    }
+
+    // MARK: Reclaiming the node log
+
+    /// Returns which of these entries are still needed. Must be called after a flush, so that an entry which is dead
+    /// here is also dead according to the log's records.
+    package func isLive(_ locations: [EntryLocation]) -> [Bool] {
+        locations.map { shard.replicas[$0.group]?.needs($0) ?? undescribed[$0.group]?.needs($0) ?? false }
+    }
+
+    /// Copies of entries have become durable, so the originals are released.
+    package func relocated(_ relocations: [Relocation], now: Instant) {
+        shard.now = now
+        for relocation in relocations {
+            let (from, to) = (relocation.from, relocation.to)
+            let isTaken =
+                shard.replicas[from.group]?.move(from, to: to) ?? undescribed[from.group]?.move(from, to: to) ?? false
+            shard.release(isTaken ? from : to)
+        }
+    }
+}
+
+extension Replica {
+    /// Whether the replica depends on the entry at this location.
+    func needs(_ location: EntryLocation) -> Bool {
+        if locations.holds(location) || reception.needs(location) { return true }
+        // The entry is durable, but the log has not reported that yet.
+        return location.index >= locations.end && raft.term(at: location.index) == location.term
+    }
+
+    func move(_ location: EntryLocation, to copy: EntryLocation) -> Bool {
+        // An installation in progress also depends on entries of the replica's own log.
+        let isOwn = locations.move(location, to: copy)
+        let isIncoming = reception.move(location, to: copy)
+        return isOwn || isIncoming
+    }
+}
+
+extension RecoveredGroup {
+    private static var lists: [WritableKeyPath<Self, [EntryLocation]>] { [\.entries, \.retained] }
+
+    fileprivate func needs(_ location: EntryLocation) -> Bool {
+        RecoveredGroup.lists.contains { self[keyPath: $0].place(of: location) != nil }
+    }
+
+    fileprivate mutating func move(_ location: EntryLocation, to copy: EntryLocation) -> Bool {
+        for list in RecoveredGroup.lists {
+            guard let place = self[keyPath: list].place(of: location) else { continue }
+            self[keyPath: list][place] = copy
+            return true
+        }
+        return false
+    }
+}

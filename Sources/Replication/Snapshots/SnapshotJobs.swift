@@ -1,0 +1,56 @@
+package import Primitives
+
+/// What `SnapshotJobs` needs of its shard.
+protocol SnapshotJobsHost: ShardContext {
+    var snapshotTaker: SnapshotTaker { get }
+    var snapshotSender: SnapshotSender { get }
+    var snapshotReceiver: SnapshotReceiver { get }
+}
+
+/// Why a state is being encoded or decoded.
+enum SnapshotPurpose {
+    /// The replica's own snapshot at an index.
+    case own(LogIndex)
+    case offer(SnapshotName)
+    /// A leader's snapshot that has arrived completely.
+    case install(SnapshotName, from: NodeID, leaderTerm: Term)
+}
+
+/// Encodes and decodes the states of snapshots: small ones at once, large ones through `ShardOutput.snapshotWork`.
+package final class SnapshotJobs {
+    private unowned let shard: any SnapshotJobsHost
+    private var nextID: UInt64 = 1
+    private var open: [UInt64: (group: GroupID, purpose: SnapshotPurpose)] = [:]
+
+    init(_ shard: any SnapshotJobsHost) { self.shard = shard }
+
+    /// Starts a job. A small one finishes before this returns.
+    func start(_ kind: SnapshotWork.Kind, size: Int, for purpose: SnapshotPurpose, _ replica: Replica) {
+        let work = SnapshotWork(id: nextID, kind: kind)
+        guard size > shard.configuration.inlineStateLimit else { return deliver(purpose, work.run(), replica) }
+        nextID += 1
+        open[work.id] = (replica.group, purpose)
+        shard.output.snapshotWork.append(work)
+    }
+
+    /// Takes the result of an item of `ShardOutput.snapshotWork`.
+    package func finished(_ id: UInt64, _ result: SnapshotWorkResult, now: Instant) {
+        shard.now = now
+        guard let (group, purpose) = open.removeValue(forKey: id), let replica = shard.replicas[group] else {
+            return
+        }
+        deliver(purpose, result, replica)
+    }
+
+    private func deliver(_ purpose: SnapshotPurpose, _ result: SnapshotWorkResult, _ replica: Replica) {
+        switch (purpose, result.kind) {
+        case (.own(let index), .encoded(let state)): shard.snapshotTaker.stateEncoded(replica, at: index, state)
+        case (.offer(let name), .encoded(let state)): shard.snapshotSender.stateEncoded(replica, name, state)
+        case (.install(let name, let node, let term), .decoded(let state)):
+            shard.snapshotReceiver.install(state, name, replica, from: node, leaderTerm: term)
+        case (.install(let name, let node, _), .unreadable(let reason)):
+            shard.snapshotReceiver.refuse(name, replica, from: node, reason: reason)
+        default: preconditionFailure("not the result of the work")
+        }
+    }
+}

@@ -1,0 +1,345 @@
+import LogStore
+import Primitives
+import Raft
+
+/// What `SnapshotReceiver` needs of its shard.
+protocol SnapshotReceiverHost: ShardContext {
+    var barriers: DurabilityBarriers { get set }
+    var readiness: ReplicaReadiness { get }
+    var snapshotTaker: SnapshotTaker { get }
+    var snapshotJobs: SnapshotJobs { get }
+    var repair: EntryRepair { get }
+    var doubts: DoubtResolver { get }
+    var histories: HistoryExchange { get }
+    var campaigns: CampaignScheduler { get }
+
+    func step(_ replica: Replica, _ body: (inout RaftCore, inout RaftReady) -> Void)
+    func receive(_ message: RaftMessage, _ entries: [Entry], _ replica: Replica, from node: NodeID)
+    func configurationChanged(_ replica: Replica)
+    func writeNote(_ replica: Replica)
+    func awaitDisk(_ replica: Replica)
+    func release(_ location: EntryLocation)
+    func release(_ locations: [EntryLocation])
+    func dropUnneeded(_ replica: Replica)
+    func dropCachedEntries(of replica: Replica)
+    func put(_ state: any GroupState, at index: LogIndex, into replica: Replica)
+}
+
+/// The snapshot that a replica is receiving, if any.
+struct SnapshotReception {
+    fileprivate var snapshot: IncomingSnapshot?
+
+    var isActive: Bool { snapshot != nil }
+    /// The snapshot is complete, and the mark that makes it current is being written.
+    var isInstalling: Bool { snapshot?.install != nil }
+
+    /// Keeps an append until the installation has finished.
+    mutating func hold(_ message: RaftMessage, _ entries: [Entry], from node: NodeID) {
+        snapshot?.install?.hold(message, entries, from: node)
+    }
+
+    /// Takes a durable entry, and returns whether it belongs to the snapshot.
+    mutating func claim(_ location: EntryLocation) -> Bool { snapshot?.append(location) ?? false }
+
+    func needs(_ location: EntryLocation) -> Bool { snapshot?.needs(location) ?? false }
+
+    mutating func move(_ location: EntryLocation, to copy: EntryLocation) -> Bool {
+        snapshot?.move(location, to: copy) ?? false
+    }
+
+    /// What the replica's note has to say about an installation in progress.
+    func installationNote(founding: GroupDescriptor) -> ReplicaNote.Installation? {
+        guard let snapshot, snapshot.install != nil else { return nil }
+        return ReplicaNote.Installation(
+            snapshot: snapshot.name.index, index: snapshot.configuration?.index ?? .zero,
+            descriptor: snapshot.configuration?.descriptor ?? founding)
+    }
+}
+
+/// Fetches the snapshot that a leader offers, and installs it in place of a replica's log and state.
+final class SnapshotReceiver {
+    private unowned let shard: any SnapshotReceiverHost
+
+    init(_ shard: any SnapshotReceiverHost) { self.shard = shard }
+
+    // MARK: Fetching
+
+    /// Starts or continues a transfer, unless the replica does not need the snapshot.
+    func receiveOffer(_ offer: SnapshotOffer, _ replica: Replica, from node: NodeID) {
+        // The snapshot's mark must not put numbers on the disk that the Raft core refuses.
+        guard offer.name.index > .zero, offer.name.index.rawValue <= RaftLimits.highestNumber,
+            offer.name.term > .zero, offer.name.term <= offer.leaderTerm
+        else { return }
+        var isLeaders = false
+        shard.step(replica) { isLeaders = $0.receiveSnapshotOffer(term: offer.leaderTerm, from: node, into: &$1) }
+        guard isLeaders, replica.reception.snapshot?.isOpen ?? true else { return }
+        if shard.histories.needsRecord { shard.histories.recordBeforeEntries(isNewTerm: true) }
+        guard offer.name.index > replica.raft.commit || replica.isStuck(before: offer.name.index) else {
+            shard.step(replica) {
+                $0.installSnapshot(
+                    index: offer.name.index, term: offer.name.term, leaderTerm: offer.leaderTerm, from: node, into: &$1)
+            }
+            return
+        }
+        if replica.reception.snapshot?.name != offer.name {
+            // The replica's own entries count only as far as it knows them to be committed.
+            var incoming = IncomingSnapshot(offer, after: heldThrough(offer, replica))
+            if let earlier = replica.reception.snapshot { incoming.inherit(earlier) }
+            if let old = replica.reception.snapshot?.received {
+                shard.release(old.filter { incoming.received.place(of: $0) == nil })
+            }
+            replica.reception.snapshot = incoming
+        }
+        requestPart(replica, from: node)
+    }
+
+    /// Returns the index up to which the replica has all live entries of an offer.
+    private func heldThrough(_ offer: SnapshotOffer, _ replica: Replica) -> LogIndex {
+        for range in offer.live where range.lowerBound <= replica.raft.commit {
+            for index in range.lowerBound.rawValue...min(range.upperBound, replica.raft.commit).rawValue
+            where replica.locations[LogIndex(index)] == nil || replica.damaged.contains(LogIndex(index)) {
+                return LogIndex(index - 1)
+            }
+        }
+        return min(replica.raft.commit, offer.name.index)
+    }
+
+    /// Requests the next missing part from the leader, if a transfer is open.
+    func resume(_ replica: Replica) {
+        if let leader = replica.knownLeader, leader != shard.node { requestPart(replica, from: leader) }
+    }
+
+    private func requestPart(_ replica: Replica, from node: NodeID) {
+        guard let incoming = replica.reception.snapshot, incoming.writing == nil, incoming.isOpen else { return }
+        guard shard.barriers.entryBytes < shard.configuration.backlogLimit else {
+            shard.awaitDisk(replica)
+            return
+        }
+        let message = SnapshotMessage.request(incoming.name, after: incoming.through, offset: incoming.stateCount)
+        shard.peers.outboxes[node]?.outbox.append(.snapshot, group: replica.group, sizeHint: 64) {
+            message.encode(into: &$0)
+        }
+    }
+
+    /// Writes a part that consists of live entries.
+    func receiveEntries(
+        _ entries: [Entry], _ name: SnapshotName, after: LogIndex, through: LogIndex, _ replica: Replica,
+        from node: NodeID
+    ) {
+        guard let incoming = replica.reception.snapshot, incoming.name == name, incoming.isOpen,
+            incoming.writing == nil, incoming.through == after, through > after, through <= name.index,
+            node == replica.knownLeader
+        else { return }
+        var writing: [LogIndex: Term] = [:]
+        var last = after
+        for entry in entries {
+            guard entry.index > last, entry.index <= through, entry.term <= name.term else { return }
+            // The replica's own copy is on its way to the disk and would be mistaken for this one. The part is
+            // requested again later.
+            guard entry.index < replica.locations.end || replica.raft.term(at: entry.index) != entry.term else {
+                return
+            }
+            last = entry.index
+            writing[entry.index] = entry.term
+        }
+        if !entries.isEmpty { shard.doubts.noteTransfer(through: name.index, replica) }
+        replica.reception.snapshot?.writing = (through, writing)
+        for entry in entries {
+            shard.barriers.add(entryBytes: entry.bytes.count)
+            shard.output.records.append(.entry(entry))
+        }
+        guard !entries.isEmpty else { return finishPart(replica) }
+        shard.barriers.add(.snapshotPart(replica.group, index: name.index, through: through))
+    }
+
+    /// The entries of a part are durable. Does nothing if another transfer has begun since.
+    func partDurable(_ replica: Replica, snapshot index: LogIndex, through: LogIndex) {
+        guard let incoming = replica.reception.snapshot, incoming.name.index == index,
+            incoming.writing?.through == through
+        else { return }
+        finishPart(replica)
+    }
+
+    private func finishPart(_ replica: Replica) {
+        guard let writing = replica.reception.snapshot?.writing else { return }
+        replica.reception.snapshot?.through = writing.through
+        replica.reception.snapshot?.writing = nil
+        resume(replica)
+    }
+
+    /// Takes a part of the state.
+    func receiveChunk(
+        _ bytes: Bytes, _ name: SnapshotName, offset: Int, _ replica: Replica, from node: NodeID
+    ) {
+        guard let incoming = replica.reception.snapshot, incoming.name == name, incoming.isOpen,
+            incoming.through == name.index, offset == incoming.stateCount, !bytes.isEmpty,
+            bytes.count <= incoming.byteCount - offset, node == replica.knownLeader
+        else { return }
+        replica.reception.snapshot?.append(bytes)
+        if offset + bytes.count == incoming.byteCount {
+            decode(replica, name, from: node)
+        } else {
+            requestPart(replica, from: node)
+        }
+    }
+
+    private func decode(_ replica: Replica, _ name: SnapshotName, from node: NodeID) {
+        guard let state = replica.reception.snapshot?.state else { return }
+        replica.reception.snapshot?.isDecoding = true
+        shard.snapshotJobs.start(
+            .decode(state, as: replica.stateType, at: name.index), size: state.count,
+            for: .install(name, from: node, leaderTerm: replica.raft.term), replica)
+    }
+
+    /// Abandons a transfer whose state cannot be decoded.
+    func refuse(_ name: SnapshotName, _ replica: Replica, from node: NodeID, reason: String) {
+        guard let incoming = replica.reception.snapshot, incoming.name == name, incoming.isDecoding else { return }
+        shard.output.events.append(.snapshotRefused(replica.group, from: node, reason))
+        abandon(replica)
+    }
+
+    /// Abandons a transfer that the log has overtaken, because the leader will not complete it.
+    func abandonIfOvertaken(_ replica: Replica) {
+        guard let incoming = replica.reception.snapshot, incoming.install == nil,
+            incoming.name.index <= replica.raft.commit, !replica.isStuck(before: incoming.name.index)
+        else { return }
+        abandon(replica)
+    }
+
+    /// Abandons the transfer and releases the entries that it has brought.
+    func abandon(_ replica: Replica) {
+        guard let incoming = replica.reception.snapshot else { return }
+        replica.reception.snapshot = nil
+        shard.release(incoming.received)
+        shard.doubts.resolveIfPossible(replica)
+    }
+
+    // MARK: Installing
+
+    /// Writes the records of a complete and decoded snapshot. The last of them makes it current.
+    func install(_ state: any GroupState, _ name: SnapshotName, _ replica: Replica, from node: NodeID, leaderTerm: Term)
+    {
+        guard var incoming = replica.reception.snapshot, incoming.name == name, incoming.isDecoding else { return }
+        // In the meantime the log has grown and was compacted beyond the snapshot.
+        guard name.index > replica.locations.base else { return abandon(replica) }
+        let live = liveEntries(of: incoming, replica)
+        let keepsSuffix = replica.raft.keepsSuffix(afterSnapshotAt: name.index, term: name.term)
+        if !keepsSuffix { shard.output.records.append(.truncate(group: replica.group, from: name.index.next)) }
+        incoming.install = SnapshotInstall(
+            leader: node, leaderTerm: leaderTerm, state: state, live: live, keepsSuffix: keepsSuffix)
+        incoming.isDecoding = false
+        replica.reception.snapshot = incoming
+        // The configuration at the snapshot's index must be on disk before the snapshot is.
+        if incoming.configuration != nil || !replica.descriptors.isEmpty { shard.writeNote(replica) }
+        // The transfer may have written entries over conflicting ones, so that they look like one log.
+        if !keepsSuffix || replica.doubt != .none { replica.snapshots.replacesLog = true }
+        shard.snapshotTaker.write(incoming.state, at: name, live: Self.ranges(live.map(\.index)), of: replica)
+        guard !replica.raft.planted(.installsBeforeDurable) else { return installationDurable(replica) }
+        shard.barriers.add(.installation(replica.group))
+    }
+
+    /// Returns the live entries that are on this disk: the received ones and the committed ones of the replica's own
+    /// log. The others were acknowledged by commands that follow the snapshot.
+    private func liveEntries(of incoming: IncomingSnapshot, _ replica: Replica) -> [EntryLocation] {
+        let arrived = incoming.received
+        var place = 0
+        var live: [EntryLocation] = []
+        for range in incoming.live {
+            // Skip from one stored entry to the next, because a range can be far longer than the log.
+            var next = range.lowerBound
+            while true {
+                while place < arrived.count, arrived[place].index < next { place += 1 }
+                let came = place < arrived.count ? arrived[place] : nil
+                let own = replica.locations.first(from: next).flatMap { $0.index <= replica.raft.commit ? $0 : nil }
+                // A received entry is preferred, because the replica's own may be damaged. If the damage was found
+                // after the offer, nothing was received, and the location is kept until the entry is repaired.
+                guard let location = [came, own].compactMap({ $0 }).min(by: { $0.index < $1.index }),
+                    location.index <= range.upperBound
+                else { break }
+                live.append(location)
+                next = location.index.next
+            }
+        }
+        return live
+    }
+
+    private static func ranges(_ indices: [LogIndex]) -> [ClosedRange<LogIndex>] {
+        var ranges: [ClosedRange<LogIndex>] = []
+        for index in indices {
+            if let last = ranges.last, last.upperBound.next == index {
+                ranges[ranges.count - 1] = last.lowerBound...index
+            } else {
+                ranges.append(index...index)
+            }
+        }
+        return ranges
+    }
+
+    /// Tells the Raft core that a leader's snapshot is durable and current.
+    func installationDurable(_ replica: Replica) {
+        guard let incoming = replica.reception.snapshot, let install = incoming.install else { return }
+        let name = incoming.name
+        if let configuration = incoming.configuration {
+            replica.descriptors[configuration.index] = configuration.descriptor
+        }
+        let placed = PlacedConfiguration(
+            index: incoming.configuration?.index ?? .zero,
+            configuration: replica.configuration(of: incoming.configuration?.descriptor ?? replica.founding))
+        shard.step(replica) {
+            $0.installSnapshot(
+                index: name.index, term: name.term, configuration: placed, leaderTerm: install.leaderTerm,
+                from: install.leader, into: &$1)
+        }
+        // A campaign that fell due during the installation was skipped.
+        if replica.knownLeader == nil && replica.election.campaignAt == nil { shard.campaigns.scheduleFirst(replica) }
+        settleInstall(of: name, replica)
+        for held in install.held { shard.receive(held.message, held.entries, replica, from: held.from) }
+    }
+
+    /// Finishes an installation that the Raft core did not need, although its mark is on disk.
+    private func settleInstall(of name: SnapshotName, _ replica: Replica) {
+        guard replica.reception.snapshot?.name == name else { return }
+        if replica.isStuck(before: name.index), name.index > replica.locations.base {
+            // The replica had the log but could not apply it.
+            completeInstallation(replica)
+            replica.raft.compact(through: name.index)
+        } else {
+            // The machine has reached the index by itself.
+            abandon(replica)
+        }
+    }
+
+    /// Replaces the log and the state by the snapshot, which the Raft core has accepted.
+    func completeInstallation(_ replica: Replica) {
+        guard let incoming = replica.reception.snapshot, let install = incoming.install else { return }
+        let index = incoming.name.index
+        replica.reception.snapshot = nil
+        takeConfiguration(of: incoming, keepsSuffix: install.keepsSuffix, replica)
+        shard.release(
+            replica.locations.install(through: index, live: install.live, keepsSuffix: install.keepsSuffix)
+                + incoming.received.filter { install.live.place(of: $0) == nil })
+        if !install.keepsSuffix {
+            shard.dropCachedEntries(of: replica)
+            replica.tail = EntryTail(next: index.next)
+        }
+        shard.dropUnneeded(replica)
+        replica.windows.removeAll()
+        shard.put(install.state, at: index, into: replica)
+        replica.applied = index
+        replica.snapshots.installed(byteCount: replica.locations.byteCount)
+        shard.repair.forgetDamage(replacedBy: incoming, keepsSuffix: install.keepsSuffix, replica)
+        if replica.damaged.isEmpty { shard.repair.finish(replica) }
+        shard.output.events.append(.snapshotInstalled(replica.group, index, from: install.leader))
+        shard.enqueue(replica)
+        shard.readiness.checkRejoined()
+    }
+
+    /// Replaces all configurations up to the snapshot's index by the snapshot's own.
+    private func takeConfiguration(of incoming: IncomingSnapshot, keepsSuffix: Bool, _ replica: Replica) {
+        guard incoming.configuration != nil || !replica.descriptors.isEmpty else { return }
+        replica.descriptors = replica.descriptors.filter { keepsSuffix && $0.key > incoming.name.index }
+        if let placed = incoming.configuration { replica.descriptors[placed.index] = placed.descriptor }
+        shard.configurationChanged(replica)
+        shard.writeNote(replica)
+    }
+}

@@ -1,0 +1,189 @@
+import LogStore
+import Primitives
+import Raft
+
+/// What `SnapshotSender` needs of its shard.
+protocol SnapshotSenderHost: ShardContext {
+    var snapshotJobs: SnapshotJobs { get }
+    var repair: EntryRepair { get }
+    var entryLoader: EntryLoader { get }
+    var catchUps: CatchUpScheduler { get }
+
+    func follows(_ peer: NodeID, _ replica: Replica) -> Bool
+}
+
+/// The snapshot that a leader is sending, if any.
+struct SnapshotTransmission {
+    fileprivate var snapshot: OutgoingSnapshot?
+
+    /// The last part may not have reached the follower.
+    mutating func linkLost(to node: NodeID) { snapshot?.partLost(node) }
+}
+
+/// Sends a leader's snapshot to followers whose next entry is no longer in its log.
+///
+/// The leader offers the snapshot, and each follower requests one part at a time: first the live entries, then the
+/// state.
+final class SnapshotSender {
+    /// The most bytes in one part, unless a single entry is larger.
+    private static let partSize = 1 << 20
+
+    private unowned let shard: any SnapshotSenderHost
+
+    init(_ shard: any SnapshotSenderHost) { self.shard = shard }
+
+    /// Whether a transfer is under way. Abandons one that has timed out.
+    func isSending(_ replica: Replica) -> Bool {
+        guard let outgoing = replica.leadership?.transmission.snapshot else { return false }
+        // The timeout applies only while the followers are the ones to act.
+        if outgoing.state == nil || !outgoing.requested.isEmpty { return true }
+        if shard.now - outgoing.lastProgress < OutgoingSnapshot.timeout { return true }
+        replica.leadership?.transmission.snapshot = nil
+        return false
+    }
+
+    /// Offers a snapshot to a follower. A new leader does so before it has committed anything, because it may need that
+    /// follower to commit.
+    func offer(_ replica: Replica, to node: NodeID) {
+        guard replica.isLeader, shard.follows(node, replica) else { return }
+        if !isSending(replica) {
+            // The log must contain the entries that follow the snapshot.
+            guard replica.applied < replica.locations.end, replica.applied >= replica.locations.base,
+                let term = replica.raft.term(at: replica.applied), let state = replica.machine?.state
+            else { return }
+            let name = SnapshotName(index: replica.applied, term: term)
+            replica.leadership?.transmission.snapshot = OutgoingSnapshot(
+                name: name, live: state.liveIndices, configuration: offeredConfiguration(of: replica, at: name.index),
+                lastProgress: shard.now)
+            shard.snapshotJobs.start(.encode(state), size: state.approximateSnapshotSize, for: .offer(name), replica)
+        }
+        guard let outgoing = replica.leadership?.transmission.snapshot else { return }
+        guard let state = outgoing.state else {
+            replica.leadership?.transmission.snapshot?.waiting.insert(node)
+            return
+        }
+        let offer = SnapshotOffer(
+            name: outgoing.name, leaderTerm: replica.raft.term, byteCount: state.count, live: outgoing.live,
+            configuration: outgoing.configuration)
+        send(.offer(offer), to: node, of: replica, sizeHint: 64 + 8 * offer.live.count)
+    }
+
+    /// Returns the configuration at a snapshot's index, unless that is the founding one.
+    private func offeredConfiguration(of replica: Replica, at index: LogIndex) -> SnapshotOffer.Configuration? {
+        let placed = replica.raft.configuration(at: index)
+        guard placed.index > .zero, let descriptor = replica.descriptors[placed.index] else { return nil }
+        return SnapshotOffer.Configuration(index: placed.index, descriptor: descriptor)
+    }
+
+    /// Sends the offer to the followers that waited for the state to be encoded.
+    func stateEncoded(_ replica: Replica, _ name: SnapshotName, _ state: Bytes?) {
+        guard let outgoing = replica.leadership?.transmission.snapshot, outgoing.name == name, outgoing.state == nil
+        else { return }
+        guard let state else {
+            replica.leadership?.transmission.snapshot = nil
+            shard.output.events.append(.snapshotTooLarge(replica.group))
+            return
+        }
+        replica.leadership?.transmission.snapshot?.state = state
+        replica.leadership?.transmission.snapshot?.lastProgress = shard.now
+        for node in replica.peers where outgoing.waiting.contains(node) { offer(replica, to: node) }
+    }
+
+    /// Queues a follower's request for a part in its `CatchUpWindow`.
+    func partRequested(
+        _ replica: Replica, _ name: SnapshotName, after: LogIndex, offset: Int, to node: NodeID
+    ) {
+        guard replica.isLeader, isSending(replica), let outgoing = replica.leadership?.transmission.snapshot,
+            outgoing.name == name, outgoing.state != nil
+        else { return }
+        replica.leadership?.transmission.snapshot?.asked(by: node, after: after, offset: offset, now: shard.now)
+        replica.followers.heard[node] = nil
+        shard.activate(replica)
+        let place = OutgoingSnapshot.Place(after: after, offset: offset)
+        guard outgoing.reading[node] == nil, !outgoing.wasJustSent(place, to: node, now: shard.now) else { return }
+        replica.leadership?.transmission.snapshot?.requested[node] = place
+        // The request acknowledges the previous part.
+        shard.catchUps.enqueue(replica, of: node, from: .zero)
+    }
+
+    /// Reads or sends the part that a follower has requested, if there is one.
+    ///
+    /// - Returns: the snapshot's index and the size of the part.
+    func sendRequestedPart(_ replica: Replica, to node: NodeID) -> (through: LogIndex, bytes: Int)? {
+        guard let place = replica.leadership?.transmission.snapshot?.requested.removeValue(forKey: node),
+            let outgoing = replica.leadership?.transmission.snapshot, let state = outgoing.state
+        else { return nil }
+        let name = outgoing.name
+        let locations = livePart(of: outgoing, in: replica, after: place.after)
+        guard locations.isEmpty else {
+            let id = shard.entryLoader.request(
+                locations, of: replica.group, for: .snapshot(to: node, after: place.after))
+            replica.leadership?.transmission.snapshot?.reading[node] = id
+            replica.leadership?.transmission.snapshot?.noteSent(place, to: node, now: shard.now)
+            return (name.index, locations.byteCount)
+        }
+        replica.leadership?.transmission.snapshot?.noteSent(place, to: node, now: shard.now)
+        guard place.after >= name.index else {
+            send(.entries(name, after: place.after, through: name.index, []), to: node, of: replica)
+            return nil
+        }
+        guard place.offset < state.count else { return nil }
+        let chunk = state[place.offset..<min(place.offset + Self.partSize, state.count)]
+        send(.chunk(name, offset: place.offset, chunk), to: node, of: replica, sizeHint: chunk.count + 64)
+        return (name.index, chunk.count)
+    }
+
+    /// Returns as many of the next live entries as fit into a part.
+    private func livePart(
+        of outgoing: OutgoingSnapshot, in replica: Replica, after: LogIndex
+    ) -> [EntryLocation] {
+        var locations: [EntryLocation] = []
+        var size = 0
+        for range in outgoing.live where range.upperBound > after {
+            var index = max(range.lowerBound, after.next)
+            while index <= range.upperBound, let location = replica.locations.first(from: index),
+                location.index <= range.upperBound
+            {
+                index = location.index.next
+                guard locations.isEmpty || size + Int(location.length) <= Self.partSize else { return locations }
+                locations.append(location)
+                size += Int(location.length)
+            }
+        }
+        return locations
+    }
+
+    /// Sends the entries of a part that were read from disk.
+    func partRead(
+        _ id: UInt64, _ result: Result<[Entry], EntryReadFailure>, _ replica: Replica, to node: NodeID,
+        after: LogIndex
+    ) {
+        guard replica.isLeader, let outgoing = replica.leadership?.transmission.snapshot, outgoing.reading[node] == id
+        else { return }
+        replica.leadership?.transmission.snapshot?.reading[node] = nil
+        // After a failed read, the follower requests the part again.
+        if case .failure(.damaged(let location)) = result {
+            shard.repair.noteDamage(replica, location)
+            // The state no longer needs the entry, so the other members may have released it. A newer snapshot does not
+            // include it.
+            if replica.isLeader && !replica.refersTo(location.index) {
+                replica.leadership?.transmission.snapshot = nil
+                offer(replica, to: node)
+            }
+        }
+        guard case .success(let entries) = result, let last = entries.last else {
+            shard.catchUps.release(replica.group, of: node)
+            replica.leadership?.transmission.snapshot?.partLost(node)
+            return
+        }
+        send(
+            .entries(outgoing.name, after: after, through: last.index, entries), to: node, of: replica,
+            sizeHint: entries.reduce(64) { $0 + $1.bytes.count })
+    }
+
+    private func send(_ message: SnapshotMessage, to node: NodeID, of replica: Replica, sizeHint: Int = 64) {
+        shard.peers.outboxes[node]?.outbox.append(.snapshot, group: replica.group, sizeHint: sizeHint) {
+            message.encode(into: &$0)
+        }
+    }
+}

@@ -1,0 +1,165 @@
+import LogStore
+import Primitives
+import Raft
+
+/// What `SnapshotTaker` needs of its shard.
+protocol SnapshotTakerHost: ShardContext {
+    var barriers: DurabilityBarriers { get set }
+    var snapshotJobs: SnapshotJobs { get }
+    var snapshotSender: SnapshotSender { get }
+
+    func serveSpares(_ replica: Replica)
+    func release(_ location: EntryLocation)
+    func release(_ locations: [EntryLocation])
+    func dropUnneeded(_ replica: Replica)
+}
+
+/// When a replica takes its next snapshot, and the one that it is writing.
+struct OwnSnapshots {
+    fileprivate struct Pending {
+        var index: LogIndex
+        var term: Term
+        var live: [ClosedRange<LogIndex>]
+    }
+
+    fileprivate var policy: SnapshotPolicy
+    fileprivate var writing: Pending?
+    /// The snapshot on disk is damaged and has to be replaced as soon as possible.
+    fileprivate(set) var isDamaged = false
+    /// A leader's snapshot has replaced a log here. Only the newest mark is kept, so every later mark repeats this.
+    var replacesLog = false
+
+    init(policy: SnapshotPolicy) { self.policy = policy }
+
+    /// A leader's snapshot was installed, which left `byteCount` bytes in the log.
+    mutating func installed(byteCount: Int) { policy.taken(byteCount: byteCount) }
+}
+
+/// Takes snapshots of the local replicas. The state, without message bodies, goes into the node log, and the entries
+/// that it no longer refers to are released.
+final class SnapshotTaker {
+    /// The most bytes of a snapshot in one record.
+    private static let chunkSize = 256 << 10
+
+    private unowned let shard: any SnapshotTakerHost
+
+    init(_ shard: any SnapshotTakerHost) { self.shard = shard }
+
+    /// Takes a snapshot if it frees enough of the log or shortens the next restart enough.
+    func takeIfWorthwhile(_ replica: Replica) {
+        let byteCount = replica.locations.byteCount
+        guard replica.snapshots.policy.isPending(byteCount: byteCount, applied: replica.applied) else { return }
+        shard.stayActive(replica)
+        guard replica.snapshots.writing == nil,
+            replica.snapshots.policy.isDue(byteCount: byteCount, applied: replica.applied, now: shard.now),
+            canTake(replica), let state = replica.machine?.state
+        else { return }
+        let live = state.liveIndices
+        let size = state.approximateSnapshotSize
+        let unapplied = replica.locations.byteCount(in: [replica.applied.next...replica.locations.end])
+        let freesEnough = replica.snapshots.policy.check(
+            byteCount: byteCount, liveBytes: replica.locations.byteCount(in: live) + unapplied, snapshotSize: size,
+            applied: replica.applied, now: shard.now)
+        let shortensReplay = replica.snapshots.policy.shortensReplay(
+            replayBytes: replica.locations.byteCount(in: [replica.locations.base.next...replica.applied]),
+            snapshotSize: size, hasLaggingFollower: hasLaggingFollower(replica))
+        if freesEnough || shortensReplay { take(replica, state, live: live) }
+    }
+
+    /// Whether some follower of a leader is absent or is being sent old entries.
+    private func hasLaggingFollower(_ replica: Replica) -> Bool {
+        replica.peers.contains { peer in
+            guard let progress = replica.raft.progress(of: peer) else { return false }
+            return progress.isProbing || progress.isPaused || progress.next < replica.tail.first
+                || !(replica.leadership?.waitingAppends[peer]?.isEmpty ?? true)
+        }
+    }
+
+    /// Takes a snapshot if that is possible, whatever it saves.
+    func takeNow(_ replica: Replica) {
+        guard replica.snapshots.writing == nil, canTake(replica), let state = replica.machine?.state else {
+            return
+        }
+        take(replica, state, live: state.liveIndices)
+    }
+
+    /// Starts to replace a snapshot that is damaged on disk, and returns whether there is a state to replace it with. A
+    /// replica that could not read its snapshot at the start has to wait for a leader's.
+    func replaceDamaged(_ replica: Replica) -> Bool {
+        guard !replica.snapshots.isDamaged, replica.applied > .zero else { return false }
+        replica.snapshots.isDamaged = true
+        renew(replica)
+        return true
+    }
+
+    /// Replaces a damaged snapshot by a newer one or by the same again. The sweep repeats this until it succeeds.
+    func renew(_ replica: Replica) {
+        shard.stayActive(replica)
+        if replica.applied > replica.locations.base {
+            takeNow(replica)
+        } else if replica.snapshots.writing == nil, !replica.reception.isActive, let state = replica.machine?.state {
+            take(replica, state, live: state.liveIndices)
+        }
+        if replica.snapshots.writing != nil { replica.snapshots.isDamaged = false }
+    }
+
+    /// Whether all applied entries are durable, and nobody is reading or being sent what a snapshot would release.
+    private func canTake(_ replica: Replica) -> Bool {
+        replica.applied > replica.locations.base && replica.applied < replica.locations.end
+            && !replica.reception.isActive && !shard.snapshotSender.isSending(replica)
+            && replica.machine?.pinsLog() != true
+            && replica.machine?.state.isUnderstood ?? false
+    }
+
+    private func take(_ replica: Replica, _ state: any GroupState, live: [ClosedRange<LogIndex>]) {
+        guard let term = replica.raft.term(at: replica.applied) else { return }
+        replica.snapshots.writing = OwnSnapshots.Pending(index: replica.applied, term: term, live: live)
+        shard.snapshotJobs.start(
+            .encode(state), size: state.approximateSnapshotSize, for: .own(replica.applied), replica)
+    }
+
+    /// Writes the encoded state, unless a leader's snapshot has arrived in the meantime.
+    func stateEncoded(_ replica: Replica, at index: LogIndex, _ state: Bytes?) {
+        guard let snapshot = replica.snapshots.writing, snapshot.index == index else { return }
+        guard let state, !replica.reception.isActive, index >= replica.locations.base else {
+            replica.snapshots.writing = nil
+            if state == nil { shard.output.events.append(.snapshotTooLarge(replica.group)) }
+            return
+        }
+        write(state, at: SnapshotName(index: index, term: snapshot.term), live: snapshot.live, of: replica)
+        shard.barriers.add(.snapshot(replica.group))
+    }
+
+    /// Stages the chunks of a snapshot and the mark that makes it current in one submission, so that a crash leaves
+    /// both or neither.
+    func write(_ state: Bytes, at name: SnapshotName, live: [ClosedRange<LogIndex>], of replica: Replica) {
+        let mark = SnapshotMark(
+            group: replica.group, index: name.index, term: name.term, byteCount: state.count, live: live,
+            replacesLog: replica.snapshots.replacesLog)
+        var offset = 0
+        while offset < state.count {
+            let end = min(offset + Self.chunkSize, state.count)
+            shard.output.records.append(
+                .snapshotChunk(
+                    SnapshotChunk(
+                        group: mark.group, index: mark.index, term: mark.term, offset: offset,
+                        bytes: state[offset..<end])))
+            offset = end
+        }
+        shard.output.records.append(.snapshotCurrent(mark))
+    }
+
+    /// The replica's own snapshot is durable, so its log now starts after it.
+    func snapshotDurable(_ replica: Replica) {
+        guard let snapshot = replica.snapshots.writing else { return }
+        replica.snapshots.writing = nil
+        guard snapshot.index > replica.locations.base else { return }
+        // Once these entries leave the log, a follower could get them only with a whole snapshot.
+        if replica.raft.hasSpareBacklog { shard.serveSpares(replica) }
+        shard.release(replica.locations.compact(through: snapshot.index, live: snapshot.live))
+        replica.raft.compact(through: snapshot.index)
+        shard.dropUnneeded(replica)
+        replica.snapshots.policy.taken(byteCount: replica.locations.byteCount)
+        shard.output.events.append(.snapshotTaken(replica.group, snapshot.index))
+    }
+}

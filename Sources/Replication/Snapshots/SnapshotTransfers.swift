@@ -1,0 +1,180 @@
+package import LogStore
+package import Primitives
+import Raft
+
+/// A snapshot that a leader is sending. It stays in memory as long as a follower requests parts.
+struct OutgoingSnapshot {
+    let name: SnapshotName
+    /// The state, compressed; nil while it is being encoded.
+    var state: Bytes?
+    let live: [ClosedRange<LogIndex>]
+    /// The members at its index, when an entry brought them.
+    let configuration: SnapshotOffer.Configuration?
+    /// When a follower last asked for a part that it had not asked for before.
+    var lastProgress: Instant
+    /// Followers to whom it is offered once it is encoded.
+    var waiting: Set<NodeID> = []
+    /// A part whose entries are being read from disk, per follower.
+    var reading: [NodeID: UInt64] = [:]
+    /// The furthest part that each follower asked for.
+    private var places: [NodeID: Place] = [:]
+
+    /// The part that each follower waits for while the group has no turn in its `CatchUpWindow`.
+    var requested: [NodeID: Place] = [:]
+    /// The part that each follower was sent last, and when.
+    private var sent: [NodeID: (place: Place, at: Instant)] = [:]
+
+    /// Where a part begins: after an entry, or at an offset in the state.
+    struct Place: Equatable {
+        var after: LogIndex
+        var offset: Int
+    }
+
+    /// The transfer is abandoned after this time without progress, so that the log can be compacted.
+    static let timeout = Interval.seconds(5)
+
+    init(
+        name: SnapshotName, live: [ClosedRange<LogIndex>], configuration: SnapshotOffer.Configuration?,
+        lastProgress: Instant
+    ) {
+        self.name = name
+        self.live = live
+        self.configuration = configuration
+        self.lastProgress = lastProgress
+    }
+
+    /// Records that a follower has requested the part that starts here.
+    mutating func asked(by node: NodeID, after: LogIndex, offset: Int, now: Instant) {
+        if let place = places[node], (after, offset) <= (place.after, place.offset) { return }
+        places[node] = Place(after: after, offset: offset)
+        lastProgress = now
+    }
+
+    /// Repeated offers make a follower repeat its request. A part is sent again only after this time.
+    private static let resendDelay = Interval.seconds(1)
+
+    func wasJustSent(_ place: Place, to node: NodeID, now: Instant) -> Bool {
+        sent[node].map { $0.place == place && now - $0.at < OutgoingSnapshot.resendDelay } ?? false
+    }
+
+    mutating func noteSent(_ place: Place, to node: NodeID, now: Instant) {
+        if sent[node]?.place != place { lastProgress = now }
+        sent[node] = (place, now)
+    }
+
+    /// The last part may not have reached the follower, which has to request it again.
+    mutating func partLost(_ node: NodeID) { (requested[node], sent[node]) = (nil, nil) }
+}
+
+/// A snapshot that this replica is being sent.
+package struct IncomingSnapshot {
+    let name: SnapshotName
+    let byteCount: Int
+    let live: [ClosedRange<LogIndex>]
+    /// The members at its index, when an entry brought them.
+    let configuration: SnapshotOffer.Configuration?
+    /// The live entries up to here are on this disk, or not needed any more.
+    var through: LogIndex
+    /// The durable live entries that were received with this offer or an earlier one, ascending.
+    package private(set) var received: [EntryLocation] = []
+    /// The state as far as it has come, compressed.
+    private var chunks: [Bytes] = []
+    private(set) var stateCount = 0
+    /// The part being written: the index that it reaches, and the terms of its entries.
+    package var writing: (through: LogIndex, entries: [LogIndex: Term])?
+    /// The snapshot is complete, and its state is being decoded.
+    var isDecoding = false
+    /// The snapshot is complete, and its mark is being written.
+    var install: SnapshotInstall?
+    /// Whether parts are still missing.
+    var isOpen: Bool { install == nil && !isDecoding }
+
+    package init(_ offer: SnapshotOffer, after: LogIndex) {
+        name = offer.name
+        byteCount = offer.byteCount
+        live = offer.live
+        configuration = offer.configuration
+        through = after
+    }
+
+    /// Keeps the entries of an earlier offer that are still needed.
+    mutating func inherit(_ earlier: IncomingSnapshot) {
+        guard earlier.through > through else { return }
+        // Both ascend.
+        var ranges = live[...]
+        received = earlier.received.filter { location in
+            while let range = ranges.first, range.upperBound < location.index { ranges = ranges.dropFirst() }
+            return ranges.first?.contains(location.index) ?? false
+        }
+        through = min(earlier.through, name.index)
+    }
+
+    mutating func append(_ chunk: Bytes) {
+        // A small chunk must not keep a large payload alive.
+        chunks.append(chunk.compacted())
+        stateCount += chunk.count
+    }
+
+    /// The whole state.
+    var state: Bytes {
+        var writer = ByteWriter(capacity: stateCount)
+        for chunk in chunks { writer.write(chunk) }
+        return writer.take()
+    }
+
+    /// Notes that an entry is durable. One that was damaged here may come first, as a repair brought it, too.
+    /// - Returns: false when nobody waits for it.
+    package mutating func append(_ location: EntryLocation) -> Bool {
+        guard writing?.entries[location.index] == location.term else { return false }
+        let place = received.firstPlace(from: location.index)
+        guard place == received.count || received[place].index != location.index else { return false }
+        received.insert(location, at: place)
+        return true
+    }
+
+    /// Whether the entry came with the snapshot, reported as durable or not, or the installation counts on it.
+    func needs(_ location: EntryLocation) -> Bool {
+        received.place(of: location) != nil || writing?.entries[location.index] == location.term
+            || install?.live.place(of: location) != nil
+    }
+
+    mutating func move(_ location: EntryLocation, to copy: EntryLocation) -> Bool {
+        let place = received.place(of: location)
+        if let place { received[place] = copy }
+        // The installation's list will replace the log's locations, so it has to follow the move too.
+        let installed = install?.live.place(of: location)
+        if let installed { install?.live[installed] = copy }
+        return place != nil || installed != nil
+    }
+}
+
+/// An installation whose records are being written.
+struct SnapshotInstall {
+    var leader: NodeID
+    var leaderTerm: Term
+    var state: any GroupState
+    var live: [EntryLocation]
+    var keepsSuffix: Bool
+    /// Appends that arrived in the meantime. The leader does not repeat a commit index on an intact link.
+    private(set) var held: [(message: RaftMessage, entries: [Entry], from: NodeID)] = []
+    private var heldBytes = 0
+
+    /// Further appends are dropped. The leader sends them again because they are not answered.
+    private static let heldLimit = (bytes: 4 << 20, messages: 256)
+
+    init(leader: NodeID, leaderTerm: Term, state: any GroupState, live: [EntryLocation], keepsSuffix: Bool) {
+        self.leader = leader
+        self.leaderTerm = leaderTerm
+        self.state = state
+        self.live = live
+        self.keepsSuffix = keepsSuffix
+    }
+
+    mutating func hold(_ message: RaftMessage, _ entries: [Entry], from node: NodeID) {
+        heldBytes += entries.reduce(0) { $0 + $1.bytes.count }
+        guard heldBytes <= SnapshotInstall.heldLimit.bytes, held.count < SnapshotInstall.heldLimit.messages else {
+            return
+        }
+        held.append((message, entries, node))
+    }
+}

@@ -1,0 +1,209 @@
+import LogStore
+import Primitives
+import Raft
+import Replication
+import Testing
+import Topology
+
+/// A majority is lost for good, and the survivors go on without it.
+@Suite struct GroupLossesTests {
+    private static let queue = GroupID(1_000)
+
+    private static func members(_ count: Int) -> [GroupDescriptor.Member] {
+        (1...count).map { .init(node: NodeID(UInt16($0)), store: ToyNodes.store(NodeID(UInt16($0)))) }
+    }
+
+    private static func group(_ group: GroupID, of count: Int) -> RecoveredGroup {
+        RecoveredGroup(
+            group: group, term: Term(4), vote: NodeID(2),
+            created: GroupDescriptor(members: members(count), preferredLeader: NodeID(2)).encoded(),
+            configuration: nil, snapshot: nil, entries: [])
+    }
+
+    private static func losses(_ group: RecoveredGroup, on node: UInt16, _ lost: Set<NodeID>) -> GroupLosses? {
+        GroupLosses(group, store: ToyNodes.store(NodeID(node)), lost: lost)
+    }
+
+    /// What the store of a node holds after it was told of the losses.
+    private static func told(_ node: UInt16, of count: Int, _ lost: Set<NodeID>) throws -> [RecoveredGroup] {
+        try [GroupID.topology, queue].map { id in
+            var group = group(id, of: count)
+            let losses = try #require(GroupLossesTests.losses(group, on: node, lost))
+            guard case .configuration(let named, let note) = losses.record else {
+                throw DecodingFailure.invalid("record")
+            }
+            #expect(named == id && losses.prospect == .needsRecovery)
+            group.configuration = note
+            return group
+        }
+    }
+
+    private static func nodes(_ numbers: ClosedRange<UInt16>) -> Set<NodeID> { Set(numbers.map { NodeID($0) }) }
+
+    // MARK: Who counts
+
+    @Test(
+        arguments: [
+            (3, 2...3, 1, 0), (5, 3...5, 2, 1), (5, 2...5, 1, 0), (7, 4...7, 3, 2), (4, 3...4, 2, 1), (2, 2...2, 1, 0),
+        ] as [(Int, ClosedRange<UInt16>, Int, Int)])
+    func survivorsAreABareMajority(count: Int, lost: ClosedRange<UInt16>, survivors: Int, counted: Int) throws {
+        let descriptor = GroupDescriptor(members: GroupLossesTests.members(count), preferredLeader: NodeID(1))
+        let losses = try #require(descriptor.losses(of: GroupLossesTests.nodes(lost)))
+        #expect(losses.map(\.node) == lost.map { NodeID($0) })
+        #expect(losses.count { $0.role == .voter } == counted)
+        let voters = descriptor.after(losses).members.count { $0.role == .voter }
+        #expect(voters == survivors + counted && voters / 2 + 1 == survivors)
+    }
+
+    @Test func aMajorityIsLeftAsItIs() throws {
+        let group = GroupLossesTests.group(.topology, of: 5)
+        let losses = try #require(GroupLossesTests.losses(group, on: 1, GroupLossesTests.nodes(4...5)))
+        #expect(losses.prospect == .goesOn && losses.record == nil)
+        #expect(losses.members.count == 5 && losses.survivors.count == 3)
+        // A store of the lost ones has no say, and a stranger's loss is none.
+        #expect(GroupLossesTests.losses(group, on: 4, GroupLossesTests.nodes(4...5)) == nil)
+        #expect(GroupLossesTests.losses(group, on: 1, GroupLossesTests.nodes(8...9)) == nil)
+    }
+
+    @Test func aDamagedLogIsNamed() throws {
+        var group = GroupLossesTests.group(.topology, of: 3)
+        group.mayVote = false
+        group.mayLead = false
+        let lost = GroupLossesTests.nodes(2...3)
+        #expect(GroupLossesTests.losses(group, on: 1, lost)?.prospect == .isDamaged)
+        group = GroupLossesTests.group(.topology, of: 3)
+        group.configuration = Bytes()
+        #expect(GroupLossesTests.losses(group, on: 1, lost)?.prospect == .isDamaged)
+    }
+
+    /// The record is on disks: this text never changes.
+    @Test func theNoteIsFrozen() throws {
+        var note = ReplicaNote(.none)
+        note.losses = [.init(node: NodeID(3), store: StoreID(high: 1, low: 2), role: .learner)]
+        let bytes = note.encoded()
+        let tail: [UInt8] = [1, 3, 0, 1, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 2]
+        #expect(bytes.toArray() == [4] + [UInt8](repeating: 0, count: 18) + tail)
+        #expect(try ReplicaNote(decoding: bytes) == note)
+        for count in 0..<bytes.count {
+            #expect(throws: DecodingFailure.self) { try ReplicaNote(decoding: bytes[0..<count]) }
+        }
+    }
+
+    /// Who waits for a survivor that will not come is told that it is lost, too.
+    @Test func anotherNodeCanBeGivenUpLater() throws {
+        var group = GroupLossesTests.group(.topology, of: 3)
+        let lost = GroupLossesTests.nodes(2...3)
+        func note(_ lost: Set<NodeID>) throws -> ReplicaNote {
+            let losses = try #require(GroupLossesTests.losses(group, on: 1, lost))
+            guard case .configuration(_, let note) = losses.record else { throw DecodingFailure.invalid("record") }
+            group.configuration = note
+            return try ReplicaNote(decoding: note)
+        }
+        let first = try note(lost)
+        #expect(GroupLossesTests.losses(group, on: 1, lost) == nil)
+        let second = try note(GroupLossesTests.nodes(2...4))
+        #expect(second.losses.prefix(2) == first.losses[...] && second.losses.map(\.node).last == NodeID(4))
+        // Those before stay, also where they are not named again.
+        #expect(try note([NodeID(5)]).losses.prefix(3) == second.losses[...])
+    }
+
+    // MARK: Going on
+
+    /// As the broker does when a node has started.
+    private static func announce(_ node: UInt16, _ nodes: ToyNodes) {
+        _ = nodes[node].propose(.nodeIncarnation(NodeID(node), Incarnation(1)), now: nodes.now)
+    }
+
+    @Test func theLastNodeGoesOnAloneAndIsJoinedByOthers() throws {
+        let lost = GroupLossesTests.nodes(2...3)
+        func start(_ groups: [RecoveredGroup]) -> ToyNodes {
+            let nodes = ToyNodes(groups: [NodeID(1): groups])
+            for node in lost { nodes.cut(node) }
+            GroupLossesTests.announce(1, nodes)
+            nodes.advance(milliseconds: 2_000)
+            return nodes
+        }
+        let ids = [GroupID.topology, GroupLossesTests.queue]
+        let helpless = start(ids.map { GroupLossesTests.group($0, of: 3) })
+        #expect(ids.allSatisfy { helpless[1].replicaState(of: $0)?.isServing == false })
+
+        let nodes = start(try GroupLossesTests.told(1, of: 3, lost))
+        #expect(ids.allSatisfy { nodes[1].replicaState(of: $0)?.isServing == true })
+        for node in lost {
+            let store = ToyNodes.store(node)
+            #expect(nodes[1].topology.store(of: node) == store.awaited && nodes[1].topology.isRetired(store, of: node))
+            #expect(nodes.events[NodeID(1)]?.contains(.storeReplaced(node: node, by: store.awaited)) == true)
+        }
+        func members(_ node: UInt16) -> [GroupDescriptor.Member]? {
+            nodes[node].inspector.configurations(of: .topology).last?.descriptor.members
+        }
+        #expect(members(1) == Array(ToyNodes.members.prefix(1)))
+
+        // A lost disk turns up again: it is a stranger.
+        let term = nodes.topology(of: 1)?.term
+        nodes.heal(NodeID(2))
+        nodes.advance(milliseconds: 500)
+        let stranger = ShardEvent.foreignStore(node: NodeID(2), store: ToyNodes.store(NodeID(2)))
+        #expect(nodes.events[NodeID(1)]?.contains(stranger) == true)
+        #expect(nodes.topology(of: 1)?.term == term && nodes.topology(of: 1)?.isServing == true)
+
+        // Empty ones take the places.
+        for node in lost.sorted() { nodes.loseDisk(of: node, newStore: StoreID(high: 8, low: UInt64(node.rawValue))) }
+        for node in lost.sorted() { nodes.heal(node) }
+        nodes.advance(milliseconds: 2_000)
+        let expected = [
+            ToyNodes.members[0], .init(node: NodeID(2), store: StoreID(high: 8, low: 2)),
+            .init(node: NodeID(3), store: StoreID(high: 8, low: 3)),
+        ]
+        #expect([1, 2, 3].allSatisfy { members($0) == expected })
+        nodes.cut(NodeID(1))
+        nodes.advance(milliseconds: 1_000)
+        #expect([2, 3].contains { nodes.topology(of: $0)?.isServing == true })
+    }
+
+    /// A node that lost a disk before is there on another one, and may know more than a survivor that lags.
+    @Test func whoLostAnEarlierDiskIsHeardAsWell() throws {
+        func told(_ id: GroupID, of count: Int, _ lost: Set<NodeID>) throws -> RecoveredGroup {
+            var group = GroupLossesTests.group(id, of: count)
+            guard case .configuration(_, let note) = GroupLossesTests.losses(group, on: 1, lost)?.record else {
+                throw DecodingFailure.invalid("record")
+            }
+            group.configuration = note
+            return group
+        }
+        let lost = GroupLossesTests.nodes(2...3)
+        // Node 3 came back since; the metadata here lag behind that, and node 2 is lost again.
+        let nodes = ToyNodes(groups: [
+            NodeID(1): [try told(.topology, of: 2, [NodeID(2)]), try told(GroupLossesTests.queue, of: 3, lost)]
+        ])
+        for node in lost { nodes.cut(node) }
+        GroupLossesTests.announce(1, nodes)
+        nodes.advance(milliseconds: 2_000)
+        #expect(nodes.topology(of: 1)?.isServing == false)
+        #expect(nodes.events[NodeID(1)]?.contains(.awaitsSurvivors([NodeID(3)])) == true)
+        nodes.heal(NodeID(3))
+        nodes.advance(milliseconds: 2_000)
+        #expect(nodes.topology(of: 1)?.isServing == true)
+    }
+
+    /// The one that knows more leads, so it has to be heard first.
+    @Test func allSurvivorsAreNeededForTheFirstElection() throws {
+        let lost = GroupLossesTests.nodes(3...5)
+        let nodes = ToyNodes(groups: [
+            NodeID(1): try GroupLossesTests.told(1, of: 5, lost), NodeID(2): try GroupLossesTests.told(2, of: 5, lost),
+        ])
+        nodes.cut.formUnion([NodeID(4), NodeID(5)])
+        nodes.cut(NodeID(3))
+        nodes.cut(NodeID(2))
+        for node in 1...2 as ClosedRange<UInt16> { GroupLossesTests.announce(node, nodes) }
+        nodes.advance(milliseconds: 1_000)
+        #expect([1, 2].allSatisfy { nodes.topology(of: $0)?.isServing == false })
+        nodes.heal(NodeID(2))
+        nodes.advance(milliseconds: 2_000)
+        for group in [GroupID.topology, GroupLossesTests.queue] {
+            #expect([1, 2].contains { nodes[$0].replicaState(of: group)?.isServing == true })
+        }
+        let members = [1, 2].map { nodes[$0].inspector.configurations(of: .topology).last?.descriptor.members }
+        #expect(members.allSatisfy { $0 == Array(GroupLossesTests.members(2)) })
+    }
+}

@@ -1,0 +1,168 @@
+import LogStore
+import PeerLink
+import Primitives
+import QuorumQueue
+import Replication
+import Testing
+import Topology
+
+/// Restored data directories: two histories never merge, and a node is emptied only if the cluster can spare it.
+@Suite struct HistoryTests {
+    private let one = NodeID(1)
+    private let two = NodeID(2)
+    private let three = NodeID(3)
+
+    /// Node 3 is down while nodes 1 and 2 store 20 messages. Then both go down, and node 2 is restored to its state
+    /// before these messages.
+    ///
+    /// - Parameter elections: how many elections nodes 1 and 2 hold after the copy is taken.
+    private func restoredWithoutWitness(elections: Int) throws -> (ToyNodes, QueueRecord) {
+        let nodes = ToyNodes.withHost()
+        let queue = try nodes.queue()
+        nodes.cut(three)
+        let copy = nodes.records[two]
+        for _ in 0..<elections {
+            let leader = try #require(nodes.server(of: queue))
+            nodes[leader].inspector.transfer(queue.group, to: NodeID(3 - leader))
+            nodes.advance(milliseconds: 50)
+        }
+        nodes.fill(queue, messages: 10)
+        nodes.advance(milliseconds: 1_100)
+        nodes.fill(queue, messages: 10, generation: 2)
+        #expect(nodes.messages(in: queue, on: 1) == 20)
+        for node in [one, two] { nodes.cut(node) }
+        nodes.records[two] = copy
+        for node in ToyNodes.nodes { nodes.restart(node) }
+        return (nodes, queue)
+    }
+
+    private func has(_ event: ShardEvent, on node: NodeID, in nodes: ToyNodes) -> Bool {
+        nodes.events[node, default: []].contains(event)
+    }
+
+    /// The three cases are those in which the restored branch has a later, the same or an earlier term.
+    @Test(arguments: [0, 1, 4], [false, true])
+    func aReturningWitnessSetsItsDataAsideInsteadOfMerging(elections: Int, restartsAgain: Bool) throws {
+        let (nodes, queue) = try restoredWithoutWitness(elections: elections)
+        nodes.link(two, three)
+        nodes.advance(milliseconds: 500)
+        let leader = try #require(nodes.server(of: queue))
+        // The restored directory writes more frames than the witness remembers.
+        for _ in 0..<100 {
+            nodes[leader].propose(QueueMachine.tick, to: queue.group)
+            nodes.settle()
+        }
+        if restartsAgain {
+            for node in [two, three] { nodes.cut(node) }
+            for node in [two, three] { nodes.restart(node) }
+            nodes.link(two, three)
+            nodes.advance(milliseconds: 500)
+        }
+        let before = nodes.records[one]?.count
+        let term = nodes[3].replicaState(of: queue.group)?.term
+        nodes.heal(one)
+        nodes.advance(milliseconds: 1_500)
+        #expect(nodes.records[one]?.count == before, "the witness's log was changed")
+        #expect(nodes[3].replicaState(of: queue.group)?.term == term && nodes.server(of: queue) != 1)
+        #expect(has(.historyAbandoned(for: three), on: one, in: nodes))
+        #expect(![two, three].contains { has(.historyAbandoned(for: one), on: $0, in: nodes) })
+    }
+
+    @Test func branchesWithoutAMajorityWait() throws {
+        let (nodes, queue) = try restoredWithoutWitness(elections: 1)
+        nodes.link(two, three)
+        nodes.advance(milliseconds: 500)
+        nodes.cut(two)
+        nodes.link(one, three)
+        nodes.advance(milliseconds: 2_500)
+        #expect(nodes.server(of: queue) == nil)
+        #expect(nodes[1].histories.obstacle == .diverged([three]) && nodes[3].histories.obstacle == .diverged([one]))
+        #expect(!has(.historyAbandoned(for: three), on: one, in: nodes))
+    }
+
+    @Test func aWitnessThatReturnsBeforeAnyElectionKeepsItsMessages() throws {
+        let (nodes, queue) = try restoredWithoutWitness(elections: 0)
+        nodes.link(two, three)
+        nodes.link(one, three)
+        nodes.advance(milliseconds: 1_000)
+        #expect(nodes.server(of: queue) == 1 && nodes.messages(in: queue, on: 3) == 20)
+        #expect(has(.wentBack(node: two, store: ToyNodes.store(two)), on: three, in: nodes))
+        #expect(nodes[2].histories.obstacle == .olderCopy)
+    }
+
+    @Test func aCopiedDirectoryDoesNotVoteWhileANodeIsMissing() throws {
+        let (nodes, queue) = try restoredWithoutWitness(elections: 0)
+        nodes[2].histories.startsOnUnverifiedCopy()
+        nodes.link(two, three)
+        nodes.advance(milliseconds: 2_000)
+        #expect(nodes.server(of: queue) == nil && nodes[2].histories.obstacle == .unverifiedCopy([one]))
+        nodes.heal(one)
+        nodes.advance(milliseconds: 1_000)
+        #expect(nodes.messages(in: queue, on: 3) == 20 && !has(.copyVerified, on: two, in: nodes))
+    }
+
+    @Test func aMovedDirectoryIsVerifiedByAllNodes() throws {
+        let nodes = ToyNodes.withHost()
+        let queue = try nodes.queue()
+        nodes.fill(queue, messages: 5)
+        nodes.advance(milliseconds: 1_100)
+        nodes.cut(two)
+        nodes.restart(two)
+        nodes[2].histories.startsOnUnverifiedCopy()
+        nodes.heal(two)
+        nodes.advance(milliseconds: 500)
+        #expect(has(.copyVerified, on: two, in: nodes) && nodes.messages(in: queue, on: 2) == 5)
+        nodes.cut(one)
+        nodes.advance(milliseconds: 300)
+        #expect(nodes.server(of: queue) != nil)
+    }
+
+    @Test func anAcceptedCopyJoinsItsWitness() throws {
+        let (nodes, queue) = try restoredWithoutWitness(elections: 0)
+        nodes[2].lossRecovery.startsOnAcceptedCopy()
+        nodes.link(one, two)
+        nodes.advance(milliseconds: 1_000)
+        #expect(nodes.messages(in: queue, on: 2) == 20 && nodes[2].histories.obstacle == nil)
+    }
+
+    @Test func aSecondNodeIsNotEmptiedWhileTheFirstIsRefilled() throws {
+        let nodes = ToyNodes.withHost()
+        try #require(nodes.declareQueue() != nil)
+        nodes.advance(milliseconds: 50)
+        nodes.loseDisk(of: three, newStore: StoreID(high: 8, low: 3))
+        nodes.stalled = [three]
+        nodes.heal(three)
+        let process = try #require(nodes.identities[two])
+        nodes[1].rollbacks.rewound(process)
+        #expect(
+            nodes[1].rollbacks.verdict(on: process, found: StoreMark(incarnation: Incarnation(0), frame: 0)) == .isOlder
+        )
+    }
+
+    @Test func historiesMergeIntoChainsOnly() {
+        let store = ToyNodes.store(two)
+        func history(_ starts: [(incarnation: UInt32, previous: UInt32, found: UInt64, frame: UInt64)])
+            -> StoreHistories
+        {
+            var result = StoreHistories()
+            for (incarnation, previous, found, frame) in starts {
+                var start = StoreStart(
+                    incarnation: Incarnation(incarnation), nonce: previous,
+                    found: StoreMark(incarnation: Incarnation(previous), frame: found))
+                start.frame = frame
+                result.add(start, on: store)
+            }
+            return result
+        }
+        let witness = history([(10, 5, 40, 90)])
+        #expect(witness.merged(with: history([(10, 5, 40, 50), (20, 10, 90, 95)]))?[store].map(\.frame) == [90, 95])
+        #expect(witness.merged(with: history([(20, 10, 89, 200), (30, 20, 200, 210)])) == nil, "fewer frames")
+        #expect(witness.merged(with: history([(20, 5, 100, 100)])) == nil, "a start that it does not know of")
+        #expect(witness.merged(with: history([(10, 4, 40, 90)])) == nil, "the same incarnation twice")
+        let many = history((1...100).map { ($0, $0 - 1, 1, 1) })
+        #expect(many[store].count == StoreHistories.startLimit)
+        var note = ReplicaNote(.none)
+        note.histories = many
+        #expect((try? ReplicaNote(decoding: note.encoded())) == note)
+    }
+}

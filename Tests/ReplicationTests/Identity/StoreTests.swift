@@ -1,0 +1,146 @@
+import PeerLink
+import Primitives
+import Replication
+import Testing
+import Topology
+
+/// What the metadata's group makes of requests that are sent again, and of data directories that come and go.
+@Suite struct StoreTests {
+    private static let empty = StoreID(high: 8, low: 2)
+
+    /// All nodes registered, with a virtual host and a queue.
+    private static func founded() -> ToyNodes {
+        let nodes = ToyNodes.registered()
+        _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: "v")), now: nodes.now)
+        nodes.settle()
+        nodes.declareQueue()
+        nodes.advance(milliseconds: 50)
+        return nodes
+    }
+
+    /// The answer to a deletion is lost, and the same thing is made again before it is asked for once more.
+    @Test func aRequestThatIsSentAgainTakesEffectOnce() {
+        let nodes = StoreTests.founded()
+        nodes.stalled = [NodeID(1), NodeID(2)]
+        _ = nodes[3].propose(.deleteVirtualHost("v"), now: nodes.now)
+        nodes.settle()
+        nodes.cut(NodeID(3))
+        nodes.release(NodeID(1))
+        nodes.release(NodeID(2))
+        #expect(nodes[2].topology.virtualHost("v") == nil, "the deletion did not get through")
+        _ = nodes[2].propose(.putVirtualHost(VirtualHostRecord(name: "v")), now: nodes.now)
+        nodes.settle()
+        nodes.declareQueue("new")
+        nodes.heal(NodeID(3))
+        nodes.advance(milliseconds: 300)
+        for node in 1...3 as ClosedRange<UInt16> {
+            #expect(nodes[node].topology.queue("new", vhost: "v") != nil, "node \(node)")
+        }
+    }
+
+    /// While its queues are not whole on the new directory, the old one keeps its vote on the metadata; then it goes.
+    @Test func theMetadataLetADirectoryGoLast() throws {
+        let nodes = StoreTests.founded()
+        let queue = try #require(nodes[1].topology.queue("q", vhost: "v")?.group)
+        let old = ToyNodes.store(NodeID(2))
+        nodes.loseDisk(of: NodeID(2), newStore: StoreTests.empty)
+        nodes.heal(NodeID(2))
+        nodes.advance(milliseconds: 500)
+        func store(_ group: GroupID) -> StoreID? {
+            nodes[1].inspector.configurations(of: group).last?.descriptor.member(NodeID(2))?.store
+        }
+        #expect(store(queue) == StoreTests.empty && store(.topology) == old)
+        #expect(nodes[2].topology.lastApplied == nodes[1].topology.lastApplied, "the node gets the metadata meanwhile")
+        nodes.advance(milliseconds: 2_500)
+        #expect(store(.topology) == StoreTests.empty)
+        #expect(nodes[1].topology.isRetired(old, of: NodeID(2)))
+        #expect(nodes.events[NodeID(2)]?.contains { if case .rejoined = $0 { true } else { false } } == true)
+    }
+
+    @Test func aNodeOnAnOlderCopyIsToBeginAnew() {
+        let nodes = StoreTests.founded()
+        let old = PeerIdentity(node: NodeID(2), store: ToyNodes.store(NodeID(2)), incarnation: Incarnation(1))
+        let next = PeerIdentity(node: NodeID(2), store: old.store, incarnation: Incarnation(2))
+        nodes[1].rollbacks.heard(old, frame: 50)
+        #expect(
+            nodes[1].rollbacks.verdict(on: next, found: StoreMark(incarnation: Incarnation(1), frame: 50)) == .welcome)
+        #expect(
+            nodes[1].rollbacks.verdict(on: next, found: StoreMark(incarnation: Incarnation(1), frame: 49))
+                == .isReplaceable)
+        // Without a leader of the metadata it may be needed.
+        nodes.cut(NodeID(2))
+        nodes.cut(NodeID(3))
+        #expect(
+            nodes[1].rollbacks.verdict(on: next, found: StoreMark(incarnation: Incarnation(1), frame: 49)) == .isOlder)
+    }
+
+    @Test func aProcessThatWasPutBackWithItsMemoryIsToBeginAnew() {
+        let nodes = StoreTests.founded()
+        let process = PeerIdentity(node: NodeID(2), store: ToyNodes.store(NodeID(2)), incarnation: Incarnation(1))
+        let found = StoreMark(incarnation: Incarnation(0), frame: 0)
+        #expect(nodes[1].rollbacks.verdict(on: process, found: found) == .welcome)
+        for _ in 1...2 { nodes[1].rollbacks.rewound(process) }
+        nodes.settle()
+        #expect(nodes.events[NodeID(1)]?.count { if case .wentBack = $0 { true } else { false } } == 1)
+        #expect(nodes[1].rollbacks.verdict(on: process, found: found) == .isReplaceable)
+    }
+
+    /// By its number nobody can tell what it has: it starts anew with a higher one.
+    @Test func aProcessBehindALaterOneOfItsDirectoryIsOutrun() {
+        let nodes = StoreTests.founded()
+        let later = PeerIdentity(node: NodeID(2), store: ToyNodes.store(NodeID(2)), incarnation: Incarnation(9))
+        let next = PeerIdentity(node: NodeID(2), store: later.store, incarnation: Incarnation(8))
+        nodes[1].rollbacks.heard(later, frame: 50)
+        let found = StoreMark(incarnation: Incarnation(1), frame: 40)
+        #expect(nodes[1].rollbacks.verdict(on: next, found: found) == .isOutrun(by: Incarnation(9)))
+    }
+
+    /// It was heard before it was refused: what it found does not become the directory's record.
+    @Test func onlyWhoWasLetInIsOnRecord() {
+        let nodes = StoreTests.founded()
+        let stranger = PeerIdentity(node: NodeID(2), store: ToyNodes.store(NodeID(2)), incarnation: Incarnation(9))
+        nodes[1].rollbacks.heard(stranger, frame: 5)
+        nodes.advance(milliseconds: 61_000)
+        #expect(nodes[1].topology.reach(of: NodeID(2))?.incarnation != Incarnation(9))
+    }
+
+    /// A start without a majority has no metadata, and must not forget for the next one.
+    @Test func whatWasRememberedIsPassedOn() {
+        let nodes = ToyNodes()
+        let known = [ToyNodes.store(NodeID(2)): ProcessFrame(incarnation: Incarnation(3), frame: 70)]
+        #expect(nodes[1].rollbacks.knownStores.isEmpty)
+        nodes[1].rollbacks.remember(known)
+        #expect(nodes[1].rollbacks.knownStores == known)
+    }
+
+    /// The connection of the process before still delivers what that had acknowledged, and its successor lacks.
+    @Test func whatAnOlderCopyHadAcknowledgedDoesNotCountLater() {
+        let nodes = StoreTests.founded()
+        nodes.cut(NodeID(3))
+        let old = PeerIdentity(node: NodeID(2), store: ToyNodes.store(NodeID(2)), incarnation: Incarnation(1))
+        let next = PeerIdentity(node: NodeID(2), store: old.store, incarnation: Incarnation(2))
+        nodes[1].rollbacks.heard(old, frame: 50)
+        let found = StoreMark(incarnation: Incarnation(1), frame: 49)
+        #expect(nodes[1].rollbacks.verdict(on: next, found: found) == .isOlder)
+        let applied = nodes[1].topologyApplied
+        _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: "w")), now: nodes.now)
+        nodes.advance(milliseconds: 100)
+        #expect(nodes[1].topologyApplied == applied)
+        nodes.heal(NodeID(3))
+        nodes.advance(milliseconds: 500)
+        #expect(nodes[1].topology.virtualHost("w") != nil)
+    }
+
+    /// A connection may stand long after the process behind it has ended, and another has taken its place.
+    @Test func theMetadataGoByTheProcessThatIsHeard() {
+        let nodes = StoreTests.founded()
+        nodes.loseDisk(of: NodeID(2), newStore: StoreTests.empty)
+        nodes.heal(NodeID(2))
+        nodes.advance(milliseconds: 300)
+        #expect(nodes[1].topology.store(of: NodeID(2)) == StoreTests.empty)
+        let gone = PeerIdentity(node: NodeID(2), store: ToyNodes.store(NodeID(2)), incarnation: Incarnation(1))
+        nodes[1].linkUp(gone, knowing: .newest, now: nodes.now)
+        nodes.advance(milliseconds: 100)
+        #expect(nodes[1].topology.store(of: NodeID(2)) == StoreTests.empty)
+    }
+}

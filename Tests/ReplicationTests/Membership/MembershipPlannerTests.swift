@@ -1,0 +1,85 @@
+import Primitives
+import Replication
+import Testing
+
+@Suite struct MembershipPlannerTests {
+    private typealias Member = GroupDescriptor.Member
+
+    private func voter(_ node: UInt16, store: UInt64 = 0, since: UInt64 = 0) -> Member {
+        Member(node: NodeID(node), store: StoreID(high: store, low: UInt64(node)), since: since)
+    }
+
+    private func learner(_ node: UInt16, store: UInt64 = 0, since: UInt64 = 0) -> Member {
+        var member = voter(node, store: store, since: since)
+        member.role = .learner
+        return member
+    }
+
+    /// Returns the configurations that node 1 proposes until it has no further step.
+    private func steps(
+        from members: [Member], to target: [Member], revision: UInt64 = 0, replaced: Member? = nil,
+        canSpare: Bool = true, keepsSeat: Bool = false, hasCaughtUp: Bool = true
+    ) -> [GroupDescriptor] {
+        let target = GroupDescriptor(members: target, preferredLeader: NodeID(1), revision: revision)
+        var steps = [GroupDescriptor(members: members, preferredLeader: NodeID(1))]
+        while steps.count < 10 {
+            let planner = MembershipPlanner(
+                leader: NodeID(1), current: steps[steps.count - 1], target: target, isReplaced: { $0 == replaced },
+                canSpare: { _ in canSpare }, keepsSeat: { _ in keepsSeat }, hasCaughtUp: { _ in hasCaughtUp })
+            guard let next = planner.next() else { break }
+            steps.append(next)
+        }
+        return Array(steps.dropFirst())
+    }
+
+    @Test func aMoveAddsALearnerPromotesItAndThenRemovesTheOldVoter() {
+        let steps = steps(from: [voter(1), voter(2), voter(3)], to: [voter(1), voter(2), voter(4)])
+        #expect(
+            steps.map(\.members) == [
+                [voter(1), voter(2), voter(3), learner(4)],
+                [voter(1), voter(2), voter(3), voter(4)],
+                [voter(1), voter(2), voter(4)],
+            ])
+    }
+
+    @Test func noVoterLeavesWhileALearnerLags() {
+        let steps = steps(from: [voter(1), voter(2)], to: [voter(1), voter(3)], hasCaughtUp: false)
+        #expect(steps.map(\.members) == [[voter(1), voter(2), learner(3)]])
+    }
+
+    @Test func aVoterThatCannotBeSparedStays() {
+        #expect(steps(from: [voter(1), voter(2), voter(3)], to: [voter(1), voter(2)], canSpare: false).isEmpty)
+    }
+
+    @Test func anUnwantedLearnerLeavesAtOnce() {
+        let steps = steps(from: [voter(1), learner(2)], to: [voter(1)], canSpare: false)
+        #expect(steps.map(\.members) == [[voter(1)]])
+    }
+
+    @Test func theLeaderDoesNotRemoveItself() {
+        #expect(steps(from: [voter(1), voter(2), voter(3)], to: [voter(2), voter(3)]).isEmpty)
+    }
+
+    @Test func aReplacedDirectoryLeavesBeforeItsSuccessorJoins() {
+        let (current, target) = ([voter(1), voter(2), voter(3)], [voter(1), voter(2), voter(3, store: 9)])
+        #expect(
+            steps(from: current, to: target, replaced: voter(3)).map(\.members) == [
+                [voter(1), voter(2)], [voter(1), voter(2), learner(3, store: 9)], target,
+            ])
+        #expect(steps(from: current, to: target, replaced: voter(3), keepsSeat: true).isEmpty)
+    }
+
+    /// The local metadata may be older than the group's configuration.
+    @Test func aDirectoryThatIsNotKnownAsReplacedStays() {
+        #expect(steps(from: [voter(1), voter(2, store: 9)], to: [voter(1), voter(2)]).isEmpty)
+    }
+
+    @Test func aNewRevisionIsRecordedWithoutAnyOtherChange() {
+        #expect(steps(from: [voter(1)], to: [voter(1)], revision: 7).map(\.revision) == [7])
+    }
+
+    @Test func theRevisionIsNotBelowThatOfARemainingMember() {
+        let steps = steps(from: [voter(1, since: 9), voter(2)], to: [voter(1, since: 9), voter(3)], revision: 4)
+        #expect(steps.first?.revision == 9)
+    }
+}

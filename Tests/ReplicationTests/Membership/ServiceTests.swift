@@ -1,0 +1,146 @@
+import Primitives
+import Replication
+import Testing
+import Topology
+
+/// What operators and load balancers are told while a node loses its disk, its links or its leader.
+@Suite struct ServiceTests {
+    private static let lost = NodeID(2)
+    private static let newStore = StoreID(high: 8, low: 2)
+
+    /// All nodes are ready, and have one queue.
+    private func founded(levels: FeatureLevel = .first) -> ToyNodes {
+        let nodes = ToyNodes()
+        for node in ToyNodes.nodes { nodes.levels[node] = levels }
+        nodes.found()
+        nodes.advance(milliseconds: 50)
+        for node in ToyNodes.nodes { announce(node, nodes) }
+        _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: "v")), now: nodes.now)
+        nodes.settle()
+        nodes.declareQueue()
+        nodes.advance(milliseconds: 50)
+        #expect(ToyNodes.nodes.allSatisfy { nodes[$0.rawValue].readiness.serviceObstacle == nil })
+        return nodes
+    }
+
+    /// A start of a node makes itself known, as its broker does when the metadata have a leader.
+    private func announce(_ node: NodeID, _ nodes: ToyNodes) {
+        let shard = nodes[node.rawValue]
+        let record = NodeRecord(
+            id: node, name: "", store: shard.store, peerAddress: "", clientAddress: "", managementAddress: "")
+        _ = shard.propose(.registerNode(record), now: nodes.now)
+        _ = shard.propose(.nodeIncarnation(node, shard.incarnation), now: nodes.now)
+        nodes.settle()
+    }
+
+    private func unlink(_ one: UInt16, _ other: UInt16, _ nodes: ToyNodes) {
+        nodes[one].linkDown(NodeID(other), now: nodes.now)
+        nodes[other].linkDown(NodeID(one), now: nodes.now)
+        nodes.settle()
+    }
+
+    // MARK: Rejoining
+
+    /// Who replaces one disk after the other goes by this: at no moment is it said too early.
+    @Test(arguments: [0, 1, 60, 300])
+    func aNodeThatLostItsDiskIsReadyWhenEveryCopyIsWhole(diskDelay: Int) {
+        let nodes = founded()
+        for number in 1...20 { nodes.declareQueue("q\(number)") }
+        let groups = nodes[1].replicaGroups
+        #expect(groups.count == 22)
+        nodes.loseDisk(of: ServiceTests.lost, newStore: ServiceTests.newStore)
+        #expect(nodes[2].readiness.serviceObstacle == .metadataBehind)
+        nodes.stalled.insert(ServiceTests.lost)
+        nodes.heal(ServiceTests.lost)
+        var isAnnounced = false
+        var passed = 0
+        while nodes[2].readiness.serviceObstacle != nil, passed < 5_000 {
+            if !isAnnounced && nodes[2].topologyLeader != nil {
+                isAnnounced = true
+                announce(ServiceTests.lost, nodes)
+            }
+            if passed == diskDelay { nodes.release(ServiceTests.lost) }
+            nodes.advance(milliseconds: 1)
+            passed += 1
+        }
+        #expect(nodes[2].readiness.serviceObstacle == nil && passed >= diskDelay)
+        #expect(groups.allSatisfy { nodes[2].replicaState(of: $0)?.isVoter == true })
+    }
+
+    /// What was on the lost disk alone never comes back by itself.
+    @Test func aQueueWithoutAnotherCopyIsNamed() throws {
+        let nodes = founded()
+        let alone = QueuePlacement.quorum(members: [ServiceTests.lost], preferredLeader: ServiceTests.lost)
+        let orphan = try #require(nodes.declareQueue("alone", placement: alone))
+        nodes.advance(milliseconds: 50)
+        nodes.loseDisk(of: ServiceTests.lost, newStore: ServiceTests.newStore)
+        nodes.heal(ServiceTests.lost)
+        nodes.advance(milliseconds: 500)
+        announce(ServiceTests.lost, nodes)
+        let progress = RejoinProgress(queues: 2, whole: 1, orphans: [orphan.group])
+        #expect(nodes[2].readiness.serviceObstacle == .refilling(progress))
+        #expect(nodes[1].readiness.serviceObstacle == nil)
+        _ = nodes[1].propose(.deleteQueue(vhost: "v", name: "alone", expected: nil), now: nodes.now)
+        nodes.settle()
+        #expect(nodes[2].readiness.serviceObstacle == nil)
+    }
+
+    /// Whoever had the queue before keeps it until the new copy is whole.
+    @Test func aNodeThatIsGivenCopiesStaysReady() throws {
+        let nodes = founded(levels: .newest)
+        let two = QueuePlacement.quorum(members: [NodeID(1), NodeID(2)], preferredLeader: NodeID(1))
+        let queue = try #require(nodes.declareQueue("two", placement: two))
+        nodes.advance(milliseconds: 50)
+        nodes.stalled.insert(NodeID(3))
+        _ = nodes[1].propose(.setQueueMembers(queue.id, ToyNodes.nodes, preferredLeader: NodeID(1)), now: nodes.now)
+        nodes.advance(milliseconds: 50)
+        #expect(nodes[3].replicaState(of: queue.group)?.isVoter == false)
+        #expect(nodes[3].readiness.serviceObstacle == nil)
+        nodes.release(NodeID(3))
+    }
+
+    /// The others may have answered everything while its log was still being read.
+    @Test func aLeaderWithASlowDiskIsReadyOnceItServes() {
+        let nodes = founded()
+        for number in 1...20 { nodes.declareQueue("q\(number)") }
+        nodes.restart()
+        nodes.advance(milliseconds: 5_000)
+        #expect(ToyNodes.nodes.contains { nodes[$0.rawValue].readiness.lateReplicas > 0 })
+        nodes.readAll()
+        nodes.advance(milliseconds: 50)
+        #expect(ToyNodes.nodes.allSatisfy { nodes[$0.rawValue].readiness.lateReplicas == 0 })
+    }
+
+    // MARK: Links
+
+    /// With a wrong address or certificate a node is heard and takes part in nothing.
+    @Test func aNodeThatIsMerelyHeardIsNobodyToCountOn() {
+        let nodes = founded()
+        let groups = nodes[1].replicaGroups
+        #expect(ToyNodes.nodes.allSatisfy { nodes[$0.rawValue].readiness.groupsThatNeedThisNode.isEmpty })
+        unlink(1, 3, nodes)
+        #expect(nodes[1].isUp(NodeID(3)) && nodes[1].readiness.groupsThatNeedThisNode == groups)
+        // It reaches both, and they do not reach each other.
+        #expect(nodes[2].readiness.groupsThatNeedThisNode.isEmpty)
+        let apart = [NodeID(1): Set([NodeID(3)]), NodeID(3): Set([NodeID(1)])]
+        #expect(nodes[2].readiness.groupsThatNeedThisNode(apart: apart) == groups)
+    }
+
+    @Test func aNodeThatNeverWasLinkedIsNobodyToCountOn() {
+        let nodes = ToyNodes()
+        nodes.found(without: NodeID(3))
+        nodes[1].nodeUp(NodeID(3), Incarnation(1), now: nodes.now)
+        #expect(nodes[1].readiness.groupsThatNeedThisNode == [.topology])
+    }
+
+    @Test func aNodeWithoutLinksIsNotReady() {
+        let nodes = founded()
+        unlink(1, 2, nodes)
+        #expect(nodes[1].readiness.serviceObstacle == nil)
+        unlink(1, 3, nodes)
+        #expect(nodes[1].readiness.serviceObstacle == .cutOff)
+        #expect(nodes[2].readiness.serviceObstacle == .noMetadataLeader)
+        #expect(ServiceObstacle.cutOff.mayPass && ServiceObstacle.noMetadataLeader.mayPass)
+        #expect(!ServiceObstacle.metadataBehind.mayPass && !ServiceObstacle.notTakenIn.mayPass)
+    }
+}

@@ -1,0 +1,85 @@
+import Primitives
+import Raft
+import Replication
+import Testing
+import Topology
+
+/// Whether a node's copy of the metadata is as new as what others were told.
+@Suite struct CertaintyTests {
+    @Test func everyNodeCanTellThatItsCopyIsNew() {
+        let nodes = ToyNodes.registered()
+        for node in 1...3 as ClosedRange<UInt16> {
+            _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: "v\(node)")), now: nodes.now)
+            nodes.settle()
+            let question = nodes[node].metadataQueries.confirmMetadata(now: nodes.now)
+            nodes.advance(milliseconds: 20)
+            #expect(nodes.metadataAnswers[question] == true, "node \(node)")
+            #expect(nodes[node].topology.virtualHost("v\(node)") != nil)
+        }
+    }
+
+    /// It hears nobody: what it does not know of may be there.
+    @Test func aNodeThatIsCutOffCannotTell() {
+        let nodes = ToyNodes.registered()
+        nodes.cut(NodeID(3))
+        let question = nodes[3].metadataQueries.confirmMetadata(now: nodes.now)
+        nodes.advance(milliseconds: 1_500)
+        #expect(nodes.metadataAnswers[question] == nil)
+        nodes.advance(milliseconds: 1_000)
+        #expect(nodes.metadataAnswers[question] == false)
+        // Who asks then need not wait as long.
+        let next = nodes[3].metadataQueries.confirmMetadata(now: nodes.now)
+        nodes.advance(milliseconds: 200)
+        #expect(nodes.metadataAnswers[next] == false)
+        nodes.heal(NodeID(3))
+        nodes.advance(milliseconds: 500)
+        let last = nodes[3].metadataQueries.confirmMetadata(now: nodes.now)
+        nodes.advance(milliseconds: 100)
+        #expect(nodes.metadataAnswers[last] == true)
+    }
+
+    /// Its copy does not even show what the cluster's nodes can do.
+    @Test func aNodeThatHasHeardOfNothingCannotTell() {
+        let nodes = ToyNodes()
+        for node in ToyNodes.nodes { nodes.levels[node] = .newest }
+        nodes.found(without: NodeID(3))
+        nodes.advance(milliseconds: 50)
+        nodes.register()
+        _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: "v")), now: nodes.now)
+        nodes.settle()
+        let question = nodes[3].metadataQueries.confirmMetadata(now: nodes.now)
+        nodes.settle()
+        #expect(nodes.metadataAnswers[question] == nil)
+        nodes.heal(NodeID(3))
+        nodes.advance(milliseconds: 500)
+        #expect(nodes.metadataAnswers[question] == true)
+        #expect(nodes[3].topology.virtualHost("v") != nil)
+    }
+
+    /// A release from before the question leads the metadata.
+    @Test func anOldLeaderIsNotAsked() {
+        let nodes = ToyNodes()
+        for node in ToyNodes.nodes.dropFirst() { nodes.levels[node] = .newest }
+        nodes.found()
+        nodes.advance(milliseconds: 50)
+        #expect(nodes.topology(of: 1)?.role == .leader)
+        let question = nodes[3].metadataQueries.confirmMetadata(now: nodes.now)
+        nodes.settle()
+        #expect(nodes.metadataAnswers[question] == true)
+        let others = nodes[3].metadataQueries.awaitFollowers(now: nodes.now)
+        nodes.advance(milliseconds: 50)
+        #expect(nodes.metadataAnswers[others] == true)
+    }
+
+    @Test func anAnswerWaitsForTheOtherCopies() {
+        let nodes = ToyNodes.registered()
+        let question = nodes[2].metadataQueries.awaitFollowers(now: nodes.now)
+        nodes.advance(milliseconds: 20)
+        #expect(nodes.metadataAnswers[question] == true)
+        // One that is not heard is not waited for.
+        nodes.cut(NodeID(3))
+        let next = nodes[2].metadataQueries.awaitFollowers(now: nodes.now)
+        nodes.advance(milliseconds: 20)
+        #expect(nodes.metadataAnswers[next] == true)
+    }
+}
