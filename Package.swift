@@ -111,7 +111,8 @@ let package = Package(
             ["AMQP", "Gateway", "Messages", "Primitives", "QueueClient", "QuorumQueue", "Topology", logging]),
         module("STOMPServer", ["AMQP", "CCrypto", "Gateway", "Messages", "Primitives", "STOMP", "Topology", logging]),
         module("AMQPClient", ["AMQP", "Primitives", nioCore, nioPosix, nioSSL]),
-        module("Bench", ["AMQP", "AMQPClient", "ManagementFormat", "Primitives", nioCore, nioPosix, histogram]),
+        module(
+            "Bench", ["AMQP", "AMQPClient", "ManagementFormat", "Primitives", "STOMP", nioCore, nioPosix, histogram]),
         module(
             "FaultProbes", ["AMQP", "AMQPClient", "Bench", "ManagementFormat", "Primitives", nioCore, nioPosix],
             offMessagePath),

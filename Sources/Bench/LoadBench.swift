@@ -58,7 +58,7 @@ private final class LoadRun: @unchecked Sendable {
     private let run: UInt32
     private let queues: [String]
     private var publishers: [LoadPublisher] = []
-    private var consumers: [LoadConsumer] = []
+    private var consumers: [any LoadConsumer] = []
     private var acknowledging: RepeatedTask?
     private var report: LoadReport
 
@@ -121,15 +121,23 @@ private final class LoadRun: @unchecked Sendable {
             ? [queues[index % queues.count]] : stride(from: index, to: queues.count, by: count).map { queues[$0] }
     }
 
-    private func connectConsumers() async throws {
+    private func connectConsumer(_ number: Int) async throws -> any LoadConsumer {
+        if let address = options.stompAddress(of: number) {
+            let client = try await STOMPClient.connect(address, on: consumerLoop)
+            return STOMPLoadConsumer(side: consumerSide, number: number, client: client, options: options)
+        }
         let addresses = options.consumerAddresses.isEmpty ? options.addresses : options.consumerAddresses
+        let connection = try await AMQPConnection.connect(
+            addresses[number % addresses.count].named("bench consumer \(number)"), on: consumerLoop)
+        let channel = try await connection.openChannel()
+        if !options.noAck { try await channel.qos(prefetchCount: options.prefetch) }
+        return AMQPLoadConsumer(
+            side: consumerSide, number: number, connection: connection, channel: channel, options: options)
+    }
+
+    private func connectConsumers() async throws {
         for number in 0..<options.consumers {
-            let connection = try await AMQPConnection.connect(
-                addresses[number % addresses.count].named("bench consumer \(number)"), on: consumerLoop)
-            let channel = try await connection.openChannel()
-            if !options.noAck { try await channel.qos(prefetchCount: options.prefetch) }
-            let consumer = LoadConsumer(
-                side: consumerSide, number: number, connection: connection, channel: channel, options: options)
+            let consumer = try await connectConsumer(number)
             consumers.append(consumer)
             try await consumer.consume(share(of: number, among: options.consumers))
         }
@@ -142,16 +150,14 @@ private final class LoadRun: @unchecked Sendable {
     }
 
     private func connectPublishers() async throws {
-        let addresses = options.publisherAddresses.isEmpty ? options.addresses : options.publisherAddresses
         for number in 0..<options.publishers {
-            let connection = try await AMQPConnection.connect(
-                addresses[number % addresses.count].named("bench publisher \(number)"), on: publisherLoop)
-            let channel = try await connection.openChannel()
-            if options.confirmWindow > 0 { try await channel.confirmSelect() }
+            let queues = share(of: number, among: options.publishers)
+            let connection = try await PublisherConnection.open(
+                number: number, queues: queues, options: options, on: publisherLoop)
             publishers.append(
-                try LoadPublisher(
-                    side: publisherSide, run: run, number: number, connection: connection, channel: channel,
-                    queues: share(of: number, among: options.publishers), options: options))
+                LoadPublisher(
+                    side: publisherSide, run: run, number: number, connection: connection, routeCount: queues.count,
+                    options: options))
         }
     }
 

@@ -4,11 +4,14 @@ package import AMQPClient
 package struct ComparedBroker: Sendable {
     /// Its nodes' AMQP addresses.
     package let addresses: [ClientSettings]
+    /// Its STOMP addresses, if the load uses STOMP.
+    package let stompAddresses: [ClientSettings]
     /// Its processes.
     package let processes: [Int32]
 
     /// A broker; without processes nothing is said of CPU and memory.
-    package init(addresses: [ClientSettings], processes: [Int32] = []) {
+    package init(addresses: [ClientSettings], stompAddresses: [ClientSettings] = [], processes: [Int32] = []) {
+        self.stompAddresses = stompAddresses
         self.addresses = addresses
         self.processes = processes
     }

@@ -27,9 +27,11 @@ final class ConsumerSide: @unchecked Sendable {
         logs = [DeliveryLog](repeating: DeliveryLog(), count: publishers)
     }
 
-    func take(_ delivery: Delivery, subscription: Int) {
+    func fail(consumer: Int, _ reason: String) { failure = failure ?? "consumer \(consumer): \(reason)" }
+
+    func take(_ message: UnsafeRawBufferPointer, redelivered: Bool, subscription: Int) {
         delivered += 1
-        guard let stamp = body.read(delivery.body) else {
+        guard let stamp = body.read(message) else {
             corrupt += 1
             return
         }
@@ -39,7 +41,7 @@ final class ConsumerSide: @unchecked Sendable {
         }
         let publisher = Int(stamp.publisher)
         let before = logs[publisher].seen.count
-        guard logs[publisher].deliver(stamp.sequence, redelivered: delivery.redelivered, subscription: subscription)
+        guard logs[publisher].deliver(stamp.sequence, redelivered: redelivered, subscription: subscription)
         else {
             corrupt += 1
             return
@@ -52,8 +54,16 @@ final class ConsumerSide: @unchecked Sendable {
     }
 }
 
-/// One consumer with one or more subscriptions. It lives on its event loop.
-final class LoadConsumer: @unchecked Sendable {
+/// What a run controls of a consumer. Deliveries do not pass through this protocol.
+protocol LoadConsumer: Sendable {
+    func consume(_ queues: [String]) async throws
+    /// Acknowledges an incomplete batch, so that the last messages do not wait forever. Call it on the event loop.
+    func acknowledge()
+    func close() async
+}
+
+/// One AMQP consumer with one or more subscriptions. It lives on its event loop.
+final class AMQPLoadConsumer: LoadConsumer, @unchecked Sendable {
     private let side: ConsumerSide
     private let number: Int
     private let connection: AMQPConnection
@@ -91,17 +101,16 @@ final class LoadConsumer: @unchecked Sendable {
         }
     }
 
-    private func fail(_ why: String) { side.failure = side.failure ?? "consumer \(number): \(why)" }
+    private func fail(_ why: String) { side.fail(consumer: number, why) }
 
     private func delivered(_ delivery: Delivery, subscription: Int) {
-        side.take(delivery, subscription: subscription)
+        side.take(delivery.body, redelivered: delivery.redelivered, subscription: subscription)
         guard !noAck else { return }
         lastTag = delivery.deliveryTag
         unacknowledged += 1
         if unacknowledged >= acknowledgeEvery { acknowledge() }
     }
 
-    /// Acknowledges what is left over, so that no tail waits for ever.
     func acknowledge() {
         guard unacknowledged > 0 else { return }
         channel.ack(lastTag, multiple: unacknowledged > 1)

@@ -8,6 +8,9 @@ package struct LoadOptions: Hashable, Sendable {
     package var publisherAddresses: [ClientSettings] = []
     /// Where consumers connect, if elsewhere.
     package var consumerAddresses: [ClientSettings] = []
+    /// The nodes' STOMP addresses. If there are any, publishers and consumers use them in rotation, and receipts take
+    /// the place of confirms. Queues are still declared and deleted through `addresses`.
+    package var stompAddresses: [ClientSettings] = []
     /// Queues; 1 to 10,000. They are declared for the run and deleted after it.
     package var queues = 1
     /// The queues' `x-queue-type`; empty for none.
@@ -50,6 +53,11 @@ package struct LoadOptions: Hashable, Sendable {
     /// The required option; the rest are properties.
     package init(addresses: [ClientSettings]) { self.addresses = addresses }
 
+    /// Returns where a publisher or consumer connects if the load uses STOMP.
+    func stompAddress(of client: Int) -> ClientSettings? {
+        stompAddresses.isEmpty ? nil : stompAddresses[client % stompAddresses.count]
+    }
+
     /// A description of the load.
     var summary: String {
         if declaresOnly { return "\(queues.counted("queue")) declared one by one" }
@@ -58,6 +66,7 @@ package struct LoadOptions: Hashable, Sendable {
             consumers.counted("consumer"), "\(bodySize.grouped)-byte messages",
             confirmWindow == 0 ? "no confirms" : "confirm window \(confirmWindow.grouped)",
         ]
+        if !stompAddresses.isEmpty { parts.append("over STOMP") }
         if !isPersistent { parts.append("transient") }
         if noAck { parts.append("automatic acknowledgements") }
         if rate > 0 { parts.append("\(rate.grouped) messages per second") }
@@ -70,6 +79,9 @@ package struct LoadOptions: Hashable, Sendable {
     /// - Throws: `invalidOption`.
     package func validate() throws(BenchError) {
         guard !addresses.isEmpty else { throw .invalidOption("no AMQP address was given") }
+        guard stompAddresses.isEmpty || publisherAddresses.isEmpty && consumerAddresses.isEmpty else {
+            throw .invalidOption("--stomp cannot be combined with --publish-to or --consume-from")
+        }
         guard (1...10_000).contains(queues) else { throw .invalidOption("--queues must be between 1 and 10000") }
         guard (1...1_000).contains(publishers) else { throw .invalidOption("--publishers must be between 1 and 1000") }
         guard (0...1_000).contains(consumers) else { throw .invalidOption("--consumers must be between 0 and 1000") }

@@ -1,5 +1,3 @@
-import AMQP
-import AMQPClient
 import NIOCore
 import Primitives
 
@@ -32,9 +30,8 @@ final class LoadPublisher: @unchecked Sendable {
     private let side: PublisherSide
     private let run: UInt32
     private let number: UInt32
-    private let connection: AMQPConnection
-    private let channel: AMQPChannel
-    private let routes: [PublishRoute]
+    private let connection: PublisherConnection
+    private let routeCount: Int
     private let body: MessageBody
     private let buffer: UnsafeMutableRawBufferPointer
     private let window: UInt64
@@ -53,19 +50,14 @@ final class LoadPublisher: @unchecked Sendable {
     private var isScheduled = false
 
     init(
-        side: PublisherSide, run: UInt32, number: Int, connection: AMQPConnection, channel: AMQPChannel,
-        queues: [String], options: LoadOptions
-    ) throws(ClientError) {
+        side: PublisherSide, run: UInt32, number: Int, connection: PublisherConnection, routeCount: Int,
+        options: LoadOptions
+    ) {
         self.side = side
         self.run = run
         self.number = UInt32(number)
         self.connection = connection
-        self.channel = channel
-        var properties = BasicProperties()
-        properties.deliveryMode = options.isPersistent ? 2 : 1
-        var routes: [PublishRoute] = []
-        for queue in queues { routes.append(try PublishRoute(routingKey: queue, properties: properties)) }
-        self.routes = routes
+        self.routeCount = routeCount
         body = MessageBody(size: options.bodySize)
         buffer = body.makeBuffer()
         window = UInt64(options.confirmWindow)
@@ -83,19 +75,19 @@ final class LoadPublisher: @unchecked Sendable {
     var isDone: Bool { (side.isStopped || log.count == limit) && outstanding == 0 }
 
     func begin() {
-        connection.onClose = { self.side.failure = self.side.failure ?? "publisher \(self.number): \($0)" }
-        channel.onClose = { self.side.failure = self.side.failure ?? "publisher \(self.number): \($0)" }
-        channel.onConfirm = { self.confirmed($0, positive: $1) }
-        connection.onWritabilityChanged = { if $0 { self.publish() } }
-        connection.onBlocked = { if $0 != nil { self.side.blockedCount += 1 } }
+        connection.report(to: self)
         publish()
     }
 
-    private func publish() {
+    func fail(_ reason: String) { side.failure = side.failure ?? "publisher \(number): \(reason)" }
+
+    func blocked() { side.blockedCount += 1 }
+
+    func publish() {
         var now = Instant.now()
         var gathered = 0
         var turn = 0
-        while !side.isStopped && log.count < limit && hasRoom && channel.isOpen && connection.isWritable {
+        while !side.isStopped && log.count < limit && hasRoom && connection.isWritable {
             var time = now
             if interval > 0 {
                 time = due(log.count)
@@ -141,8 +133,8 @@ final class LoadPublisher: @unchecked Sendable {
     private func write(_ time: Instant) {
         let sequence = log.publish()
         body.stamp(MessageStamp(run: run, publisher: number, sequence: sequence, time: time), into: buffer)
-        channel.publish(routes[nextRoute], body: UnsafeRawBufferPointer(buffer))
-        nextRoute = nextRoute + 1 == routes.count ? 0 : nextRoute + 1
+        connection.publish(UnsafeRawBufferPointer(buffer), route: nextRoute, confirm: window > 0 ? sequence + 1 : nil)
+        nextRoute = nextRoute + 1 == routeCount ? 0 : nextRoute + 1
         side.published += 1
         guard window > 0 else { return }
         // Confirms are numbered from 1.
@@ -150,9 +142,12 @@ final class LoadPublisher: @unchecked Sendable {
         outstanding += 1
     }
 
-    private func confirmed(_ run: ClosedRange<UInt64>, positive: Bool) {
+    func confirmed(_ run: ClosedRange<UInt64>, positive: Bool) {
         let now = Instant.now()
         for number in run {
+            guard number >= oldest, number <= log.count, outstanding > 0 else {
+                return fail("the server confirmed message \(number), which was not outstanding")
+            }
             let slot = Int(number) & (sentAt.count - 1)
             let time = sentAt[slot]
             sentAt[slot] = 0
@@ -170,11 +165,5 @@ final class LoadPublisher: @unchecked Sendable {
         publish()
     }
 
-    func close() async {
-        await connection.onLoop { connection in
-            connection.onClose = nil
-            self.channel.onClose = nil
-        }
-        await connection.close()
-    }
+    func close() async { await connection.close() }
 }

@@ -15,16 +15,18 @@ package struct LoadScenario: Sendable {
     /// The load as these options say, and no other.
     package init(_ options: LoadOptions) {
         self.init("load", options.summary) {
-            let (addresses, processes) = ($0.addresses, $0.processes)
+            let broker = $0
             $0 = options
-            $0.addresses = addresses
-            $0.processes = processes
+            $0.addresses = broker.addresses
+            $0.stompAddresses = broker.stompAddresses
+            $0.processes = broker.processes
         }
     }
 
     /// The load against one broker.
     func options(for broker: ComparedBroker) -> LoadOptions {
         var options = LoadOptions(addresses: broker.addresses)
+        options.stompAddresses = broker.stompAddresses
         options.processes = broker.processes
         change(&options)
         options.label = name

@@ -13,7 +13,7 @@ enum Arrows {
     static let clientSide: [String: Set<String>] = [
         "AMQPClient": ["Primitives", "AMQP"],
         "ManagementClient": ["CPlatform", "Primitives", "Topology", "ManagementFormat"],
-        "Bench": ["Primitives", "ManagementFormat", "AMQP", "AMQPClient"],
+        "Bench": ["Primitives", "ManagementFormat", "AMQP", "AMQPClient", "STOMP"],
         "FaultProbes": ["Primitives", "ManagementFormat", "AMQP", "AMQPClient", "Bench"],
     ]
 

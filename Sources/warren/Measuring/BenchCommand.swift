@@ -1,3 +1,4 @@
+import AMQPClient
 import ArgumentParser
 import Bench
 import Foundation
@@ -25,6 +26,13 @@ struct BenchCommand: MeasuringCommand {
 
     @Option(help: ArgumentHelp("Addresses for consumers, instead of --amqp.", valueName: "url[,url…]"))
     var consumeFrom: AMQPAddresses?
+
+    @Option(
+        help: ArgumentHelp(
+            "Publish and consume with STOMP at these addresses, with receipts as confirms. The queues, the user and "
+                + "the virtual host still come from --amqp.",
+            valueName: "host:port[,host:port…]"))
+    var stomp: STOMPAddresses?
 
     @Option(help: "Number of queues. They are declared for the run and deleted afterwards.")
     var queues = 1
@@ -89,6 +97,9 @@ struct BenchCommand: MeasuringCommand {
     @Option(help: ArgumentHelp("Addresses of another broker to measure with the same load.", valueName: "url[,url…]"))
     var compare: AMQPAddresses?
 
+    @Option(help: ArgumentHelp("STOMP addresses of the other broker.", valueName: "host:port[,host:port…]"))
+    var compareStomp: STOMPAddresses?
+
     @Option(
         name: .customLong("compare-pid"), parsing: .upToNextOption,
         help: "IDs of the other broker's server processes.")
@@ -116,6 +127,9 @@ struct BenchCommand: MeasuringCommand {
         }
         if !only.isEmpty && !suite { throw ValidationError("--only requires --suite.") }
         if !comparedProcesses.isEmpty && compare == nil { throw ValidationError("--compare-pid requires --compare.") }
+        if (compareStomp != nil) != (compare != nil && stomp != nil) {
+            throw ValidationError("A comparison over STOMP requires --stomp, --compare and --compare-stomp.")
+        }
         if svg != nil && isSingle { throw ValidationError("--svg requires --suite, --compare or --runs.") }
         if !label.isEmpty && !isSingle { throw ValidationError("--label applies only to a single run.") }
     }
@@ -139,8 +153,12 @@ struct BenchCommand: MeasuringCommand {
         }
         let scenarios = suite ? known.filter { only.isEmpty || only.contains($0.name) } : [LoadScenario(options)]
         let comparison = try LoadComparison(
-            ComparedBroker(addresses: amqp.addresses, processes: processes),
-            with: compare.map { ComparedBroker(addresses: $0.addresses, processes: comparedProcesses) },
+            ComparedBroker(addresses: amqp.addresses, stompAddresses: options.stompAddresses, processes: processes),
+            with: compare.map {
+                ComparedBroker(
+                    addresses: $0.addresses, stompAddresses: compareStomp?.settings(like: $0) ?? [],
+                    processes: comparedProcesses)
+            },
             scenarios: scenarios, runs: runs, seconds: seconds)
         MeasuringOutput.print("Starting \(comparison.runCount.counted("run")):")
         let report = try await MeasuringOutput.counting("measuring") {
@@ -166,6 +184,7 @@ struct BenchCommand: MeasuringCommand {
         var options = LoadOptions(addresses: amqp.addresses)
         options.publisherAddresses = publishTo?.addresses ?? []
         options.consumerAddresses = consumeFrom?.addresses ?? []
+        options.stompAddresses = stomp?.settings(like: amqp) ?? []
         options.queues = queues
         options.queueType = queueType
         options.publishers = publishers
@@ -184,5 +203,31 @@ struct BenchCommand: MeasuringCommand {
         options.processes = processes
         options.label = label
         return options
+    }
+}
+
+/// A comma-separated list of `host:port`.
+struct STOMPAddresses: ExpressibleByArgument {
+    private var addresses: [(host: String, port: Int)] = []
+
+    init?(argument: String) {
+        for item in argument.split(separator: ",", omittingEmptySubsequences: false) {
+            guard let colon = item.lastIndex(of: ":"), let port = UInt16(item[colon...].dropFirst()), port > 0 else {
+                return nil
+            }
+            let host = String(item[..<colon].filter { $0 != "[" && $0 != "]" })
+            guard !host.isEmpty, !host.contains("/") else { return nil }
+            addresses.append((host, Int(port)))
+        }
+    }
+
+    /// Returns the addresses with the credentials and the virtual host of a broker's first AMQP address.
+    func settings(like broker: AMQPAddresses) -> [ClientSettings] {
+        let login = broker.addresses.first ?? ClientSettings()
+        return addresses.map {
+            ClientSettings(
+                host: $0.host, port: $0.port, user: login.user, password: login.password, virtualHost: login.virtualHost
+            )
+        }
     }
 }

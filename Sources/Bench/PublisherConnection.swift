@@ -1,0 +1,89 @@
+import AMQP
+import AMQPClient
+import NIOCore
+import Primitives
+
+/// A publisher's connection in either protocol, with one prepared route for each of its queues.
+enum PublisherConnection: @unchecked Sendable {
+    case amqp(AMQPConnection, AMQPChannel, routes: [PublishRoute])
+    case stomp(STOMPClient, routes: [Bytes])
+
+    /// Connects publisher `number` to its node.
+    ///
+    /// - Throws: `ClientError` or `BenchError`.
+    static func open(
+        number: Int, queues: [String], options: LoadOptions, on eventLoop: any EventLoop
+    ) async throws -> PublisherConnection {
+        if let address = options.stompAddress(of: number) {
+            let routes = queues.map { STOMPClient.head(toQueue: $0, isPersistent: options.isPersistent) }
+            return .stomp(try await STOMPClient.connect(address, on: eventLoop), routes: routes)
+        }
+        let addresses = options.publisherAddresses.isEmpty ? options.addresses : options.publisherAddresses
+        let connection = try await AMQPConnection.connect(
+            addresses[number % addresses.count].named("bench publisher \(number)"), on: eventLoop)
+        let channel = try await connection.openChannel()
+        if options.confirmWindow > 0 { try await channel.confirmSelect() }
+        var properties = BasicProperties()
+        properties.deliveryMode = options.isPersistent ? 2 : 1
+        return .amqp(
+            connection, channel, routes: try queues.map { try PublishRoute(routingKey: $0, properties: properties) })
+    }
+
+    var eventLoop: any EventLoop {
+        switch self {
+        case .amqp(let connection, _, _): connection.eventLoop
+        case .stomp(let client, _): client.eventLoop
+        }
+    }
+
+    /// Whether the connection is open and its socket has room.
+    var isWritable: Bool {
+        switch self {
+        case .amqp(let connection, let channel, _): channel.isOpen && connection.isWritable
+        case .stomp(let client, _): client.isWritable
+        }
+    }
+
+    /// Sends the connection's events to a publisher. STOMP has no negative confirms and does not announce alarms.
+    func report(to publisher: LoadPublisher) {
+        switch self {
+        case .amqp(let connection, let channel, _):
+            connection.onClose = { publisher.fail("\($0)") }
+            channel.onClose = { publisher.fail("\($0)") }
+            channel.onConfirm = { publisher.confirmed($0, positive: $1) }
+            connection.onWritabilityChanged = { if $0 { publisher.publish() } }
+            connection.onBlocked = { if $0 != nil { publisher.blocked() } }
+        case .stomp(let client, _):
+            client.onClose = { publisher.fail($0) }
+            client.onReceipts = { publisher.confirmed($0, positive: true) }
+            client.onWritable = { publisher.publish() }
+        }
+    }
+
+    /// - Parameter confirm: the number under which the message will be confirmed; nil without confirms.
+    func publish(_ body: UnsafeRawBufferPointer, route: Int, confirm: UInt64?) {
+        switch self {
+        case .amqp(_, let channel, let routes): channel.publish(routes[route], body: body)
+        case .stomp(let client, let routes): client.send(routes[route], receipt: confirm, body: body)
+        }
+    }
+
+    func flush() {
+        switch self {
+        case .amqp(let connection, _, _): connection.flush()
+        case .stomp(let client, _): client.flush()
+        }
+    }
+
+    func close() async {
+        switch self {
+        case .amqp(let connection, let channel, _):
+            await connection.onLoop { connection in
+                connection.onClose = nil
+                channel.onClose = nil
+            }
+            await connection.close()
+        case .stomp(let client, _): await client.close()
+        }
+    }
+}
