@@ -26,6 +26,12 @@ help_if_asked() {
 
 amqp_port() { echo $((5671 + $1 + PORT_OFFSET)); }
 amqps_port() { echo $((5660 + $1 + PORT_OFFSET)); }
+# client_port BASE N: a port that the offset takes past 65535 is 30000 lower.
+client_port() { echo $(($1 + $2 + PORT_OFFSET - ($1 + $2 + PORT_OFFSET > 65535 ? 30000 : 0))); }
+stomp_port() { client_port 61612 "$1"; }
+stomp_tls_port() { client_port 61600 "$1"; }
+web_stomp_port() { client_port 15710 "$1"; }
+web_amqp_port() { client_port 15720 "$1"; }
 http_port() { echo $((15671 + $1 + PORT_OFFSET)); }
 peer_port() { echo $((25671 + $1 + PORT_OFFSET)); }
 http_address() { echo "http://127.0.0.1:$(http_port "$1")"; }

@@ -13,6 +13,9 @@ x-settings: &settings
   WARREN_CLUSTER_ALLOW_UNENCRYPTED: "true"
   WARREN_DEFAULT_USER: ${WARREN_DEFAULT_USER:-guest}
   WARREN_DEFAULT_PASS: ${WARREN_DEFAULT_PASS:-guest}
+  WARREN_STOMP_LISTENERS_TCP_1: "61613"
+  WARREN_WEB_STOMP_TCP_PORT: "15674"
+  WARREN_WEB_AMQP_TCP_PORT: "15678"
 
 x-node: &node
   # The service warren-1 builds this image. It must not be taken from a registry.
@@ -35,7 +38,12 @@ services:
     environment:
       <<: *settings
       WARREN_NODE_NAME: warren-1
-    ports: ["127.0.0.1:5672:5672", "127.0.0.1:15672:15672"]
+    ports:
+      - "127.0.0.1:5672:5672"
+      - "127.0.0.1:15672:15672"
+      - "127.0.0.1:61613:61613"
+      - "127.0.0.1:15711:15674"
+      - "127.0.0.1:15721:15678"
     volumes: ["warren-1:/var/lib/warren"]
 
   warren-2:
@@ -44,7 +52,12 @@ services:
     environment:
       <<: *settings
       WARREN_NODE_NAME: warren-2
-    ports: ["127.0.0.1:5673:5672", "127.0.0.1:15673:15672"]
+    ports:
+      - "127.0.0.1:5673:5672"
+      - "127.0.0.1:15673:15672"
+      - "127.0.0.1:61614:61613"
+      - "127.0.0.1:15712:15674"
+      - "127.0.0.1:15722:15678"
     volumes: ["warren-2:/var/lib/warren"]
 
   warren-3:
@@ -53,7 +66,12 @@ services:
     environment:
       <<: *settings
       WARREN_NODE_NAME: warren-3
-    ports: ["127.0.0.1:5674:5672", "127.0.0.1:15674:15672"]
+    ports:
+      - "127.0.0.1:5674:5672"
+      - "127.0.0.1:15674:15672"
+      - "127.0.0.1:61615:61613"
+      - "127.0.0.1:15713:15674"
+      - "127.0.0.1:15723:15678"
     volumes: ["warren-3:/var/lib/warren"]
 
   prometheus:

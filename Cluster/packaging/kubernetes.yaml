@@ -15,6 +15,12 @@ data:
     cluster_name = warren
     disk_free_limit.absolute = 1GB
     log.console.formatter = json
+    # Remove the comment signs to turn on STOMP and WebSockets. The service and the network policy have their ports.
+    #stomp.listeners.tcp.1 = 61613
+    #web_stomp.tcp.port = 15674
+    #web_stomp.allow_origins.1 = https://app.example.com
+    #web_amqp.tcp.port = 15678
+    #web_amqp.allow_origins.1 = https://app.example.com
 ---
 # The nodes discover each other through the DNS names of this service, even before they are ready.
 apiVersion: v1
@@ -40,6 +46,9 @@ spec:
   ports:
     - {name: amqp, port: 5672}
     - {name: http, port: 15672}
+    - {name: stomp, port: 61613}
+    - {name: web-stomp, port: 15674}
+    - {name: web-amqp, port: 15678}
 ---
 # Only Warren nodes may connect to the peer port. Network plugins without NetworkPolicy support ignore this.
 apiVersion: networking.k8s.io/v1
@@ -55,6 +64,9 @@ spec:
     - ports:
         - {port: 5672}
         - {port: 15672}
+        - {port: 61613}
+        - {port: 15674}
+        - {port: 15678}
     - from:
         - podSelector:
             matchLabels: {app: warren}
@@ -138,6 +150,9 @@ spec:
           ports:
             - {name: amqp, containerPort: 5672}
             - {name: http, containerPort: 15672}
+            - {name: stomp, containerPort: 61613}
+            - {name: web-stomp, containerPort: 15674}
+            - {name: web-amqp, containerPort: 15678}
             - {name: peers, containerPort: 25672}
           # A starting node reads its whole data directory before it responds; the probe allows half an hour. A node
           # that cannot serve clients still counts as alive, because a restart would not help it.

@@ -141,6 +141,20 @@ def test_a_pod_finds_its_number_and_the_others(ordinal, tmp_path):
     assert own == f"{settings['node.name']}@{settings['node.name']}.{service}.shop.svc.cluster.local"
 
 
+def test_the_optional_listeners_can_be_reached(tmp_path):
+    text = re.sub(r"(?m)^#(\S+ = )", r"\1", MANIFEST[0]["data"]["10-settings.conf"])
+    (tmp_path / "warren.conf").write_text(text)
+    done = run(BINARY, "config", "check", "--config", tmp_path / "warren.conf")
+    assert (done.returncode, done.stderr) == (0, "")
+    ports = {int(port) for port in re.findall(r"(?m)\.tcp\.\w+ = (\d+)$", text)}
+    service, policy = (document["spec"] for document in MANIFEST[2:4])
+    assert len(ports) == 3
+    assert ports <= {each["port"] for each in service["ports"]}
+    assert ports <= {each["port"] for each in policy["ingress"][0]["ports"]}
+    assert ports <= {each["containerPort"] for each in CONTAINER["ports"]}
+    assert ports <= {int(port) for line in re.findall(r"(?m)^EXPOSE (.*)", RECIPE) for port in line.split()}
+
+
 def test_the_probes_and_the_end_of_a_pod_are_commands():
     for name in ["startupProbe", "livenessProbe", "readinessProbe"]:
         assert_is_known(CONTAINER[name]["exec"]["command"])

@@ -9,7 +9,7 @@ from conftest import OFFSET
 from single import BINARY, ROOT, free_port
 
 EXAMPLE = os.environ.get("WARREN_CLIENT_EXAMPLE", str(pathlib.Path(BINARY).with_name("client-example")))
-OWN_OFFSET = OFFSET + 40
+OWN_OFFSET = OFFSET + 60
 
 
 @pytest.fixture
