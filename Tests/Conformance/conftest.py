@@ -1,6 +1,8 @@
 """Runs the suite against any AMQP 0-9-1 broker, and writes down which cases pass.
 
 usage: pytest Tests/Conformance [--amqp HOST:PORT[,HOST:PORT...]] [--http HOST:PORT] [--table FILE]
+                                [--stomp HOST:PORT[,HOST:PORT...]] [--web-stomp URL]
+With --amqp, the cases for STOMP and WebSockets are skipped unless their addresses are given too.
 """
 import contextlib
 import json
@@ -16,16 +18,21 @@ HERE = pathlib.Path(__file__).parent
 sys.path[:0] = [str(HERE)]
 sys.path.append(str(HERE.parent / "Clients"))
 
-pytest.register_assert_rewrite("broker", "raw")
+pytest.register_assert_rewrite("broker", "raw", "stomp_wire")
 from broker import Broker, x  # noqa: E402
+from stomp_wire import Stomp, WebSocketStream, local_port  # noqa: E402
 
 OFFSET = int(os.environ.get("WARREN_PORT_OFFSET", "0"))
+LOCAL_AMQP = ",".join(f"127.0.0.1:{5671 + node + OFFSET}" for node in (1, 2, 3))
+LOCAL_STOMP = ",".join(f"127.0.0.1:{local_port(61612, node, OFFSET)}" for node in (1, 2, 3))
+LOCAL_WEB_STOMP = f"ws://127.0.0.1:{15711 + OFFSET}/ws"
 
 
 def pytest_addoption(parser):
     group = parser.getgroup("conformance")
-    group.addoption("--amqp", default=",".join(f"127.0.0.1:{5671 + node + OFFSET}" for node in (1, 2, 3)),
-                    help="where the broker's nodes take AMQP connections")
+    group.addoption("--amqp", default=LOCAL_AMQP, help="where the broker's nodes take AMQP connections")
+    group.addoption("--stomp", help="the STOMP addresses of its nodes")
+    group.addoption("--web-stomp", help="its URL for STOMP over WebSocket")
     group.addoption("--http", default=f"127.0.0.1:{15672 + OFFSET}", help="its management API; empty for none")
     group.addoption("--table", help="file to write the outcome of every case to")
     group.addoption("--record", action="store_true", help="record RabbitMQ's answers for test_management_answers.py")
@@ -157,3 +164,36 @@ def exchange(broker, fresh):
         return name
 
     return declare
+
+
+def address_option(request, name, local):
+    """Returns the option's value. The local cluster is the default only if it is the broker under test."""
+    value = request.config.getoption(name) or (local if request.config.option.amqp == LOCAL_AMQP else None)
+    return value or pytest.skip(f"{name} was not given")
+
+
+@pytest.fixture
+def stomp_socket(request, fresh):
+    """Opens STOMP connections without logging in. They are closed before `fresh` deletes the test's queues."""
+    nodes = [node.rsplit(":", 1) for node in address_option(request, "--stomp", LOCAL_STOMP).split(",")]
+    with contextlib.ExitStack() as opened:
+        def open_connection(node=0):
+            host, port = nodes[node % len(nodes)]
+            return opened.enter_context(contextlib.closing(Stomp.open(int(port), host)))
+
+        yield open_connection
+
+
+@pytest.fixture
+def stomp(stomp_socket):
+    """Opens STOMP connections that are logged in."""
+    return lambda version="1.2", node=0, **headers: stomp_socket(node).login(version, **headers)
+
+
+@pytest.fixture
+def web_stomp(request, fresh):
+    """Opens STOMP connections over WebSocket without logging in."""
+    url = address_option(request, "--web-stomp", LOCAL_WEB_STOMP)
+    with contextlib.ExitStack() as opened:
+        yield lambda suffix="", **options: opened.enter_context(
+            contextlib.closing(Stomp(WebSocketStream(url + suffix, **options))))

@@ -1,0 +1,89 @@
+"""What a cluster does for the clients of every protocol. Tests/Clients/test_contract.py has the rest."""
+import sys
+
+import pytest
+from conftest import NODES, ROOT, ask, exchange, run, wait_for
+from test_chaos import leader
+from test_disks import alarmed
+
+sys.path.append(str(ROOT / "Tests/Clients"))
+from protocols import Ended, is_silent, publish  # noqa: E402
+
+pytest_plugins = ["protocols"]
+
+
+@pytest.fixture
+def log_in(dial, protocol):
+    return lambda node: dial(protocol.local_port(node)).log_in()
+
+
+def test_clients_of_other_nodes_lose_nothing_when_the_leader_is_killed(queue, log_in):
+    victim = leader(queue)
+    publisher, consumer = (log_in(node) for node in NODES if node != victim)
+    consumer.subscribe(queue, prefetch=50)
+    bodies = [b"%d" % number for number in range(600)]
+    publish(publisher, queue, *bodies[:200])
+    held = [consumer.receive() for _ in range(50)]
+    # These publishes are certain to be unconfirmed when the leader dies.
+    run("Cluster/node", victim, "pause")
+    for body in bodies[200:400]:
+        publisher.send(queue, body)
+    run("Cluster/node", victim, "kill")
+    publish(publisher, queue, *bodies[400:])
+    for delivery in held:
+        consumer.acknowledge(delivery)
+    received = [delivery.body for delivery in held]
+    while len(received) < len(bodies):
+        delivery = consumer.receive()
+        consumer.acknowledge(delivery)
+        received.append(delivery.body)
+    assert received == bodies
+    survivor = leader(queue)
+    wait_for(lambda: ask(f"queues/%2F/{queue}", survivor).get("messages") == 0, what="an empty queue")
+
+
+def test_an_alarm_blocks_only_publishers_until_it_ends(queue, log_in):
+    publisher, consumer = log_in(1), log_in(2)
+    publish(publisher, queue, b"before")
+    run("Cluster/node", 3, "stop")
+    run("Cluster/node", 3, "start", "--no-wait", env={"WARREN_DISK_FREE_LIMIT_ABSOLUTE": "1PB"})
+    try:
+        wait_for(lambda: alarmed(1) and alarmed(2), what="the alarm")
+        # A connection is blocked once it has published, so the first messages may still be confirmed.
+        sent = [b"before"]
+        while len(sent) == 1 or not is_silent(publisher, publisher.await_confirms):
+            assert len(sent) < 5, "the publisher is not blocked"
+            sent.append(b"during %d" % len(sent))
+            publisher.send(queue, sent[-1])
+        consumer.subscribe(queue, prefetch=1)
+        delivery = consumer.receive()
+        consumer.acknowledge(delivery)
+    finally:
+        run("Cluster/node", 3, "kill")
+    publisher.await_confirms()
+    received = [delivery.body]
+    for _ in sent[1:]:
+        delivery = consumer.receive()
+        consumer.acknowledge(delivery)
+        received.append(delivery.body)
+    assert received == sent
+
+
+def test_a_drained_node_sends_its_clients_away_until_it_is_revived(queue, log_in):
+    client = log_in(3)
+    client.subscribe(queue)
+    publish(client, queue, b"unacknowledged")
+    client.receive()
+    try:
+        assert exchange(3, "maintenance/drain", b"{}")[0] < 300
+        with pytest.raises(Ended, match="CONNECTION_FORCED"):
+            client.receive()
+        with pytest.raises(ConnectionRefusedError):
+            log_in(3)
+        successor = log_in(1)
+        successor.subscribe(queue)
+        assert successor.receive()[:2] == (b"unacknowledged", True)
+    finally:
+        assert exchange(3, "maintenance/revive", b"{}")[0] < 300
+    publish(log_in(3), queue, b"revived")
+    assert successor.receive().body == b"revived"

@@ -1,0 +1,273 @@
+"""One client interface for every protocol, so that the contract tests are written once.
+
+To add a protocol, write a client class with the methods of `AMQPClient`, and add a line to `PROTOCOLS`.
+"""
+import collections
+import dataclasses
+import os
+import socket
+import ssl
+import struct
+
+import pytest
+from stomp_wire import Stomp, WebSocketStream, encode, local_port
+from wire import HEADER, frame, long, method, short
+
+OFFSET = int(os.environ.get("WARREN_PORT_OFFSET", "0"))
+TIMEOUT = 30
+Delivery = collections.namedtuple("Delivery", "body is_redelivered handle")
+
+
+class Ended(Exception):
+    """The server has refused a request, or ended a subscription or the connection. The text is its reason, if any."""
+
+
+class AMQPClient:
+    """AMQP 0-9-1 on one confirming channel. A method that waits raises `Ended` or `TimeoutError`."""
+
+    def __init__(self, stream):
+        self.stream, self.buffer = stream, bytearray()
+        self.deliveries = collections.deque()
+        self.sent, self.confirmed = 0, set()
+
+    def log_in(self, user="guest", password="guest", vhost="/", heartbeat=0):
+        """Without a user, the client asks to be identified by its certificate."""
+        capabilities = b"".join(
+            short(name) + b"t\1" for name in (b"consumer_cancel_notify", b"authentication_failure_close"))
+        login = short(b"PLAIN") + long(f"\0{user}\0{password}".encode()) if user else short(b"EXTERNAL") + long(b"")
+        self.stream.sendall(HEADER)
+        self._expect(10, 10)
+        self._call(0, 10, 11, long(short(b"capabilities") + b"F" + long(capabilities)) + login + short(b"en_US"), 30)
+        self.stream.sendall(method(0, 10, 31, struct.pack(">HIH", 1, 131_072, heartbeat)))
+        self._call(0, 10, 40, short(vhost.encode()) + b"\0\0")
+        self._call(1, 20, 10, b"\0")
+        self._call(1, 85, 10, b"\0")
+        return self
+
+    def declare(self, queue):
+        """Creates a durable queue of the default type."""
+        self._call(1, 50, 10, b"\0\0" + short(queue.encode()) + b"\2" + long(b""))
+
+    def send(self, queue, body):
+        """Publishes a persistent message without waiting."""
+        parts = (frame(3, 1, body[start:start + 131_000]) for start in range(0, len(body), 131_000))
+        self.stream.sendall(
+            method(1, 60, 40, b"\0\0\0" + short(queue.encode()) + b"\0")
+            + frame(2, 1, struct.pack(">HHQHB", 60, 0, len(body), 0x1000, 2)) + b"".join(parts))
+        self.sent += 1
+
+    def await_confirms(self):
+        while len(self.confirmed) < self.sent:
+            self._read_method()
+
+    def subscribe(self, queue, prefetch=0, acknowledges=True):
+        self._call(1, 60, 10, struct.pack(">IHB", 0, prefetch, 0))
+        self._call(1, 60, 20, b"\0\0" + short(queue.encode()) + b"\0" + (b"\0" if acknowledges else b"\2") + long(b""))
+
+    def receive(self):
+        while not self.deliveries:
+            self._read_method()
+        return self.deliveries.popleft()
+
+    def acknowledge(self, delivery):
+        self.stream.sendall(method(1, 60, 80, struct.pack(">QB", delivery.handle, 0)))
+
+    def _call(self, channel, class_id, method_id, arguments, answer=None):
+        self.stream.sendall(method(channel, class_id, method_id, arguments))
+        self._expect(class_id, answer or method_id + 1)
+
+    def _expect(self, *wanted):
+        while self._read_method() != wanted:
+            pass
+
+    def _read(self, count):
+        while len(self.buffer) < count:
+            try:
+                part = self.stream.recv(1 << 18)
+            except (ConnectionError, ssl.SSLError):
+                part = b""
+            if not part:
+                raise Ended("")
+            self.buffer += part
+        part = bytes(self.buffer[:count])
+        del self.buffer[:count]
+        return part
+
+    def _read_payload(self):
+        while True:
+            kind, _, size = struct.unpack(">BHI", self._read(7))
+            payload = self._read(size + 1)[:-1]
+            if kind != 8:
+                return payload
+
+    def _read_method(self):
+        payload = self._read_payload()
+        name, arguments = struct.unpack(">HH", payload[:4]), payload[4:]
+        if name in ((10, 50), (20, 40)):
+            raise Ended(arguments[3:3 + arguments[2]].decode())
+        if name in ((60, 30), (60, 120)):
+            raise Ended("the server cancelled the consumer" if name == (60, 30) else "the server refused a message")
+        if name == (60, 80):
+            tag, multiple = struct.unpack(">QB", arguments)
+            self.confirmed.update(range(1 if multiple else tag, tag + 1))
+        if name == (60, 60):
+            tag, redelivered = struct.unpack_from(">QB", arguments, 1 + arguments[0])
+            [size], body = struct.unpack_from(">Q", self._read_payload(), 4), b""
+            while len(body) < size:
+                body += self._read_payload()
+            self.deliveries.append(Delivery(body, bool(redelivered), tag))
+        return name
+
+
+class STOMPClient:
+    """STOMP 1.2 with a receipt for every SEND."""
+
+    def __init__(self, stream):
+        self.stream, self.wire = stream, Stomp(stream)
+        self.deliveries = collections.deque()
+        self.sent, self.awaited = 0, set()
+
+    def log_in(self, user="guest", password="guest", vhost="/", heartbeat=0):
+        self.wire.send(
+            "CONNECT", accept_version="1.2", login=user, passcode=user and password, host=vhost,
+            heart_beat=f"{heartbeat * 1000},0")
+        assert self._read_frame().command == "CONNECTED"
+        return self
+
+    def declare(self, queue):
+        self._request("SUBSCRIBE", destination=f"/queue/{queue}", id="declare", ack="client")
+        self._request("UNSUBSCRIBE", id="declare")
+
+    def send(self, queue, body):
+        self._send("SEND", body, destination=f"/amq/queue/{queue}", persistent="true", content_length=len(body))
+
+    def await_confirms(self):
+        while self.awaited:
+            self._read_frame()
+
+    def subscribe(self, queue, prefetch=0, acknowledges=True):
+        self._request(
+            "SUBSCRIBE", destination=f"/amq/queue/{queue}", id=queue, prefetch_count=prefetch or None,
+            ack="client-individual" if acknowledges else "auto")
+
+    def receive(self):
+        while not self.deliveries:
+            self._read_frame()
+        return self.deliveries.popleft()
+
+    def acknowledge(self, delivery):
+        self.wire.send("ACK", id=delivery.handle)
+
+    def _send(self, command, body=b"", **headers):
+        self.sent += 1
+        self.awaited.add(str(self.sent))
+        self.wire.write(encode(command, body=body, receipt=self.sent, **headers))
+
+    def _request(self, command, **headers):
+        self._send(command, **headers)
+        self.await_confirms()
+
+    def _read_frame(self):
+        try:
+            received = self.wire.frame()
+        except EOFError:
+            raise Ended("") from None
+        if received.command == "ERROR":
+            raise Ended(f"{received['message']}: {received.body.decode()}")
+        if received.command == "RECEIPT":
+            self.awaited.remove(received["receipt-id"])
+        if received.command == "MESSAGE":
+            self.deliveries.append(
+                Delivery(received.body, received["redelivered"] == "true", received.headers.get("ack")))
+        return received
+
+
+@dataclasses.dataclass(frozen=True)
+class Protocol:
+    name: str
+    client: type
+    # The `protocol` of its connections in the HTTP API.
+    listed_as: str
+    # The port of node N in the local cluster is this plus N.
+    base_port: int
+    # What its configuration keys begin with.
+    prefix: str
+    # Settings that turn on logins by certificate and a login timeout of one second.
+    certificate_login: str
+    login_timeout: str
+    subprotocol: str | None = None
+
+    def listener(self, port, tls=False):
+        """Returns the settings for a listener on the loopback address."""
+        kind = "ssl" if tls else "tcp"
+        if self.subprotocol:
+            return [f"{self.prefix}{kind}.ip=127.0.0.1", f"{self.prefix}{kind}.port={port}"]
+        return [f"{self.prefix}listeners.{kind}.1=127.0.0.1:{port}"]
+
+    def open(self, port, tls=None, preamble=b"", path="/ws", **websocket_options):
+        """Returns a client that has not logged in. `tls` is an SSL context, and `preamble` is sent before all else."""
+        stream = socket.create_connection(("127.0.0.1", port), timeout=TIMEOUT)
+        try:
+            stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            stream.sendall(preamble)
+            if tls:
+                stream = tls.wrap_socket(stream, server_hostname="localhost")
+            if self.subprotocol:
+                return self.client(WebSocketStream(
+                    f"ws://127.0.0.1:{port}{path}", socket=stream, subprotocols=[self.subprotocol],
+                    skip_utf8_validation=True, **websocket_options))
+        except BaseException:
+            stream.close()
+            raise
+        return self.client(stream)
+
+    def local_port(self, node):
+        return local_port(self.base_port, node, OFFSET)
+
+
+AMQP_LOGIN = ("auth_mechanisms.2=EXTERNAL", "handshake_timeout=1000")
+STOMP_LOGIN = ("stomp.ssl_cert_login=true", "stomp.login_timeout=1000")
+PROTOCOLS = [
+    Protocol("amqp", AMQPClient, "AMQP 0-9-1", 5671, "", *AMQP_LOGIN),
+    Protocol("web-amqp", AMQPClient, "Web AMQP 0-9-1", 15720, "web_amqp.", *AMQP_LOGIN, "amqp"),
+    Protocol("stomp", STOMPClient, "STOMP 1.2", 61612, "stomp.", *STOMP_LOGIN),
+    Protocol("web-stomp", STOMPClient, "Web STOMP 1.2", 15710, "web_stomp.", *STOMP_LOGIN, "v12.stomp"),
+]
+
+
+def publish(client, queue, *bodies):
+    for body in bodies:
+        client.send(queue, body)
+    client.await_confirms()
+
+
+def is_silent(client, wait, seconds=0.5):
+    """Returns whether `wait`, a method of the client, gets no answer in that time."""
+    client.stream.settimeout(seconds)
+    try:
+        wait()
+    except TimeoutError:
+        return True
+    finally:
+        client.stream.settimeout(TIMEOUT)
+    return False
+
+
+@pytest.fixture(params=PROTOCOLS, ids=lambda protocol: protocol.name)
+def protocol(request):
+    """Runs a test once for each protocol."""
+    return request.param
+
+
+@pytest.fixture
+def dial(protocol):
+    """Opens connections of the test's protocol to a port, and closes them afterwards."""
+    opened = []
+
+    def open_connection(port, **options):
+        opened.append(protocol.open(port, **options))
+        return opened[-1]
+
+    yield open_connection
+    for client in opened:
+        client.stream.close()

@@ -1,0 +1,315 @@
+"""What a single node does for the clients of every protocol. Tests/Chaos/test_contract_in_a_cluster.py has the rest."""
+import socket
+import ssl
+import struct
+import time
+
+import pytest
+from authority import Authority
+from conftest import Management
+from protocols import PROTOCOLS, Ended, is_silent, publish
+from single import free_port
+from websocket import WebSocketBadStatusException, WebSocketException
+
+pytest_plugins = ["protocols"]
+wait = Management.wait
+websockets = pytest.mark.parametrize(
+    "protocol", [each for each in PROTOCOLS if each.subprotocol], ids=lambda each: each.name)
+ALICE = {"user": "alice", "password": "secret"}
+
+
+@pytest.fixture
+def serve(node, protocol):
+    """Starts a node with the queue `q`, which serves the test's protocol at `port`."""
+    def start(*settings, tls=False):
+        port = free_port()
+        server = node(*protocol.listener(port, tls), *settings)
+        server.port = port
+        assert server.put("queues/%2F/q", {"durable": True})[0] == 201
+        return server
+
+    return start
+
+
+def grant(server, **patterns):
+    """Creates the user alice, who may do everything that `patterns` does not restrict."""
+    if server.get("users/alice")[0] == 404:
+        assert server.put("users/alice", {"password": "secret", "tags": ""})[0] == 201
+    assert server.put("permissions/%2F/alice", {"configure": ".*", "write": ".*", "read": ".*", **patterns})[0] < 300
+
+
+def ready(server):
+    return server.get("queues/%2F/q")[1].get("messages_ready")
+
+
+def connections(server):
+    return server.get("connections")[1]
+
+
+def test_messages_arrive_in_order_within_the_prefetch_limit(serve, dial, protocol):
+    server = serve()
+    client = dial(server.port).log_in()
+    publish(client, "q", b"", bytes(range(256)), b"x" * 300_000)
+    client.subscribe("q", prefetch=2)
+    first, second = client.receive(), client.receive()
+    assert is_silent(client, client.receive, 0.2)
+    client.acknowledge(first)
+    assert [first.body, second.body, client.receive().body] == [b"", bytes(range(256)), b"x" * 300_000]
+    wait(lambda: [each["protocol"] for each in connections(server)] == [protocol.listed_as])
+    client.stream.close()
+    successor = dial(server.port).log_in()
+    successor.subscribe("q")
+    assert successor.receive()[:2] == (second.body, True)
+
+
+@pytest.mark.parametrize("missing, operation", [
+    ("configure", lambda client: client.declare("new")), ("write", lambda client: publish(client, "q", b"x")),
+    ("read", lambda client: client.subscribe("q"))], ids=["configure", "write", "read"])
+def test_an_operation_needs_its_permission(serve, dial, missing, operation):
+    server = serve()
+    grant(server, **{missing: "^$"})
+    client = dial(server.port).log_in(**ALICE)
+    with pytest.raises(Ended, match=f"ACCESS_REFUSED - {missing} access"):
+        operation(client)
+    assert server.get("queues/%2F/new")[0] == 404 and not ready(server)
+
+
+def test_revoked_permissions_stop_a_publisher_and_a_consumer(serve, dial):
+    server = serve()
+    grant(server)
+    publisher, consumer = dial(server.port).log_in(**ALICE), dial(server.port).log_in(**ALICE)
+    consumer.subscribe("q", acknowledges=False)
+    publish(publisher, "q", b"allowed")
+    assert consumer.receive().body == b"allowed"
+    grant(server, write="^$", read="^$")
+    with pytest.raises(Ended, match="cancelled|ACCESS_REFUSED"):
+        consumer.receive()
+    with pytest.raises(Ended, match="ACCESS_REFUSED"):
+        publish(publisher, "q", b"refused")
+    owner = dial(server.port).log_in()
+    publish(owner, "q", b"secret")
+    owner.subscribe("q")
+    assert owner.receive()[:2] == (b"secret", False)
+
+
+def test_a_deleted_user_is_disconnected(serve, dial):
+    server = serve()
+    grant(server)
+    client = dial(server.port).log_in(**ALICE)
+    assert server.ask("DELETE", "users/alice")[0] == 204
+    with pytest.raises(Ended, match="CONNECTION_FORCED"):
+        client.receive()
+
+
+@pytest.mark.parametrize("limit", ["vhost-limits/%2F", "user-limits/alice"], ids=["vhost", "user"])
+def test_a_connection_limit_counts_open_connections(serve, dial, limit):
+    server = serve()
+    grant(server)
+    wait(lambda: not connections(server))
+    assert server.put(f"{limit}/max-connections", {"value": 1})[0] < 300
+    first = dial(server.port).log_in(**ALICE)
+    with pytest.raises(Ended, match="limit"):
+        dial(server.port).log_in(**ALICE)
+    first.stream.close()
+    wait(lambda: all(each["state"] != "running" for each in connections(server)))
+    publish(dial(server.port).log_in(**ALICE), "q", b"x")
+
+
+def test_the_queue_limit_applies(serve, dial):
+    server = serve()
+    assert server.put("vhost-limits/%2F/max-queues", {"value": 2})[0] < 300
+    client = dial(server.port).log_in()
+    client.declare("second")
+    with pytest.raises(Ended, match="limit"):
+        client.declare("third")
+    assert sorted(queue["name"] for queue in server.get("queues")[1]) == ["q", "second"]
+
+
+def test_the_message_size_limit_applies(serve, dial):
+    server = serve("max_message_size=5000")
+    client = dial(server.port).log_in()
+    publish(client, "q", b"x" * 5000)
+    with pytest.raises(Ended, match="5000"):
+        publish(client, "q", b"x" * 5001)
+    wait(lambda: ready(server) == 1)
+
+
+def test_a_slow_reader_holds_little_memory_and_delays_nobody(serve, dial):
+    server, count = serve(), 96
+    with server.connect() as connection:
+        channel = connection.channel()
+        channel.confirm_delivery()
+        for number in range(count):
+            channel.basic_publish("", "q", b"%02d" % number + b"x" * (1 << 20))
+
+    def resident_bytes():
+        with open(f"/proc/{server.process.pid}/status") as status:
+            return next(int(line.split()[1]) << 10 for line in status if line.startswith("RssAnon"))
+
+    before, slow, other = resident_bytes(), dial(server.port).log_in(), dial(server.port).log_in()
+    slow.subscribe("q", acknowledges=False)
+    other.declare("other")
+    other.subscribe("other", acknowledges=False)
+    for _ in range(200):
+        publish(other, "other", b"x")
+        assert other.receive().body == b"x"
+    assert server.get("queues/%2F/q")[1]["messages"] >= count // 3
+    assert resident_bytes() - before < (count // 2) << 20
+    assert [int(slow.receive().body[:2]) for _ in range(count)] == list(range(count))
+
+
+def test_only_clients_that_miss_a_deadline_are_closed(serve, dial, protocol):
+    server = serve(protocol.login_timeout)
+    without_heartbeats = dial(server.port).log_in()
+    began, anonymous, silent = time.monotonic(), dial(server.port), dial(server.port).log_in(heartbeat=1)
+    for client in (anonymous, silent):
+        with pytest.raises(Ended):
+            client.receive()
+        assert time.monotonic() - began > 0.9
+    assert "handshake timeout" in server.text() and "missed heartbeats" in server.text()
+    publish(without_heartbeats, "q", b"x")
+
+
+@websockets
+def test_a_client_that_never_opens_its_websocket_is_closed(serve, protocol):
+    server = serve(protocol.login_timeout)
+    with socket.create_connection(("127.0.0.1", server.port), timeout=30) as client:
+        client.sendall(b"GET /ws HTTP/1.1\r\n")
+        while client.recv(1000):
+            pass
+    assert "handshake timeout" in server.text()
+
+
+def test_another_protocol_gets_one_log_line(serve, protocol):
+    server = serve()
+    greetings = {"AMQP 0-9-1": b"AMQP\0\0\x09\x01", "STOMP": b"CONNECT\naccept-version:1.2\n\n\0"}
+    name = "STOMP" if protocol.name.endswith("amqp") else "AMQP 0-9-1"
+    with socket.create_connection(("127.0.0.1", server.port), timeout=30) as client:
+        client.sendall(greetings[name])
+        while client.recv(1000):
+            pass
+    wait(lambda: not connections(server))
+    [line] = [line for line in server.text().splitlines() if "refused" in line or "unexpectedly" in line]
+    assert ("does not speak HTTP" if protocol.subprotocol else f"seems to speak {name}") in line
+
+
+# TLS
+
+@pytest.fixture
+def serve_tls(serve, tmp_path):
+    """Starts a node with a TLS listener. Its `context` method returns a client's, with a certificate for a name."""
+    def start(*settings):
+        authority = Authority(tmp_path)
+        certificate, key = authority.sign("server", "/CN=localhost")
+        server = serve(
+            f"ssl_options.cacertfile={tmp_path / 'ca.pem'}", f"ssl_options.certfile={certificate}",
+            f"ssl_options.keyfile={key}", *settings, tls=True)
+
+        def context(name=None):
+            made = ssl.create_default_context(cafile=tmp_path / "ca.pem")
+            if name:
+                made.load_cert_chain(*authority.sign(name, f"/CN={name}"))
+            return made
+
+        server.context = context
+        return server
+
+    return start
+
+
+def test_tls_carries_messages(serve_tls, dial):
+    server = serve_tls()
+    client = dial(server.port, tls=server.context()).log_in()
+    client.subscribe("q")
+    publish(client, "q", b"x" * 300_000)
+    assert client.receive().body == b"x" * 300_000
+    wait(lambda: [each["ssl"] for each in connections(server)] == [True])
+
+
+def test_a_client_certificate_names_the_user(serve_tls, dial, protocol):
+    server = serve_tls(
+        "ssl_options.verify=verify_peer", "ssl_options.fail_if_no_peer_cert=true", "ssl_cert_login_from=common_name",
+        "auth_mechanisms.1=PLAIN", protocol.certificate_login)
+    grant(server)
+    dial(server.port, tls=server.context("alice")).log_in(user=None)
+    wait(lambda: [(each["user"], each["auth_mechanism"]) for each in connections(server)] == [("alice", "EXTERNAL")])
+    with pytest.raises(Ended, match="(?i)refused"):
+        dial(server.port, tls=server.context("nobody")).log_in(user=None)
+    with pytest.raises((Ended, OSError, WebSocketException)) as refusal:
+        dial(server.port, tls=server.context()).log_in()
+    assert not isinstance(refusal.value, TimeoutError)
+
+
+# The PROXY protocol. The addresses are reserved for documentation, and nothing connects to them.
+
+def binary_proxy_header(family, source, destination):
+    addresses = b"".join(socket.inet_pton(family, each) for each in (source, destination))
+    payload = addresses + struct.pack(">HH", 40000, 443) + b"\x04\0\2ab"
+    return b"\r\n\r\n\0\r\nQUIT\n\x21" + struct.pack(">BH", 0x11 if family == socket.AF_INET else 0x21, len(payload)) \
+        + payload
+
+
+PROXY_HEADERS = {
+    "192.0.2.1": b"PROXY TCP4 192.0.2.1 192.0.2.9 40000 443\r\n",
+    "2001:db8::1": b"PROXY TCP6 2001:db8::1 2001:db8::9 40000 443\r\n",
+    "192.0.2.2": binary_proxy_header(socket.AF_INET, "192.0.2.2", "192.0.2.9"),
+    "2001:db8::2": binary_proxy_header(socket.AF_INET6, "2001:db8::2", "2001:db8::9"),
+}
+
+
+@pytest.fixture
+def behind_proxy(protocol, monkeypatch):
+    """The setting for the PROXY protocol. For AMQP it also applies to the listener at which `Node` awaits the start."""
+    if not protocol.prefix:
+        monkeypatch.setattr("single.Node.connect", lambda _: socket.socket())
+    return f"{protocol.prefix}proxy_protocol=true"
+
+
+def test_a_proxy_header_names_the_client(serve_tls, dial, behind_proxy):
+    """The header comes before the TLS handshake."""
+    server = serve_tls(behind_proxy)
+    grant(server)
+    for header in PROXY_HEADERS.values():
+        publish(dial(server.port, preamble=header, tls=server.context()).log_in(**ALICE), "q", b"x")
+    wait(lambda: {(each["peer_host"], each["peer_port"]) for each in connections(server)} == {
+        (host, 40000) for host in PROXY_HEADERS})
+
+
+def test_guest_is_not_local_behind_a_proxy(serve, dial, behind_proxy):
+    server = serve(behind_proxy)
+    with pytest.raises(Ended, match="(?i)refused"):
+        dial(server.port, preamble=PROXY_HEADERS["192.0.2.1"]).log_in()
+
+
+def test_a_missing_or_malformed_proxy_header_is_refused(serve, dial, behind_proxy):
+    server = serve(behind_proxy)
+    for problem, preamble in [("missing", b""), ("malformed", b"PROXY TCP4 no address 1 2\r\n")]:
+        with pytest.raises((Ended, ConnectionError, WebSocketException)):
+            dial(server.port, preamble=preamble).log_in()
+        wait(lambda problem=problem: server.text().count(f"the PROXY protocol header is {problem}") == 1)
+
+
+# WebSockets
+
+def status(dial, server, **options):
+    try:
+        return dial(server.port, **options).stream.websocket.status
+    except WebSocketBadStatusException as refusal:
+        return refusal.status_code
+
+
+@websockets
+@pytest.mark.parametrize("allowed, statuses", [
+    (None, [101, 403, 403, 403]), ("https://app.example", [403, 101, 403, 403]), ("*", [101] * 4)],
+    ids=["default", "listed", "all"])
+def test_origins_are_checked(serve, dial, protocol, allowed, statuses):
+    server = serve(*[f"{protocol.prefix}allow_origins.1={allowed}"] if allowed else [])
+    origins = ["http://localhost:8000", "https://app.example", "https://app.example.evil.example", "null"]
+    assert [status(dial, server, origin=origin) for origin in origins] == statuses
+    assert status(dial, server, suppress_origin=True) == 101
+
+
+@websockets
+def test_the_path_can_be_changed(serve, dial, protocol):
+    server = serve(f"{protocol.prefix}ws_path=/broker")
+    assert [status(dial, server, path=path) for path in ("/broker", "/ws")] == [101, 404]

@@ -1,0 +1,107 @@
+"""The `stomp.*` and `web_stomp.*` settings, and `warren bench --stomp`."""
+import base64
+import contextlib
+import json
+import subprocess
+
+import pytest
+from conftest import NODES, OFFSET, amqp_port
+from single import BINARY, free_port
+from stomp_wire import Stomp, WebSocketStream, local_port
+from websocket import ABNF
+
+
+@pytest.fixture
+def serve(node):
+    """Starts a node with the user alice. Its methods `stomp` and `web_stomp` open connections."""
+    with contextlib.ExitStack() as opened:
+        def start(*settings):
+            port, web = free_port(), free_port()
+            server = node(
+                f"stomp.listeners.tcp.1=127.0.0.1:{port}", "web_stomp.tcp.ip=127.0.0.1", f"web_stomp.tcp.port={web}",
+                *settings)
+            server.put("vhosts/shop", {})
+            server.put("users/alice", {"password": "secret", "tags": ""})
+            server.put("permissions/shop/alice", {"configure": ".*", "write": ".*", "read": ".*"})
+            server.stomp = lambda: opened.enter_context(contextlib.closing(Stomp.open(port)))
+            server.web_stomp = lambda **options: opened.enter_context(
+                contextlib.closing(Stomp(WebSocketStream(f"ws://127.0.0.1:{web}/ws", **options))))
+            return server
+
+        yield start
+
+
+def test_nothing_listens_unless_it_is_configured(node):
+    listeners = {each["protocol"] for each in node().get("overview")[1]["listeners"]}
+    assert "amqp" in listeners and not [name for name in listeners if "stomp" in name or "web" in name]
+
+
+def test_an_implicit_connect_uses_the_default_login(serve):
+    server = serve(
+        "stomp.implicit_connect=true", "stomp.default_user=alice", "stomp.default_pass=secret",
+        "stomp.default_vhost=shop")
+    server.stomp().publish("/queue/q", b"x", user_id="alice")
+    assert server.get("queues/shop/q")[0] == 200
+
+
+def test_the_topic_exchange_can_be_changed(serve):
+    client = serve("stomp.default_topic_exchange=amq.direct").stomp().login().subscribe("/topic/a")
+    client.publish("/exchange/amq.direct/a", b"x")
+    assert client.message()["destination"] == "/topic/a"
+
+
+def test_a_nack_can_discard_by_default(serve):
+    client = serve("stomp.default_nack_requeue=false").stomp().login()
+    client.subscribe("/queue/q", ack="client", prefetch_count=1).publish("/queue/q", b"1", b"2")
+    client.settle("NACK", client.message())
+    assert client.message().body == b"2"
+
+
+def test_the_frame_limits_can_be_lowered(serve):
+    server = serve("stomp.max_frame_size=2000", "stomp.max_frame_size_unauthenticated=500")
+    assert server.stomp().try_login(padding="x" * 1000)["message"] == "Frame too large"
+    client = server.stomp().login()
+    client.publish("/queue/q", b"x" * 1500)
+    client.send("SEND", body=b"x" * 2001, destination="/queue/q")
+    assert client.error()["message"] == "Frame too large"
+
+
+def test_the_server_header_can_be_hidden(serve):
+    assert "server" not in serve("stomp.hide_server_info=true").stomp().login().connected.headers
+
+
+def test_websocket_frames_can_be_binary(serve):
+    assert serve("web_stomp.ws_frame=binary").web_stomp().login().stream.opcodes == [ABNF.OPCODE_BINARY]
+
+
+@pytest.mark.parametrize("is_on, answer", [("true", "CONNECTED"), ("false", "ERROR")])
+def test_a_login_by_the_http_authorization_header(serve, is_on, answer):
+    header = "Authorization: Basic " + base64.b64encode(b"alice:secret").decode()
+    client = serve(f"web_stomp.use_http_auth={is_on}", "stomp.default_pass=wrong").web_stomp(header=[header])
+    assert client.try_login(login=None, passcode=None, host="shop").command == answer
+
+
+def bench(*options):
+    command = [BINARY, "bench", "--amqp", f"amqp://127.0.0.1:{amqp_port(1)}", "--seconds", "0.5", "--warmup", "0"]
+    return subprocess.run([*command, *options], capture_output=True, text=True, timeout=120, check=False)
+
+
+@pytest.mark.parametrize("load", [
+    "", "--queues 4 --publishers 2 --consumers 2 --ack-every 7", "--window 0 --no-ack --rate 1000",
+    "--backlog 20 --size 600000"])
+def test_the_benchmark_accounts_for_every_message(tmp_path, load):
+    addresses = ",".join(f"127.0.0.1:{local_port(61612, node, OFFSET)}" for node in NODES)
+    done = bench("--stomp", addresses, "--json", tmp_path / "report.json", *load.split())
+    assert done.returncode == 0 and "over STOMP" in " ".join(done.stdout.split()), done.stdout + done.stderr
+    report = json.loads((tmp_path / "report.json").read_text())
+    assert (report["ok"], report["scenario"]["protocol"]) == (True, "stomp")
+    assert report["end_to_end_latency"]["count"] > 0
+
+
+@pytest.mark.parametrize("options, status, complaint", [
+    (["--stomp", "127.0.0.1"], 64, "--stomp"),
+    (["--stomp", "127.0.0.1:1", "--compare", "amqp://127.0.0.1:1"], 64, "--compare-stomp"),
+    (["--stomp", f"127.0.0.1:{amqp_port(1)}"], 69, "cannot connect with STOMP")], ids=["port", "compare", "protocol"])
+def test_the_benchmark_reports_a_wrong_address(options, status, complaint):
+    done = bench(*options)
+    assert done.returncode == status and complaint in done.stderr, done.stderr

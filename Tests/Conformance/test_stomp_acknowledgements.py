@@ -1,0 +1,179 @@
+"""STOMP: acknowledgement modes, NACK, prefetch and transactions."""
+import pytest
+
+from broker import bodies, differs, get, take, wait_for
+
+
+@pytest.fixture
+def filled(queue, publish):
+    """Declares a quorum queue with the messages 1, 2 and 3, and returns its name."""
+    def declare(**arguments):
+        name = queue(**arguments)
+        publish(name, b"1", b"2", b"3")
+        return name
+
+    return declare
+
+
+@pytest.fixture
+def remaining(broker, channel):
+    """Waits until the queue has that many ready messages, and returns their sorted bodies."""
+    def read(name, count):
+        wait_for(lambda: broker.count(name) == count)
+        return sorted(bodies(take(channel, name, count)))
+
+    return read
+
+
+@pytest.mark.parametrize("version", ["1.0", "1.1", "1.2"])
+@pytest.mark.parametrize("mode, left", [("client", [b"3"]), ("client-individual", [b"1", b"3"])])
+def test_an_ack_of_the_second_message_leaves(stomp, filled, remaining, version, mode, left):
+    name = filled()
+    client = stomp(version).subscribe(f"/amq/queue/{name}", ack=mode)
+    client.settle("ACK", client.messages(3)[1])
+    client.disconnect()
+    assert remaining(name, len(left)) == left
+
+
+def test_automatic_acknowledgement_leaves_nothing(stomp, filled, publish):
+    name = filled()
+    client = stomp().subscribe(f"/amq/queue/{name}")
+    client.messages(3)
+    client.disconnect()
+    publish(name, b"next")
+    assert stomp().subscribe(f"/amq/queue/{name}").message().body == b"next"
+
+
+def test_messages_of_a_lost_connection_are_redelivered(stomp, filled):
+    destination = f"/amq/queue/{filled()}"
+    client = stomp().subscribe(destination, ack="client")
+    client.messages(3)
+    client.close()
+    again = stomp(node=1).subscribe(destination).messages(3)
+    assert [(each.body, each["redelivered"]) for each in again] == [(b"1", "true"), (b"2", "true"), (b"3", "true")]
+
+
+@differs("A cumulative ACK covers only its own subscription", rabbitmq=[], warren=[b"1", b"2", b"3"])
+def test_a_cumulative_ack_with_two_subscriptions(stomp, filled, remaining, expected):
+    first, second, client = filled(), filled(), stomp()
+    client.subscribe(f"/amq/queue/{first}", id="first", ack="client").messages(3)
+    client.settle("ACK", client.subscribe(f"/amq/queue/{second}", id="second", ack="client").messages(3)[1])
+    client.disconnect()
+    assert remaining(second, 1) == [b"3"]
+    assert remaining(first, len(expected)) == expected
+
+
+@differs("A message can be acknowledged after UNSUBSCRIBE", rabbitmq="ERROR", warren="RECEIPT")
+def test_an_ack_after_unsubscribe(stomp, filled, expected):
+    client = stomp().subscribe(f"/amq/queue/{filled()}", ack="client-individual")
+    first = client.messages(3)[0]
+    client.request("UNSUBSCRIBE", id="s")
+    client.send("ACK", id=first["ack"], receipt="ack")
+    assert client.frame().command == expected
+
+
+def test_prefetch_limits_unacknowledged_messages(stomp, filled):
+    client = stomp().subscribe(f"/amq/queue/{filled()}", ack="client-individual", prefetch_count=2)
+    first, _ = client.messages(2)
+    assert client.rest() == []
+    client.settle("ACK", first)
+    assert client.message().body == b"3"
+
+
+@pytest.mark.parametrize("version", ["1.1", "1.2"])
+@pytest.mark.parametrize("mode, returned", [("client", [b"1", b"2"]), ("client-individual", [b"2"])])
+def test_a_nack_of_the_second_message_requeues(stomp, filled, version, mode, returned):
+    client = stomp(version).subscribe(f"/amq/queue/{filled()}", ack=mode)
+    client.settle("NACK", client.messages(3)[1])
+    again = client.messages(len(returned))
+    assert sorted(bodies(again)) == returned and {each["redelivered"] for each in again} == {"true"}
+    assert client.rest() == []
+
+
+def test_a_nack_without_requeue_dead_letters(stomp, filled, queue, channel):
+    dead = queue()
+    name = filled(dead_letter_exchange="", dead_letter_routing_key=dead)
+    client = stomp().subscribe(f"/amq/queue/{name}", ack="client-individual")
+    client.settle("NACK", client.message(), requeue="false")
+    letter = get(channel, dead)
+    assert (letter.body, letter.deaths[0]["reason"]) == (b"1", "rejected")
+
+
+@pytest.mark.parametrize("command", ["ACK", "NACK"])
+@pytest.mark.parametrize("id, message", [(None, "Missing header"), ("nonsense", "Invalid header")])
+def test_a_bad_acknowledgement_is_refused(stomp, command, id, message):
+    client = stomp()
+    client.send(command, id=id)
+    assert client.error()["message"] == message
+
+
+def test_a_second_ack_of_a_message_is_refused(stomp, filled):
+    client = stomp().subscribe(f"/amq/queue/{filled()}", ack="client-individual")
+    first = client.messages(3)[0]
+    client.settle("ACK", first)
+    client.send("ACK", id=first["ack"])
+    assert client.error()["message"] == "precondition_failed"
+
+
+def test_a_transaction_publishes_at_its_commit(stomp, queue):
+    destination = f"/amq/queue/{queue()}"
+    client = stomp().subscribe(destination)
+    for transaction in ("kept", "dropped"):
+        client.request("BEGIN", transaction=transaction)
+    for body, transaction in ((b"1", "kept"), (b"never", "dropped"), (b"2", "kept")):
+        client.send("SEND", body=body, destination=destination, transaction=transaction)
+    client.publish(destination, b"outside")
+    client.request("ABORT", transaction="dropped")
+    client.request("COMMIT", transaction="kept")
+    client.publish(destination, b"last")
+    messages = client.messages(4)
+    assert bodies(messages) == [b"outside", b"1", b"2", b"last"]
+
+
+def test_the_receipt_of_a_message_in_a_transaction_waits_for_the_commit(stomp, queue):
+    client = stomp()
+    client.request("BEGIN", transaction="t")
+    client.send("SEND", destination=f"/amq/queue/{queue()}", transaction="t", receipt="send")
+    assert client.rest() == []
+    client.send("COMMIT", transaction="t", receipt="commit")
+    assert {client.expect("RECEIPT")["receipt-id"] for _ in range(2)} == {"send", "commit"}
+
+
+def test_an_open_transaction_ends_with_its_connection(stomp, queue):
+    destination, client = f"/amq/queue/{queue()}", stomp()
+    client.request("BEGIN", transaction="t")
+    client.send("SEND", body=b"never", destination=destination, transaction="t")
+    client.disconnect()
+    other = stomp().subscribe(destination)
+    other.publish(destination, b"next")
+    assert other.message().body == b"next"
+
+
+@pytest.mark.parametrize("ending, left", [("COMMIT", [b"2", b"3"]), ("ABORT", [b"1", b"2", b"3"])])
+def test_an_ack_in_a_transaction(stomp, filled, remaining, ending, left):
+    name = filled()
+    client = stomp().subscribe(f"/amq/queue/{name}", ack="client-individual")
+    client.request("BEGIN", transaction="t")
+    client.send("ACK", id=client.messages(3)[0]["ack"], transaction="t")
+    client.request(ending, transaction="t")
+    client.disconnect()
+    assert remaining(name, len(left)) == left
+
+
+def test_a_transaction_s_name_can_be_used_again(stomp, queue, remaining):
+    name, client = queue(), stomp()
+    for body in (b"1", b"2"):
+        client.request("BEGIN", transaction="t")
+        client.send("SEND", body=body, destination=f"/amq/queue/{name}", transaction="t")
+        client.request("COMMIT", transaction="t")
+    assert remaining(name, 2) == [b"1", b"2"]
+
+
+@pytest.mark.parametrize("command, transaction, message", [
+    ("BEGIN", None, "Missing transaction"), ("COMMIT", None, "Missing transaction"),
+    ("COMMIT", "unknown", "Bad transaction"), ("ABORT", "unknown", "Bad transaction"),
+    ("SEND", "unknown", "Bad transaction")])
+def test_a_bad_transaction_is_refused(stomp, command, transaction, message):
+    client = stomp()
+    client.send(command, transaction=transaction, destination="/topic/nobody")
+    assert client.error()["message"] == message
