@@ -34,6 +34,7 @@ final class STOMPSession: AdapterChannel {
         id = connection.gateway.broker.uniqueName("session-")
         publisher = channel.publisher
         publisher.mode = .confirming
+        publisher.refusesForDeletedTransientQueues = false
         channel.adapter = self
     }
 

@@ -86,6 +86,21 @@ def test_a_topic_reaches_every_matching_subscription(stomp, name):
         (f"/topic/{name}.b", b"b"), (f"/topic/{name}.a", b"a")]
 
 
+@pytest.mark.parametrize("transaction", [None, "t"])
+def test_subscribers_that_leave_a_topic_do_not_disturb_its_publisher(stomp, name, transaction):
+    publisher, subscriber, topic = stomp(), stomp(node=1), f"/topic/{name}"
+    for _ in range(10):
+        subscriber.subscribe(topic).send("UNSUBSCRIBE", id="s")
+        for _ in range(10):
+            if transaction:
+                publisher.send("BEGIN", transaction=transaction)
+                publisher.send("SEND", destination=topic, transaction=transaction)
+                publisher.request("COMMIT", transaction=transaction)
+            else:
+                publisher.publish(topic, b"x")
+    assert publisher.rest() == [] and not publisher.is_closed
+
+
 def test_a_topic_is_a_routing_key_of_amq_topic(stomp, name, publish):
     client = stomp().subscribe(f"/topic/{name}")
     publish(name, b"x", exchange="amq.topic")

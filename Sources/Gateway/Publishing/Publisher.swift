@@ -40,6 +40,10 @@ package final class Publisher {
     let connection: GatewayConnection
     let broker: BrokerLoop
     package var mode = Mode.unconfirmed
+    /// Whether a message is refused if an exclusive or auto-delete target queue is deleted before it has confirmed it.
+    /// A protocol in which a refusal closes the connection turns this off, or every subscriber that leaves a topic
+    /// could disconnect its publishers.
+    package var refusesForDeletedTransientQueues = true
     var publish = PublishState()
     var head = EnvelopeHead()
     var room = BodyRoom.none

@@ -286,12 +286,14 @@ final class QueueSession: QueueUser {
         channel.adapter?.fail(.unavailable(reason))
     }
 
-    /// The queue was deleted. What was not confirmed counts as unrouted, if it is; unless the queue may have ended with
-    /// its node before it had the messages: then its publishers hear so.
+    /// Answers everything that waited for the deleted queue. A transient queue may have ended with its node, so its
+    /// unconfirmed publishes are refused, unless the protocol has turned that off.
     private func queueGone() {
         let lost = takePublishes(through: .max)
-        if handle.isTransient {
+        if handle.isTransient && publisher.refusesForDeletedTransientQueues {
             for tags in lost { publisher.refuse(tags, .queueDeleted) }
+        } else if handle.isTransient {
+            for tags in lost { publisher.confirm(tags, isStored: false) }
         } else {
             publisher.lost(lost, marks.count == 1 ? marks.first?.mark : nil)
         }
