@@ -1,5 +1,8 @@
 """What a cluster does for the clients of every protocol. Tests/Clients/test_contract.py has the rest."""
+import contextlib
 import sys
+import uuid
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from conftest import NODES, ROOT, ask, exchange, run, wait_for
@@ -10,6 +13,22 @@ sys.path.append(str(ROOT / "Tests/Clients"))
 from protocols import Ended, is_silent, publish  # noqa: E402
 
 pytest_plugins = ["protocols"]
+
+
+@pytest.fixture(scope="module")
+def running():
+    run("Cluster/up")
+
+
+@pytest.fixture
+def queue(running):
+    """Like the shared fixture, but it starts the cluster only once for each test."""
+    wait_for(lambda: run("Cluster/status", check=False).returncode == 0, what="a healthy cluster")
+    name = f"contract-{uuid.uuid4().hex[:8]}"
+    assert exchange(1, f"queues/%2F/{name}", b'{"durable": true}', "PUT")[0] == 201
+    yield name
+    run("Cluster/up")
+    exchange(1, f"queues/%2F/{name}", method="DELETE")
 
 
 @pytest.fixture
@@ -75,9 +94,13 @@ def test_a_drained_node_sends_its_clients_away_until_it_is_revived(queue, log_in
     publish(client, queue, b"unacknowledged")
     client.receive()
     try:
-        assert exchange(3, "maintenance/drain", b"{}")[0] < 300
-        with pytest.raises(Ended, match="CONNECTION_FORCED"):
-            client.receive()
+        # The request is answered when the clients have left.
+        with ThreadPoolExecutor() as background:
+            drained = background.submit(exchange, 3, "maintenance/drain", b"{}")
+            with pytest.raises(Ended, match="CONNECTION_FORCED"):
+                client.receive()
+            client.stream.close()
+        assert drained.result()[0] < 300
         with pytest.raises(ConnectionRefusedError):
             log_in(3)
         successor = log_in(1)
@@ -85,5 +108,10 @@ def test_a_drained_node_sends_its_clients_away_until_it_is_revived(queue, log_in
         assert successor.receive()[:2] == (b"unacknowledged", True)
     finally:
         assert exchange(3, "maintenance/revive", b"{}")[0] < 300
-    publish(log_in(3), queue, b"revived")
+
+    def log_in_once_it_listens():
+        with contextlib.suppress(ConnectionRefusedError):
+            return log_in(3)
+
+    publish(wait_for(log_in_once_it_listens, what="the listener"), queue, b"revived")
     assert successor.receive().body == b"revived"
