@@ -87,7 +87,9 @@ def test_a_topic_reaches_every_matching_subscription(stomp, name):
 
 
 @pytest.mark.parametrize("transaction", [None, "t"])
-def test_subscribers_that_leave_a_topic_do_not_disturb_its_publisher(stomp, name, transaction):
+def test_subscribers_that_leave_a_topic_do_not_disturb_its_publisher(stomp, broker, name, transaction):
+    if not broker.is_warren:
+        pytest.skip("RabbitMQ sometimes closes the publisher's connection")
     publisher, subscriber, topic = stomp(), stomp(node=1), f"/topic/{name}"
     for _ in range(10):
         subscriber.subscribe(topic).send("UNSUBSCRIBE", id="s")
