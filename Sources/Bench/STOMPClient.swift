@@ -152,9 +152,8 @@ final class STOMPClient: ChannelInboundHandler, @unchecked Sendable {
                 if frame.command == .message {
                     onMessage?(frame)
                 } else if frame.command == .error {
-                    end(
-                        "\(frame.string("message") ?? "ERROR"): \(String(decoding: frame.body.prefix { $0 != 10 }, as: UTF8.self))"
-                    )
+                    let detail = String(decoding: frame.body.prefix { $0 != 10 }, as: UTF8.self)
+                    end("\(frame.string("message") ?? "ERROR"): \(detail)")
                 } else if let number = frame["receipt-id"]?.decimal {
                     if let run = receipts, run.upperBound + 1 == number {
                         receipts = run.lowerBound...number
