@@ -166,7 +166,7 @@ def test_only_clients_that_miss_a_deadline_are_closed(serve, dial, protocol):
         with pytest.raises(Ended):
             client.receive()
         assert time.monotonic() - began > 0.9
-    assert "handshake timeout" in server.text() and "missed heartbeats" in server.text()
+    wait(lambda: "handshake timeout" in server.text() and "missed heartbeats" in server.text())
     publish(without_heartbeats, "q", b"x")
 
 
@@ -177,7 +177,7 @@ def test_a_client_that_never_opens_its_websocket_is_closed(serve, protocol):
         client.sendall(b"GET /ws HTTP/1.1\r\n")
         while client.recv(1000):
             pass
-    assert "handshake timeout" in server.text()
+    wait(lambda: "handshake timeout" in server.text())
 
 
 def test_another_protocol_gets_one_log_line(serve, protocol):
