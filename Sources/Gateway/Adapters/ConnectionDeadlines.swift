@@ -29,14 +29,15 @@ extension GatewayConnection {
             broker.logger.warning("handshake timeout", metadata: ["connection": "\(endpoints.name)"])
             return expire(.handshake)
         }
+        // This may resume the adapter's input, which can start the time limits that are checked next.
+        if isOpen && output.haveRepliesExpired(now: now) {
+            log("connection closed: the client is not reading its returned messages and other replies", level: .warning)
+            return expire(.unreadReplies)
+        }
         var isActive = false
         for channel in channelsInOrder where channel.subscriptions.tick(now: now) { isActive = true }
         if socketAdapter?.tick(now: now) == true { isActive = true }
         guard isOpen else { return isActive || phase == .handshake ? now : nil }
-        if output.haveRepliesExpired(now: now) {
-            log("connection closed: the client is not reading its returned messages and other replies", level: .warning)
-            return expire(.unreadReplies)
-        }
         if readingHolds > 0 || output.hasLostSocket { deadlines.lastReceived = now }
         if let limit = deadlines.silenceLimit, now - deadlines.lastReceived > limit {
             broker.logger.warning(

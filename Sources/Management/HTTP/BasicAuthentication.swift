@@ -79,6 +79,10 @@ struct BasicAuthentication: RouterMiddleware {
         let (host, isLoopback) = (context.host, context.isLoopback)
         return try await view.ask(within: NodeView.changeLimit) { broker, done in
             guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
+            // Otherwise the throttle would tell a remote client whether it has guessed such a user's password.
+            guard isLoopback || !loop.configuration.logins.loopbackUsers.contains(credentials.user) else {
+                throw LoginRefusal.notLoopback
+            }
             loop.authenticate(credentials, from: host, isLoopback: isLoopback) { result in
                 switch result {
                 case .success(let principal):
