@@ -25,9 +25,9 @@ struct Formalities {
         group.get("version") { _, _ in JSONAnswer(value: .string(Overview.rabbitMQVersion)) }
         group.get("cluster-name") { _, _ in try await view.look { Name(name: $0.clusterName) } }
         group.put("cluster-name") { request, context in
-            try Parameters.checkRight(to: Topology.clusterNameParameter, context.visitor)
+            try Parameters.checkRight(to: Topology.clusterNameParameter, context.principal)
             let name = try await request.json(context).text(of: "name")
-            return try await Parameters(view: view).put(Topology.clusterNameParameter, .string(name), context.visitor)
+            return try await Parameters(view: view).put(Topology.clusterNameParameter, .string(name), context.principal)
         }
         group.get("auth") { _, _ in Authentication() }
         // There are none.

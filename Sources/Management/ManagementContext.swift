@@ -12,9 +12,9 @@ struct ManagementContext: RequestContext {
     /// Where the request came in.
     let local: SocketAddress?
     /// Set by `BasicAuthentication`.
-    var visitor = Principal.nobody
+    var principal = Principal.nobody
     /// Set by `BasicAuthentication`: throws 401 if the user was deleted or changed since the login.
-    var confirmVisitor: @Sendable () async throws -> Void = {}
+    var confirmPrincipal: @Sendable () async throws -> Void = {}
 
     init(source: ApplicationRequestContextSource) {
         coreContext = CoreRequestContextStorage(source: source)

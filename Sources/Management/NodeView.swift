@@ -102,14 +102,14 @@ extension NodeView {
     ///
     /// - Throws: 404 or 401 for a virtual host that he does not see, the refusal in few words, `Timeout`.
     func operate<Value: Sendable>(
-        in vhost: String, for visitor: Principal,
+        in vhost: String, for principal: Principal,
         _ start: @escaping @Sendable (Operations, NodeBroker, @escaping Operations.Answer<Value>) throws -> Void
     ) async throws -> Value {
         do {
             return try await ask(within: NodeView.changeLimit) { broker, done in
-                _ = try VirtualHosts.find(vhost, visitor, broker)
+                _ = try VirtualHosts.find(vhost, principal, broker)
                 guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
-                let access = Access(loop, visitor, vhost: vhost)
+                let access = Access(loop, principal, vhost: vhost)
                 try start(Operations(access, within: NodeView.changePatience), broker) { done($0.mapError { $0 }) }
             }
         } catch let refusal as Refusal {

@@ -58,24 +58,24 @@ struct Overview {
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("overview") { request, context -> SampledAnswer<Totals> in
-            let visitor = context.visitor
-            guard !visitor.seesEverything else {
+            let principal = context.principal
+            guard !principal.seesEverything else {
                 return try await view.sampled(.cluster, for: request) { _ in try await totals() }
             }
             let topology = try await view.look { $0.topology }
-            let vhosts = topology.virtualHosts.map(\.name).filter { visitor.sees(vhost: $0, in: topology) }
+            let vhosts = topology.virtualHosts.map(\.name).filter { principal.sees(vhost: $0, in: topology) }
             return try await view.sampled(.cluster, for: request, vhosts: vhosts) { _ in
-                try await totals(of: visitor, in: vhosts)
+                try await totals(of: principal, in: vhosts)
             }
         }
     }
 
     /// What the user's virtual hosts hold, and the user's own clients.
-    private func totals(of visitor: Principal, in vhosts: [String]) async throws -> Totals {
+    private func totals(of principal: Principal, in vhosts: [String]) async throws -> Totals {
         let clients = Clients(view: view)
-        let connections = try await clients.connections(visitor).count
-        let channels = try await clients.channels(visitor).count
-        let consumers = try await clients.consumers(visitor).count
+        let connections = try await clients.connections(principal).count
+        let channels = try await clients.channels(principal).count
+        let consumers = try await clients.consumers(principal).count
         let all = try await view.messagesOfVirtualHosts()
         let held = vhosts.compactMap { all[Bytes($0)] }.reduce(HeldMessages(), +)
         return try await view.look { broker in

@@ -13,7 +13,7 @@ struct Traces {
         group.get("warren/traces") { request, context in
             // A longer name was cut where it was noted.
             let name = request.query.get("name")?.clipped(toBytes: TraceRecord.nameLimit)
-            let nodes = try await view.askAll(TracesQuestion(trace: name, visitor: context.visitor))
+            let nodes = try await view.askAll(TracesQuestion(trace: name, principal: context.principal))
             let answered = Set(nodes.map(\.node))
             return TracesView(
                 traces: TraceView.list(nodes.flatMap(\.steps)),
@@ -35,16 +35,22 @@ struct TracesQuestion: PeerQuestion {
 
     /// Nil for all.
     var trace: String?
-    var visitor: Principal
+    var principal: Principal
+
+    /// Nodes of earlier releases read these names.
+    private enum CodingKeys: String, CodingKey {
+        case trace
+        case principal = "visitor"
+    }
 
     func answer(_ view: NodeView) async throws -> Answer {
-        try await view.look(at: { $0.tracing.journal.records }) { [trace, visitor] broker, records in
+        try await view.look(at: { $0.tracing.journal.records }) { [trace, principal] broker, records in
             let topology = broker.topology
             let node = Nodes.name(of: broker.nodeID, in: topology)
             let clock = WallClock()
             let all = records + broker.replication.shard.tracer.journal.records
             let seen = all.filter { record in
-                (trace == nil || record.trace == trace) && visitor.sees(vhost: record.vhost, in: topology)
+                (trace == nil || record.trace == trace) && principal.sees(vhost: record.vhost, in: topology)
             }
             var answer = Answer(
                 node: node,
@@ -54,7 +60,7 @@ struct TracesQuestion: PeerQuestion {
                     }
                 })
             // Whose connections there are is not for everybody.
-            if !visitor.seesEverything { for place in answer.steps.indices { answer.steps[place].connection = nil } }
+            if !principal.seesEverything { for place in answer.steps.indices { answer.steps[place].connection = nil } }
             return answer
         }
     }

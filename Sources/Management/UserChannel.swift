@@ -55,20 +55,20 @@ extension NodeView {
     func withChannel<Value: Sendable>(
         to vhost: String, _ context: ManagementContext, _ work: (UserChannel) async throws -> Value
     ) async throws -> Value {
-        let visitor = context.visitor
+        let principal = context.principal
         let endpoints = context.endpoints
         let session = try await look { broker in
-            guard broker.topology.virtualHost(vhost) != nil || !visitor.seesEverything else {
+            guard broker.topology.virtualHost(vhost) != nil || !principal.seesEverything else {
                 throw HTTPError(.notFound, message: "vhost '\(vhost)' not found")
             }
-            guard visitor.permissions(in: vhost, broker.topology) != nil, let loop = broker.loop else {
+            guard principal.permissions(in: vhost, broker.topology) != nil, let loop = broker.loop else {
                 throw Refusals.accessRefused
             }
             guard let connection = loop.accept(.http, endpoints: endpoints) else {
                 throw HTTPError(
                     .serviceUnavailable, message: "the node is shutting down or has reached its connection limit")
             }
-            let session = try HTTPSession(connection, visitor, vhost: vhost)
+            let session = try HTTPSession(connection, principal, vhost: vhost)
             return NIOLoopBound(session, eventLoop: broker.replication.eventLoop)
         }
         let result: Result<Value, any Error>

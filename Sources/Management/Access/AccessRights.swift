@@ -41,7 +41,7 @@ struct AccessRights {
     ) {
         for path in [kind, "users/:user/\(kind)", "vhosts/:vhost/\(kind)"] {
             group.get(RouterPath(path)) { _, context -> [Item] in
-                try context.visitor.checkAdministrator()
+                try context.principal.checkAdministrator()
                 let choice = Choice(user: try? context.part("user"), vhost: try? context.part("vhost"))
                 let topology = try await view.look { $0.topology }
                 try choice.check(topology)
@@ -130,7 +130,7 @@ struct AccessRights {
         var vhost: String
 
         init(_ context: ManagementContext) throws {
-            try context.visitor.checkAdministrator()
+            try context.principal.checkAdministrator()
             user = try context.part("user")
             vhost = try context.part("vhost")
         }

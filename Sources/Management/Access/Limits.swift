@@ -19,10 +19,10 @@ struct Limits {
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("vhost-limits") { _, context in
-            let visitor = context.visitor
+            let principal = context.principal
             return try await view.look { broker in
                 Limits.ofHosts(
-                    broker.topology.virtualHosts.map(\.name).filter { visitor.sees(vhost: $0, in: broker.topology) },
+                    broker.topology.virtualHosts.map(\.name).filter { principal.sees(vhost: $0, in: broker.topology) },
                     broker.topology)
             }
         }
@@ -31,7 +31,7 @@ struct Limits {
             return Limits.ofHosts([vhost], topology)
         }
         group.put("vhost-limits/:vhost/:name") { request, context in
-            try context.visitor.checkAdministrator()
+            try context.principal.checkAdministrator()
             return try await set(
                 .virtualHost(try context.part("vhost")), context, try await request.json(context)["value"] ?? .null)
         }
@@ -43,19 +43,21 @@ struct Limits {
 
     private func addUserRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("user-limits") { _, context in
-            try context.visitor.checkAdministrator()
+            try context.principal.checkAdministrator()
             return try await view.look { Limits.ofUsers($0.topology.users.map(\.name), $0.topology) }
         }
         group.get("user-limits/:user") { _, context in
             let user = try context.part("user")
-            guard context.visitor.seesEverything || context.visitor.isNamed(user) else { throw Refusals.accessRefused }
+            guard context.principal.seesEverything || context.principal.isNamed(user) else {
+                throw Refusals.accessRefused
+            }
             return try await view.look { broker in
                 guard broker.topology.user(user) != nil else { throw HTTPError(.notFound) }
                 return Limits.ofUsers([user], broker.topology)
             }
         }
         group.put("user-limits/:user/:name") { request, context in
-            try context.visitor.checkAdministrator()
+            try context.principal.checkAdministrator()
             return try await set(
                 .user(try context.part("user")), context, try await request.json(context)["value"] ?? .null)
         }
@@ -80,7 +82,7 @@ struct Limits {
 
     /// Sets the limit that the path names, or takes it away.
     private func set(_ owner: UsageOwner, _ context: ManagementContext, _ value: JSON?) async throws -> Response {
-        try context.visitor.checkAdministrator()
+        try context.principal.checkAdministrator()
         let name = try context.part("name")
         let (limit, number) = try Limits.check(name, value ?? .integer(0), of: owner)
         try await view.propose { _ in .setLimit(limit, of: owner, value == nil ? nil : number) }.check()
@@ -88,8 +90,8 @@ struct Limits {
     }
 
     /// Sets all limits of an owner; those that are not named go.
-    func replace(_ owner: UsageOwner, by value: JSON, _ visitor: Principal) async throws -> Response {
-        try visitor.checkAdministrator()
+    func replace(_ owner: UsageOwner, by value: JSON, _ principal: Principal) async throws -> Response {
+        try principal.checkAdministrator()
         guard case .object(let members) = value == [] ? [:] : value else {
             throw Refusals.validationFailed("limits not a list \(value)")
         }

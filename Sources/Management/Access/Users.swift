@@ -9,11 +9,11 @@ struct Users {
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("users") { _, context in
-            try context.visitor.checkAdministrator()
+            try context.principal.checkAdministrator()
             return try await view.look { broker in broker.topology.users.map { UserView($0, broker.topology) } }
         }
         group.get("users/without-permissions") { _, context in
-            try context.visitor.checkAdministrator()
+            try context.principal.checkAdministrator()
             return try await view.look { broker in
                 let entitled = Set(broker.topology.permissions.map(\.user))
                 return broker.topology.users.filter { !entitled.contains($0.name) }
@@ -21,7 +21,7 @@ struct Users {
             }
         }
         group.post("users/bulk-delete") { request, context in
-            try context.visitor.checkAdministrator()
+            try context.principal.checkAdministrator()
             guard let names = try await request.json(context)["users"]?.array?.compactMap(\.string) else {
                 throw HTTPError(.badRequest, message: "'users' is missing")
             }
@@ -30,7 +30,7 @@ struct Users {
         }
         group.get("users/:user") { _, context in
             let name = try context.part("user")
-            try context.visitor.checkAdministrator()
+            try context.principal.checkAdministrator()
             return try await view.look { broker in
                 guard let user = broker.topology.user(name) else { throw HTTPError(.notFound) }
                 return UserView(user, broker.topology)
@@ -38,7 +38,7 @@ struct Users {
         }
         group.put("users/:user") { request, context in
             let name = try context.part("user")
-            try context.visitor.checkAdministrator()
+            try context.principal.checkAdministrator()
             let user = try UserRecord(name: name, try await request.json(context))
             let isNew = try await view.look { $0.topology.user(name) == nil }
             try await view.propose { _ in .putUser(user) }.check()
@@ -46,7 +46,7 @@ struct Users {
         }
         group.delete("users/:user") { _, context in
             let name = try context.part("user")
-            try context.visitor.checkAdministrator()
+            try context.principal.checkAdministrator()
             try await view.propose { broker in
                 guard broker.topology.user(name) != nil else { throw HTTPError(.notFound) }
                 return .deleteUser(name)

@@ -18,21 +18,21 @@ struct VirtualHosts {
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("whoami") { _, context in
-            Myself(name: context.visitor.name, tags: context.visitor.tags, is_internal_user: true)
+            Myself(name: context.principal.name, tags: context.principal.tags, is_internal_user: true)
         }
         group.get("vhosts") { request, context in
             let topology = try await view.look { $0.topology }
-            let records = topology.virtualHosts.filter { context.visitor.sees(vhost: $0.name, in: topology) }
+            let records = topology.virtualHosts.filter { context.principal.sees(vhost: $0.name, in: topology) }
             return try await view.sampled(.virtualHost, for: request) { _ in try await describe(records) }
         }
         group.get("vhosts/:vhost") { request, context in
             let name = try context.part("vhost")
-            let record = try VirtualHosts.find(name, context.visitor, try await view.look { $0.topology })
+            let record = try VirtualHosts.find(name, context.principal, try await view.look { $0.topology })
             return try await view.sampled(.virtualHost, for: request) { _ in try await describe([record])[0] }
         }
         group.put("vhosts/:vhost") { request, context in
             let name = try context.part("vhost")
-            try context.visitor.checkAdministrator()
+            try context.principal.checkAdministrator()
             let body = try await request.json(context)
             let isCopied = try body.flag("tracing")
             let current = try await view.look { $0.topology.virtualHost(name) }
@@ -47,7 +47,7 @@ struct VirtualHosts {
             if let isCopied { try await set(Topology.copiedVirtualHostsParameter, of: name, isCopied) }
             if current == nil {
                 // As in RabbitMQ, who makes a virtual host may use it.
-                let user = context.visitor.name
+                let user = context.principal.name
                 try await view.propose { _ in
                     .setPermissions(user: user, vhost: name, configure: ".*", write: ".*", read: ".*")
                 }.check()
@@ -56,7 +56,7 @@ struct VirtualHosts {
         }
         for (method, isProtected) in [(HTTPRequest.Method.post, true), (.delete, false)] {
             group.on("vhosts/:vhost/deletion/protection", method: method) { _, context in
-                try context.visitor.checkAdministrator()
+                try context.principal.checkAdministrator()
                 let name = try await view.virtualHost(context).name
                 try await set(Topology.protectedVirtualHostsParameter, of: name, isProtected)
                 return Response.changed(isNew: false)
@@ -64,13 +64,13 @@ struct VirtualHosts {
         }
         // Every one runs on all nodes.
         group.post("vhosts/:vhost/start/:node") { _, context in
-            try context.visitor.checkAdministrator()
+            try context.principal.checkAdministrator()
             _ = try await view.virtualHost(context)
             return Response.changed(isNew: false)
         }
         group.delete("vhosts/:vhost") { _, context in
             let name = try context.part("vhost")
-            try context.visitor.checkAdministrator()
+            try context.principal.checkAdministrator()
             let protected = Topology.protectedVirtualHostsParameter
             try await view.amend { broker in
                 guard broker.topology.virtualHost(name) != nil else { throw HTTPError(.notFound) }
@@ -120,12 +120,12 @@ struct VirtualHosts {
     /// The virtual host that a path names.
     ///
     /// - Throws: 404 when there is none, 401 for who does not see it: he does not learn whether it is there.
-    static func find(_ name: String, _ visitor: Principal, _ broker: NodeBroker) throws -> VirtualHostRecord {
-        try find(name, visitor, broker.topology)
+    static func find(_ name: String, _ principal: Principal, _ broker: NodeBroker) throws -> VirtualHostRecord {
+        try find(name, principal, broker.topology)
     }
 
-    static func find(_ name: String, _ visitor: Principal, _ topology: Topology) throws -> VirtualHostRecord {
-        guard visitor.sees(vhost: name, in: topology) else { throw Refusals.accessRefused }
+    static func find(_ name: String, _ principal: Principal, _ topology: Topology) throws -> VirtualHostRecord {
+        guard principal.sees(vhost: name, in: topology) else { throw Refusals.accessRefused }
         guard let record = topology.virtualHost(name) else { throw HTTPError(.notFound) }
         return record
     }
@@ -168,7 +168,7 @@ extension NodeView {
     func virtualHost(_ context: ManagementContext) async throws -> (name: String, topology: Topology) {
         let name = try context.part("vhost")
         let topology = try await look { $0.topology }
-        _ = try VirtualHosts.find(name, context.visitor, topology)
+        _ = try VirtualHosts.find(name, context.principal, topology)
         return (name, topology)
     }
 
@@ -176,7 +176,7 @@ extension NodeView {
     func virtualHostFilter(_ context: ManagementContext) async throws -> (name: String, topology: Topology) {
         let name = try context.part("vhost")
         let topology = try await look { $0.topology }
-        guard context.visitor.sees(vhost: name, in: topology) else { throw Refusals.accessRefused }
+        guard context.principal.sees(vhost: name, in: topology) else { throw Refusals.accessRefused }
         return (name, topology)
     }
 }

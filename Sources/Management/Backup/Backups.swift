@@ -54,7 +54,7 @@ struct Backups {
     }
 
     private func queue(_ context: ManagementContext) async throws -> QueueRecord {
-        try context.visitor.checkAdministrator()
+        try context.principal.checkAdministrator()
         let vhost = try context.part("vhost")
         let name = try context.part("name")
         return try await view.look { try Membership.queue(name, vhost: vhost, $0) }

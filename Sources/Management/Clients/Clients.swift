@@ -14,21 +14,23 @@ struct Clients {
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("connections") { request, context in
-            try await view.sampled(.connection, for: request) { _ in try await connections(context.visitor) }
+            try await view.sampled(.connection, for: request) { _ in try await connections(context.principal) }
         }
         group.get("vhosts/:vhost/connections") { request, context in
             let filter = ClientFilter(vhost: try await view.virtualHost(context).name)
             return try await view.sampled(.connection, for: request) { _ in
-                try await connections(context.visitor, filter)
+                try await connections(context.principal, filter)
             }
         }
         group.get("connections/username/:user") { _, context in
-            try await connections(context.visitor, ClientFilter(user: try context.part("user")))
+            try await connections(context.principal, ClientFilter(user: try context.part("user")))
         }
         group.delete("connections/username/:user") { request, context in
             let user = try context.part("user")
-            guard context.visitor.isAdministrator || context.visitor.isNamed(user) else { throw Refusals.accessRefused }
-            for connection in try await connections(context.visitor, ClientFilter(user: user)) {
+            guard context.principal.isAdministrator || context.principal.isNamed(user) else {
+                throw Refusals.accessRefused
+            }
+            for connection in try await connections(context.principal, ClientFilter(user: user)) {
                 try await close(connection, request)
             }
             return Response(status: .noContent)
@@ -38,39 +40,39 @@ struct Clients {
         }
         group.get("connections/:name/channels") { _, context in
             let connection = try await connection(context)
-            return try await channels(context.visitor, ClientFilter(connection: connection.name))
+            return try await channels(context.principal, ClientFilter(connection: connection.name))
         }
         group.delete("connections/:name") { request, context in
             let connection = try await connection(context)
-            let visitor = context.visitor
-            guard visitor.isAdministrator || visitor.isNamed(connection.user) else { throw Refusals.accessRefused }
+            let principal = context.principal
+            guard principal.isAdministrator || principal.isNamed(connection.user) else { throw Refusals.accessRefused }
             try await close(connection, request)
             return Response(status: .noContent)
         }
-        group.get("channels") { _, context in try await channels(context.visitor) }
+        group.get("channels") { _, context in try await channels(context.principal) }
         group.get("vhosts/:vhost/channels") { _, context in
             let vhost = try await view.virtualHost(context).name
-            return try await channels(context.visitor, ClientFilter(vhost: vhost))
+            return try await channels(context.principal, ClientFilter(vhost: vhost))
         }
         group.get("channels/:name") { _, context in
             let name = try context.part("name")
             // A channel is named `CONNECTION (NUMBER)`.
             guard let space = name.lastIndex(of: " ") else { throw HTTPError(.notFound) }
             let filter = ClientFilter(connection: String(name[..<space]))
-            guard var found = try await channels(context.visitor, filter).first(where: { $0.name == name }) else {
+            guard var found = try await channels(context.principal, filter).first(where: { $0.name == name }) else {
                 throw HTTPError(.notFound)
             }
-            found.consumer_details = try await consumers(context.visitor, filter).filter {
+            found.consumer_details = try await consumers(context.principal, filter).filter {
                 $0.channel_details.name == name && $0.channel_details.node == found.node
             }
             return found
         }
         group.get("consumers") { _, context in
-            try await consumers(context.visitor)
+            try await consumers(context.principal)
         }
         group.get("consumers/:vhost") { _, context in
             let vhost = try await view.virtualHost(context).name
-            return try await consumers(context.visitor, ClientFilter(vhost: vhost))
+            return try await consumers(context.principal, ClientFilter(vhost: vhost))
         }
     }
 
@@ -84,15 +86,15 @@ struct Clients {
     // Each node applies the filter to its own clients. A node of an older release ignores it and answers with all of
     // them, so the answers are filtered again.
 
-    func connections(_ visitor: Principal, _ filter: ClientFilter = ClientFilter()) async throws -> [ConnectionView] {
-        guard let filter = visitor.restricting(filter) else { return [] }
+    func connections(_ principal: Principal, _ filter: ClientFilter = ClientFilter()) async throws -> [ConnectionView] {
+        guard let filter = principal.restricting(filter) else { return [] }
         return try await view.askAll(ConnectionsQuestion(filter: filter)).joined().filter {
             filter.matches(connection: $0.name, vhost: $0.vhost, user: $0.user)
         }
     }
 
-    func channels(_ visitor: Principal, _ filter: ClientFilter = ClientFilter()) async throws -> [ChannelView] {
-        guard let filter = visitor.restricting(filter) else { return [] }
+    func channels(_ principal: Principal, _ filter: ClientFilter = ClientFilter()) async throws -> [ChannelView] {
+        guard let filter = principal.restricting(filter) else { return [] }
         var all = try await view.askAll(ChannelsQuestion(filter: filter)).joined().filter {
             filter.matches(connection: $0.connection_details.name, vhost: $0.vhost, user: $0.user)
         }
@@ -100,8 +102,8 @@ struct Clients {
         return all
     }
 
-    func consumers(_ visitor: Principal, _ filter: ClientFilter = ClientFilter()) async throws -> [ConsumerView] {
-        guard let filter = visitor.restricting(filter) else { return [] }
+    func consumers(_ principal: Principal, _ filter: ClientFilter = ClientFilter()) async throws -> [ConsumerView] {
+        guard let filter = principal.restricting(filter) else { return [] }
         var all = try await view.askAll(ConsumersQuestion(filter: filter)).joined().filter {
             filter.matches(
                 connection: $0.channel_details.connection_name, vhost: $0.queue.vhost, user: $0.channel_details.user)
@@ -119,7 +121,7 @@ struct Clients {
 
     private func connection(_ context: ManagementContext) async throws -> ConnectionView {
         let filter = ClientFilter(connection: try context.part("name"))
-        guard let found = try await connections(context.visitor, filter).first else { throw HTTPError(.notFound) }
+        guard let found = try await connections(context.principal, filter).first else { throw HTTPError(.notFound) }
         return found
     }
 }

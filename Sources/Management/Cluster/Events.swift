@@ -14,7 +14,7 @@ struct Events {
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("warren/events") { request, context in
-            try await list(after: request.query.get("after", as: UInt64.self) ?? 0, context.visitor)
+            try await list(after: request.query.get("after", as: UInt64.self) ?? 0, context.principal)
         }
         group.get("warren/timeline") { request, context in
             var after: [String: UInt64] = [:]
@@ -24,11 +24,11 @@ struct Events {
                 }
                 after[String(part[..<colon])] = number
             }
-            return try await view.askAll(EventsQuestion(after: after, visitor: context.visitor))
+            return try await view.askAll(EventsQuestion(after: after, principal: context.principal))
         }
     }
 
-    fileprivate func list(after sequence: UInt64, _ visitor: Principal) async throws -> JournalView {
+    fileprivate func list(after sequence: UInt64, _ principal: Principal) async throws -> JournalView {
         var (result, records) = try await view.look { broker in
             let shard = broker.replication.shard
             let result = JournalView(
@@ -39,21 +39,23 @@ struct Events {
         // Both clocks are read at one moment; the events keep their distance from it.
         let clock = WallClock()
         result.microseconds = clock.microseconds(at: .now)
-        result.events = try await view.inPortions(records) { Events.view(of: $0, clock, $1, visitor) }.compactMap { $0 }
+        result.events = try await view.inPortions(records) { Events.view(of: $0, clock, $1, principal) }.compactMap {
+            $0
+        }
         return result
     }
 
-    /// Nil for a queue that the visitor may not see, and for nodes where he may see none.
+    /// Returns nil for an event about a queue or a node that the principal may not see.
     private static func view(
-        of record: EventJournal.Record, _ clock: WallClock, _ broker: NodeBroker, _ visitor: Principal
+        of record: EventJournal.Record, _ clock: WallClock, _ broker: NodeBroker, _ principal: Principal
     ) -> EventView? {
         let topology = broker.topology
         var view = EventView(record, at: clock.microseconds(at: record.at)) { Nodes.name(of: $0, in: topology) }
         guard let group = view.group, group != GroupID.topology.rawValue else {
-            return visitor.seesEverything ? view : nil
+            return principal.seesEverything ? view : nil
         }
-        guard let queue = topology.queue(group: GroupID(group)) else { return visitor.seesEverything ? view : nil }
-        guard visitor.sees(vhost: queue.vhost, in: topology) else { return nil }
+        guard let queue = topology.queue(group: GroupID(group)) else { return principal.seesEverything ? view : nil }
+        guard principal.sees(vhost: queue.vhost, in: topology) else { return nil }
         view.queue = queue.name
         view.vhost = queue.vhost
         return view
@@ -66,11 +68,17 @@ struct EventsQuestion: PeerQuestion {
 
     /// Numbers of events that are known, by node.
     var after: [String: UInt64]
-    var visitor: Principal
+    var principal: Principal
+
+    /// Nodes of earlier releases read these names.
+    private enum CodingKeys: String, CodingKey {
+        case after
+        case principal = "visitor"
+    }
 
     func answer(_ view: NodeView) async throws -> JournalView {
         let name = try await view.look { Nodes.name(of: $0.nodeID, in: $0.topology) }
-        return try await Events(view: view).list(after: after[name] ?? 0, visitor)
+        return try await Events(view: view).list(after: after[name] ?? 0, principal)
     }
 }
 

@@ -15,7 +15,7 @@ struct FeatureFlags {
             }
         }
         group.put("feature-flags/:name/enable") { _, context in
-            try context.visitor.checkAdministrator()
+            try context.principal.checkAdministrator()
             let name = try context.part("name")
             if FeatureFlagView.signs.contains(where: { $0.name == name }) { return Response(status: .noContent) }
             guard let feature = ClusterFeature(rawValue: name) else { throw HTTPError(.notFound) }

@@ -23,12 +23,12 @@ struct Leaders {
     }
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
-        group.get("warren/leaders") { _, context in try await answer(for: context.visitor) }
+        group.get("warren/leaders") { _, context in try await answer(for: context.principal) }
     }
 
-    private func answer(for visitor: Principal) async throws -> Answer {
+    private func answer(for principal: Principal) async throws -> Answer {
         let leads = try await view.lookAtQueues { queue, broker -> Lead? in
-            guard visitor.sees(vhost: queue.vhost, in: broker.topology) else { return nil }
+            guard principal.sees(vhost: queue.vhost, in: broker.topology) else { return nil }
             let node = broker.knownLeader(of: queue)
             let isLed = node.map { broker.isUp($0) } ?? false
             return Lead(

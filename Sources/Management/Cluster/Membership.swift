@@ -36,17 +36,17 @@ struct Membership {
             }
         }
         group.post("queues/quorum/replicas/on/:node/grow") { request, context in
-            try await grow(on: try context.part("node"), try await request.json(context), context.visitor)
+            try await grow(on: try context.part("node"), try await request.json(context), context.principal)
         }
         group.delete("queues/quorum/replicas/on/:node/shrink") { _, context in
-            try await shrink(on: try context.part("node"), context.visitor)
+            try await shrink(on: try context.part("node"), context.principal)
         }
         group.post("rebalance/queues") { request, context in
             let avoided = try await request.json(context)["without"]?.array?.compactMap(\.string) ?? []
-            return try await rebalance(without: avoided, context.visitor)
+            return try await rebalance(without: avoided, context.principal)
         }
         group.delete("nodes/:name") { _, context in
-            try context.visitor.checkAdministrator()
+            try context.principal.checkAdministrator()
             let name = try context.part("name")
             try await view.propose { broker in
                 let node = try Membership.node(named: name, broker)
@@ -65,7 +65,7 @@ struct Membership {
         _ context: ManagementContext,
         _ members: @escaping @Sendable (NodeBroker, QueueRecord) throws -> Members
     ) async throws -> Response {
-        try context.visitor.checkAdministrator()
+        try context.principal.checkAdministrator()
         let vhost = try context.part("vhost")
         let name = try context.part("name")
         try await view.amend { broker in
@@ -105,9 +105,9 @@ struct Membership {
     private func status(_ context: ManagementContext) async throws -> [MemberView] {
         let vhost = try context.part("vhost")
         let name = try context.part("name")
-        let visitor = context.visitor
+        let principal = context.principal
         let (group, members) = try await view.look { broker in
-            _ = try VirtualHosts.find(vhost, visitor, broker)
+            _ = try VirtualHosts.find(vhost, principal, broker)
             let queue = try Membership.queue(name, vhost: vhost, broker)
             return (queue.group, queue.copies.map { Nodes.name(of: $0.node, in: broker.topology) })
         }
@@ -174,8 +174,8 @@ struct Membership {
 
     /// Spreads copies and leaderships over the nodes, but for those named. Queues that lost copies get them back. A
     /// node that is down keeps its copies, as it may be back in a moment.
-    private func rebalance(without avoided: [String], _ visitor: Principal) async throws -> Count {
-        try visitor.checkAdministrator()
+    private func rebalance(without avoided: [String], _ principal: Principal) async throws -> Count {
+        try principal.checkAdministrator()
         return try await perform { broker in
             let left = try avoided.map { try Membership.node(named: $0, broker) }
             let nodes = broker.replication.shard.clusterMembers.filter { !left.contains($0) }
@@ -189,8 +189,8 @@ struct Membership {
     }
 
     /// Adds a member on a node to all queues (`"strategy": "all"`), or to those with an even number of them.
-    private func grow(on name: String, _ body: JSON, _ visitor: Principal) async throws -> Count {
-        try visitor.checkAdministrator()
+    private func grow(on name: String, _ body: JSON, _ principal: Principal) async throws -> Count {
+        try principal.checkAdministrator()
         let strategy = body["strategy"]?.string ?? "all"
         guard strategy == "all" || strategy == "even" else {
             throw HTTPError(.badRequest, message: "strategy must be 'all' or 'even'")
@@ -216,8 +216,8 @@ struct Membership {
     }
 
     /// Removes the members on a node. A queue that has no other keeps it.
-    private func shrink(on name: String, _ visitor: Principal) async throws -> Count {
-        try visitor.checkAdministrator()
+    private func shrink(on name: String, _ principal: Principal) async throws -> Count {
+        try principal.checkAdministrator()
         return try await perform { broker in
             let node = try Membership.node(named: name, broker)
             let moves = broker.topology.queues.compactMap { queue -> QueueSpread.Move? in

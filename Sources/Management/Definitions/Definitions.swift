@@ -11,16 +11,16 @@ struct Definitions {
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("definitions") { request, context in
-            try context.visitor.checkAdministrator()
+            try context.principal.checkAdministrator()
             let (topology, name) = try await view.look { ($0.topology, $0.clusterName) }
             return try answer(DefinitionsDocument.cluster(topology, name: name), request, context)
         }
         group.get("definitions/:vhost") { request, context in
             let vhost = try context.part("vhost")
-            try context.visitor.checkAdministrator()
-            let visitor = context.visitor
+            try context.principal.checkAdministrator()
+            let principal = context.principal
             let topology = try await view.look { $0.topology }
-            let record = try VirtualHosts.find(vhost, visitor, topology)
+            let record = try VirtualHosts.find(vhost, principal, topology)
             return try answer(DefinitionsDocument.virtualHost(record, topology), request, context)
         }
         group.post("definitions") { request, context in try await take(request, context, into: nil) }
@@ -45,9 +45,9 @@ struct Definitions {
     }
 
     private func take(_ request: Request, _ context: ManagementContext, into vhost: String?) async throws -> Response {
-        let visitor = context.visitor
-        try visitor.checkAdministrator()
-        if let vhost { _ = try await view.look { try VirtualHosts.find(vhost, visitor, $0) } }
+        let principal = context.principal
+        try principal.checkAdministrator()
+        if let vhost { _ = try await view.look { try VirtualHosts.find(vhost, principal, $0) } }
         let body = try await request.bytes(
             context, upTo: ImportedDefinitions.sizeLimit, refusal: "definitions must not be larger than")
         var content = Data(body.readableBytesView)
@@ -57,7 +57,7 @@ struct Definitions {
             }
             content = file
         }
-        let definitions = try ImportedDefinitions(content, into: vhost, by: visitor.name)
+        let definitions = try ImportedDefinitions(content, into: vhost, by: principal.name)
         let skips = request.uri.queryParameters.get(Queries.skipping)
         let report: DefinitionsReport
         do {

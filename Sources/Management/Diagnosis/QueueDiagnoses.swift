@@ -59,7 +59,8 @@ struct QueueDiagnoses {
             let record = try await view.queue(context)
             let queue = try await view.describeWithConsumers(record)
             let (situation, history) = (try await view.look { Situation($0) }, await view.keeper.history)
-            let findings = facts(of: record, queue, situation, history, context.visitor).findings.map(FindingView.init)
+            let findings = facts(of: record, queue, situation, history, context.principal).findings.map(
+                FindingView.init)
             var answer = findings[0]
             answer.findings = findings
             return answer
@@ -67,7 +68,7 @@ struct QueueDiagnoses {
     }
 
     /// Adds the most serious finding to each item of a page of the queue list.
-    func add(to items: [JSON], for visitor: Principal) async throws -> [JSON] {
+    func add(to items: [JSON], for principal: Principal) async throws -> [JSON] {
         let (situation, history) = (try await view.look { Situation($0) }, await view.keeper.history)
         let found = items.indices.compactMap { index in
             situation.topology.queue(items[index]["name"]?.string ?? "", vhost: items[index]["vhost"]?.string ?? "")
@@ -76,7 +77,7 @@ struct QueueDiagnoses {
         let queues = try await withConsumers(try await view.describe(found.map(\.record)))
         var items = items
         for ((index, record), queue) in zip(found, queues) {
-            let finding = facts(of: record, queue, situation, history, visitor).findings[0]
+            let finding = facts(of: record, queue, situation, history, principal).findings[0]
             items[index] = items[index].setting("diagnosis", to: try JSON(of: FindingView(finding)))
         }
         return items
@@ -100,7 +101,7 @@ struct QueueDiagnoses {
 
     private func facts(
         of record: QueueRecord, _ queue: QueueView, _ situation: Situation, _ history: ClusterHistory,
-        _ visitor: Principal
+        _ principal: Principal
     ) -> QueueFacts {
         let topology = situation.topology
         func name(_ node: NodeID) -> String { Nodes.name(of: node, in: topology) }
@@ -121,7 +122,7 @@ struct QueueDiagnoses {
         facts.history = history.times.map { (history[.queue(record.group)].points, $0.upperBound) }
         facts.take(queue)
         facts.takeLimits(of: record, in: topology)
-        facts.losses = QueueDiagnoses.losses(around: record, in: topology, history, for: visitor.name)
+        facts.losses = QueueDiagnoses.losses(around: record, in: topology, history, for: principal.name)
         return facts
     }
 

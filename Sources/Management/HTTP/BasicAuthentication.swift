@@ -28,9 +28,9 @@ struct BasicAuthentication: RouterMiddleware {
             throw BasicAuthentication.error(for: refusal)
         }
         var context = context
-        context.visitor = principal
-        guard context.visitor.mayEnter else { throw BasicAuthentication.refusal("Not management user") }
-        context.confirmVisitor = { [view] in
+        context.principal = principal
+        guard context.principal.mayEnter else { throw BasicAuthentication.refusal("Not management user") }
+        context.confirmPrincipal = { [view] in
             guard let record else { return }
             guard try await view.look({ $0.topology.user(record.name) }) == record else {
                 throw BasicAuthentication.refusal("Login failed")
@@ -68,7 +68,7 @@ struct BasicAuthentication: RouterMiddleware {
         context.logger.log(
             level: isMessage ? .debug : .info, "\(request.method) \(request.uri.path)",
             metadata: [
-                "user": "\(context.visitor.name)", "peer": "\(context.host)", "status": "\(status)",
+                "user": "\(context.principal.name)", "peer": "\(context.host)", "status": "\(status)",
             ])
     }
 

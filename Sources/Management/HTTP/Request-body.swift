@@ -19,7 +19,7 @@ extension Request {
         } catch is NIOTooManyBytesError {
             throw HTTPError(.contentTooLarge, message: "\(refusal) \(limit) bytes")
         }
-        try await context.confirmVisitor()
+        try await context.confirmPrincipal()
         return bytes
     }
 
@@ -88,6 +88,6 @@ extension Response {
 
 extension ManagementContext {
     func log(warnings: [String]) {
-        for warning in warnings { logger.warning("\(warning)", metadata: ["user": "\(visitor.name)"]) }
+        for warning in warnings { logger.warning("\(warning)", metadata: ["user": "\(principal.name)"]) }
     }
 }

@@ -55,16 +55,16 @@ struct ClusterHealth {
     }
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
-        group.get("warren/health") { _, context in try await answer(for: context.visitor) }
+        group.get("warren/health") { _, context in try await answer(for: context.principal) }
     }
 
-    private func answer(for visitor: Principal) async throws -> Answer {
+    private func answer(for principal: Principal) async throws -> Answer {
         let nodes = try await Nodes(view: view).list(within: ClusterHealth.timeout)
         let running = nodes.filter(\.running)
         let unready = running.filter { $0.not_ready != nil || $0.rejoining != nil }
         let tolerance = FaultTolerance(nodes: try nodes.map { try JSON(of: $0) })
         let queues = try await view.lookAtQueues { queue, broker -> QueueHealth? in
-            guard !queue.isTransient, visitor.sees(vhost: queue.vhost, in: broker.topology) else { return nil }
+            guard !queue.isTransient, principal.sees(vhost: queue.vhost, in: broker.topology) else { return nil }
             return QueueHealth(
                 name: Name(name: queue.name, vhost: queue.vhost),
                 hasLeader: broker.leader(of: queue.group).node.map { broker.isOnline($0, for: queue) } ?? false,

@@ -101,9 +101,9 @@ struct HealthChecks {
         addOldRoutes(to: group)
         let checks = group.group("health/checks")
         checks.get("node-is-quorum-critical") { _, context in
-            let visitor = context.visitor
+            let principal = context.principal
             let nodes = try await Nodes(view: view).list(within: HealthChecks.linksPatience)
-            return try await view.look { HealthChecks.quorum($0, nodes, visitor) }
+            return try await view.look { HealthChecks.quorum($0, nodes, principal) }
         }
         checks.get("certificate-expiration/:within/:unit") { _, context in
             guard let count = Int(try context.part("within")), (0...10_000).contains(count) else {
@@ -120,8 +120,8 @@ struct HealthChecks {
         }
         let elected = checks.group("quorum-queues-without-elected-leaders")
         elected.get("all-vhosts") { _, context in
-            let visitor = context.visitor
-            return try await leaders { visitor.sees(vhost: $0.vhost, in: $1.topology) }
+            let principal = context.principal
+            return try await leaders { principal.sees(vhost: $0.vhost, in: $1.topology) }
         }
         elected.get("vhost/:vhost") { _, context in
             let vhost = try await view.virtualHost(context).name
@@ -156,8 +156,8 @@ struct HealthChecks {
     ///
     /// - Parameters:
     ///   - nodes: all of them, with those that they lack a link with.
-    ///   - visitor: is told the names of queues that he may see.
-    private static func quorum(_ broker: NodeBroker, _ nodes: [NodeStatus], _ visitor: Principal) -> HealthVerdict {
+    ///   - principal: the answer names only the queues that it may see.
+    private static func quorum(_ broker: NodeBroker, _ nodes: [NodeStatus], _ principal: Principal) -> HealthVerdict {
         let topology = broker.topology
         let members = broker.replication.shard.progress(of: .topology)?.members ?? topology.nodes.map(\.id)
         if members.count <= 1 {
@@ -169,7 +169,9 @@ struct HealthChecks {
         var endangered: [HealthVerdict.Component] = []
         if groups.contains(.topology) { endangered.append(.metadataStore) }
         let queues = topology.queues.filter { groups.contains($0.group) }
-        endangered += queues.filter { visitor.sees(vhost: $0.vhost, in: topology) }.map { HealthVerdict.Component($0) }
+        endangered += queues.filter { principal.sees(vhost: $0.vhost, in: topology) }.map {
+            HealthVerdict.Component($0)
+        }
         guard !endangered.isEmpty || !queues.isEmpty else { return HealthVerdict() }
         var verdict = HealthVerdict(
             "There are quorum queues that would lose their quorum if the target node is shut down"

@@ -18,7 +18,7 @@ struct Latencies {
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("warren/latency") { request, context -> [Sample] in
-            try context.visitor.checkMonitor()
+            try context.principal.checkMonitor()
             let query = request.query
             guard let range = SampleRange(age: query.get("age") ?? "600", increment: query.get("incr") ?? "5") else {
                 throw HTTPError(.badRequest, message: "'age' and 'incr' must be positive numbers of seconds")

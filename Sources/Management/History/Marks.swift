@@ -20,10 +20,10 @@ struct Marks {
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("warren/marks") { request, context in
-            let (visitor, topology) = (context.visitor, try await view.look { $0.topology })
+            let (principal, topology) = (context.principal, try await view.look { $0.topology })
             let queue = try request.query["queue"].map { name in
                 let vhost = String(request.query["vhost"] ?? "/")
-                _ = try VirtualHosts.find(vhost, visitor, topology)
+                _ = try VirtualHosts.find(vhost, principal, topology)
                 guard let record = topology.queue(String(name), vhost: vhost) else { throw HTTPError(.notFound) }
                 return record
             }
@@ -33,11 +33,11 @@ struct Marks {
             let declared = queue.map { Int(clamping: $0.createdAt.milliseconds / 1_000) } ?? 0
             let marks = history.marks.filter { mark in
                 guard mark.time >= declared else { return false }
-                guard mark.node == nil else { return visitor.seesEverything }
+                guard mark.node == nil else { return principal.seesEverything }
                 return (queue?.vhost.hasSameBytes(as: mark.vhost) ?? true)
-                    && (visitor.seesEverything || visitor.makesPolicies(vhost: mark.vhost, in: topology))
+                    && (principal.seesEverything || principal.makesPolicies(vhost: mark.vhost, in: topology))
             }
-            let subject = queue.map { Subject.queue($0.group) } ?? (visitor.seesEverything ? .cluster : nil)
+            let subject = queue.map { Subject.queue($0.group) } ?? (principal.seesEverything ? .cluster : nil)
             return
                 (marks.map { Marks.view(of: $0, topology) } + Marks.elections(subject.map { history[$0].points } ?? []))
                 .filter { $0.timestamp >= first * 1_000 }.sorted { $0.timestamp < $1.timestamp }

@@ -7,18 +7,18 @@ struct Maintenance {
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.post("maintenance/drain") { _, context in
-            try context.visitor.checkAdministrator()
+            try context.principal.checkAdministrator()
             try await view.wait { $0.drain() }
             return Response(status: .noContent)
         }
         group.post("maintenance/revive") { _, context in
-            try context.visitor.checkAdministrator()
+            try context.principal.checkAdministrator()
             try await view.look { $0.revive() }
             return Response(status: .noContent)
         }
         // Its clients stay, and the leaderships that it should have come back to it one day.
         group.post("maintenance/transfer") { _, context in
-            try context.visitor.checkAdministrator()
+            try context.principal.checkAdministrator()
             try await view.wait { $0.transferLeaderships() }
             return Response(status: .noContent)
         }

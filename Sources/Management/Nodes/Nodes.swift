@@ -13,7 +13,7 @@ struct Nodes {
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("nodes") { request, context in
-            try context.visitor.checkMonitor()
+            try context.principal.checkMonitor()
             return try await view.sampled(.node, for: request) { _ in try await list() }
         }
         group.get("nodes/:name") { request, context in
@@ -34,7 +34,7 @@ struct Nodes {
 
     /// The node that a path names.
     private func node(_ context: ManagementContext) async throws -> NodeStatus {
-        try context.visitor.checkMonitor()
+        try context.principal.checkMonitor()
         let name = try context.part("name")
         guard let node = try await list().first(where: { $0.name == name }) else { throw HTTPError(.notFound) }
         return node

@@ -13,7 +13,7 @@ struct Recovery {
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("nodes/:name/recovery") { _, context in
             let name = try context.part("name")
-            try context.visitor.checkMonitor()
+            try context.principal.checkMonitor()
             return try await view.look { broker in
                 let own = Nodes.name(of: broker.replication.shard.node, in: broker.topology)
                 guard name == own else {

@@ -33,16 +33,16 @@ struct Parameters {
     }
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
-        group.get("parameters") { _, context in try await list(nil, vhost: nil, context.visitor) }
+        group.get("parameters") { _, context in try await list(nil, vhost: nil, context.principal) }
         group.get("parameters/:component") { _, context in
-            try await list(try context.part("component"), vhost: nil, context.visitor)
+            try await list(try context.part("component"), vhost: nil, context.principal)
         }
         group.get("parameters/:component/:vhost") { _, context in
-            try await list(try context.part("component"), vhost: try context.part("vhost"), context.visitor)
+            try await list(try context.part("component"), vhost: try context.part("vhost"), context.principal)
         }
         group.get("parameters/:component/:vhost/:name") { _, context in try await find(context) }
         group.put("parameters/:component/:vhost/:name") { request, context in
-            try context.visitor.checkPolicymaker()
+            try context.principal.checkPolicymaker()
             guard let value = try await request.json(context)["value"] else {
                 throw HTTPError(.badRequest, message: "'value' is missing")
             }
@@ -52,7 +52,7 @@ struct Parameters {
                     try Policies.Place(context, .operator), value, context)
             case .limits:
                 return try await Limits(view: view).replace(
-                    .virtualHost(try context.part("vhost")), by: value, context.visitor)
+                    .virtualHost(try context.part("vhost")), by: value, context.principal)
             }
         }
         group.delete("parameters/:component/:vhost/:name") { _, context in
@@ -64,10 +64,10 @@ struct Parameters {
             switch try component(context) {
             case .operatorPolicy:
                 return try await Policies(view: view, kind: .operator).delete(
-                    try Policies.Place(context, .operator), context.visitor)
+                    try Policies.Place(context, .operator), context.principal)
             case .limits:
                 return try await Limits(view: view).replace(
-                    .virtualHost(try context.part("vhost")), by: .object([:]), context.visitor)
+                    .virtualHost(try context.part("vhost")), by: .object([:]), context.principal)
             }
         }
         addGlobalRoutes(to: group.group("global-parameters"))
@@ -77,7 +77,7 @@ struct Parameters {
     private func find(_ context: ManagementContext) async throws -> ParameterView {
         let name = try context.part("name")
         let found = try await list(
-            try context.part("component"), vhost: try context.part("vhost"), context.visitor)
+            try context.part("component"), vhost: try context.part("vhost"), context.principal)
         guard let parameter = found.first(where: { $0.name == name }) else { throw HTTPError(.notFound) }
         return parameter
     }
@@ -94,13 +94,13 @@ struct Parameters {
     }
 
     /// Those of a component, or of all.
-    private func list(_ component: String?, vhost: String?, _ visitor: Principal) async throws -> [ParameterView] {
+    private func list(_ component: String?, vhost: String?, _ principal: Principal) async throws -> [ParameterView] {
         try await view.look { broker in
             let topology = broker.topology
-            if let vhost { _ = try VirtualHosts.find(vhost, visitor, broker) }
+            if let vhost { _ = try VirtualHosts.find(vhost, principal, broker) }
             let hosts = vhost.map { [$0] } ?? topology.virtualHosts.map(\.name)
             let kept = KeptDefinitions(in: topology).parameters
-            return hosts.filter { visitor.makesPolicies(vhost: $0, in: topology) }.flatMap { host in
+            return hosts.filter { principal.makesPolicies(vhost: $0, in: topology) }.flatMap { host in
                 Component.allCases.flatMap { $0.list(vhost: host, topology) }
                     + kept.filter { $0.vhost.hasSameBytes(as: host) }
             }.filter { component == nil || $0.component == component }
@@ -125,16 +125,16 @@ struct Parameters {
         Topology.protectedVirtualHostsParameter,
     ]
 
-    static func checkRight(to name: String, _ visitor: Principal) throws {
+    static func checkRight(to name: String, _ principal: Principal) throws {
         if administrators.contains(name) || DefinitionsDocument.isInternal(name) {
-            try visitor.checkAdministrator()
+            try principal.checkAdministrator()
         } else {
-            try visitor.checkPolicymaker()
+            try principal.checkPolicymaker()
         }
     }
 
-    func put(_ name: String, _ value: JSON, _ visitor: Principal) async throws -> Response {
-        try Parameters.checkRight(to: name, visitor)
+    func put(_ name: String, _ value: JSON, _ principal: Principal) async throws -> Response {
+        try Parameters.checkRight(to: name, principal)
         let parameter = GlobalParameter(name: name, value: value.topologyValue)
         if let problem = parameter.problem { throw Refusals.validationFailed(problem) }
         let isNew = try await view.look { $0.topology.parameter(name) == nil }
@@ -144,14 +144,14 @@ struct Parameters {
 
     private func addGlobalRoutes(to group: RouterGroup<ManagementContext>) {
         group.get { _, context in
-            try context.visitor.checkPolicymaker()
+            try context.principal.checkPolicymaker()
             return try await view.look { broker in
                 broker.topology.parameters.filter { !KeptDefinitions.isKept($0.name) }.map { Global($0) }
             }
         }
         group.get(":name") { _, context in
             let name = try context.part("name")
-            try context.visitor.checkPolicymaker()
+            try context.principal.checkPolicymaker()
             return try await view.look { broker in
                 guard let parameter = broker.topology.parameter(name), !KeptDefinitions.isKept(name) else {
                     throw HTTPError(.notFound)
@@ -160,15 +160,15 @@ struct Parameters {
             }
         }
         group.put(":name") { request, context in
-            try Parameters.checkRight(to: try context.part("name"), context.visitor)
+            try Parameters.checkRight(to: try context.part("name"), context.principal)
             guard let value = try await request.json(context)["value"] else {
                 throw HTTPError(.badRequest, message: "'value' is missing")
             }
-            return try await put(try context.part("name"), value, context.visitor)
+            return try await put(try context.part("name"), value, context.principal)
         }
         group.delete(":name") { _, context in
             let name = try context.part("name")
-            try Parameters.checkRight(to: name, context.visitor)
+            try Parameters.checkRight(to: name, context.principal)
             try await view.propose { broker in
                 guard broker.topology.parameter(name) != nil else { throw HTTPError(.notFound) }
                 return .setParameter(name: name, nil)

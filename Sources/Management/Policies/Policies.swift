@@ -12,9 +12,9 @@ struct Policies {
         let policies = group.group(kind == .user ? "policies" : "operator-policies")
         let kind = self.kind
         policies.get { _, context in
-            let visitor = context.visitor
+            let principal = context.principal
             return try await view.look { broker in
-                broker.topology.virtualHosts.filter { visitor.sees(vhost: $0.name, in: broker.topology) }
+                broker.topology.virtualHosts.filter { principal.sees(vhost: $0.name, in: broker.topology) }
                     .flatMap { broker.topology.policies(kind, vhost: $0.name) }.map { PolicyView($0) }
             }
         }
@@ -29,11 +29,11 @@ struct Policies {
         }
         policies.put(":vhost/:name") { request, context in
             let place = try Place(context, kind)
-            let visitor = context.visitor
-            try await view.look { try place.check(visitor, $0) }
+            let principal = context.principal
+            try await view.look { try place.check(principal, $0) }
             return try await put(place, try await request.json(context), context)
         }
-        policies.delete(":vhost/:name") { _, context in try await delete(try Place(context, kind), context.visitor) }
+        policies.delete(":vhost/:name") { _, context in try await delete(try Place(context, kind), context.principal) }
     }
 
     /// The policy that a path names.
@@ -48,17 +48,17 @@ struct Policies {
         }
 
         /// Operators' policies are the administrators'.
-        func check(_ visitor: Principal, _ broker: NodeBroker) throws {
-            if kind == .operator { try visitor.checkAdministrator() }
-            try visitor.checkPolicies(vhost: vhost, broker)
+        func check(_ principal: Principal, _ broker: NodeBroker) throws {
+            if kind == .operator { try principal.checkAdministrator() }
+            try principal.checkPolicies(vhost: vhost, broker)
         }
     }
 
     func put(_ place: Place, _ body: JSON, _ context: ManagementContext) async throws -> Response {
-        let visitor = context.visitor
+        let principal = context.principal
         let record = try PolicyRecord(place, body)
         let isNew = try await view.look { broker in
-            try place.check(visitor, broker)
+            try place.check(principal, broker)
             return broker.topology.policy(place.kind, place.name, vhost: place.vhost) == nil
         }
         if let problem = record.problem { throw Refusals.validationFailed(problem) }
@@ -66,9 +66,9 @@ struct Policies {
         return .changed(isNew: isNew, warnings: record.warnings.map { "policy '\(record.name)': \($0)" }, context)
     }
 
-    func delete(_ place: Place, _ visitor: Principal) async throws -> Response {
+    func delete(_ place: Place, _ principal: Principal) async throws -> Response {
         try await view.propose { broker in
-            try place.check(visitor, broker)
+            try place.check(principal, broker)
             _ = try place.find(broker.topology)
             return .deletePolicy(place.kind, vhost: place.vhost, name: place.name)
         }.check()

@@ -34,7 +34,7 @@ struct MessageMoves {
     private func move(from source: String, to destination: String, _ context: ManagementContext) async throws -> Moved {
         let deadline = Instant.now + MessageMoves.limit
         let vhost = try context.part("vhost")
-        let principal = context.visitor
+        let principal = context.principal
         return try await view.withChannel(to: vhost, context) { channel in
             let queue = try await view.look { broker in
                 guard let queue = broker.topology.queue(destination, vhost: vhost) else {

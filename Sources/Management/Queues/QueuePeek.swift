@@ -17,13 +17,13 @@ struct QueuePeek {
         of name: String, _ wish: MessageRequest, limit: Int, _ context: ManagementContext
     ) async throws -> [ShownMessage]? {
         let vhost = try context.part("vhost")
-        let visitor = context.visitor
+        let principal = context.principal
         let found = try await view.look { broker in
             guard let queue = broker.topology.queue(name, vhost: vhost), broker.loop?.isOrdered(queue) ?? false else {
                 return nil as QueueRecord?
             }
-            _ = try VirtualHosts.find(vhost, visitor, broker)
-            guard let loop = broker.loop, Access(loop, visitor, vhost: vhost).allows(.read, name) else {
+            _ = try VirtualHosts.find(vhost, principal, broker)
+            guard let loop = broker.loop, Access(loop, principal, vhost: vhost).allows(.read, name) else {
                 throw Refusals.accessRefused
             }
             guard wish.mode == .ack_requeue_true else {

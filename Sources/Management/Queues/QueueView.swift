@@ -165,7 +165,7 @@ extension NodeView {
 
     /// The queue that a path names.
     ///
-    /// - Throws: 404, and 401 for a virtual host that the visitor does not see.
+    /// - Throws: 404, and 401 for a virtual host that the principal does not see.
     func queue(_ context: ManagementContext) async throws -> QueueRecord {
         let (vhost, topology) = try await virtualHost(context)
         guard let record = topology.queue(try context.part("name"), vhost: vhost) else { throw HTTPError(.notFound) }

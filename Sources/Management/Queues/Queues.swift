@@ -14,38 +14,38 @@ struct Queues {
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         for path in ["queues", "queues/detailed"] {
             group.get(RouterPath(path)) { request, context in
-                let visitor = context.visitor
-                return try await list(request, visitor) { visitor.sees(vhost: $0.vhost, in: $1.topology) }
+                let principal = context.principal
+                return try await list(request, principal) { principal.sees(vhost: $0.vhost, in: $1.topology) }
             }
         }
         group.get("queues/:vhost") { request, context in
             let vhost = try await view.virtualHost(context).name
-            return try await list(request, context.visitor) { queue, _ in queue.vhost.hasSameBytes(as: vhost) }
+            return try await list(request, context.principal) { queue, _ in queue.vhost.hasSameBytes(as: vhost) }
         }
         group.get("queues/:vhost/:name") { request, context in
-            let visitor = context.visitor
+            let principal = context.principal
             return try await view.sampled(.queue, for: request) { _ in
                 var queue = try await view.describeWithConsumers(try await view.queue(context))
-                queue.summary.consumer_details?.removeAll { !visitor.sees($0) }
+                queue.summary.consumer_details?.removeAll { !principal.sees($0) }
                 return queue
             }
         }
         group.put("queues/:vhost/:name") { request, context in
-            try await declare(try Place(context), try await request.json(context), context.visitor)
+            try await declare(try Place(context), try await request.json(context), context.principal)
         }
         group.delete("queues/:vhost/:name") { request, context in
             let conditions = SealConditions(
                 ifEmpty: request.query["if-empty"] == "true", ifUnused: request.query["if-unused"] == "true")
-            return try await delete(try Place(context), conditions, context.visitor)
+            return try await delete(try Place(context), conditions, context.principal)
         }
         group.delete("queues/:vhost/:name/contents") { _, context in
-            try await perform(.purge, on: try Place(context), context.visitor)
+            try await perform(.purge, on: try Place(context), context.principal)
         }
         group.delete("queues/:vhost/:name/dead-letters") { _, context in
-            try await perform(.purgeDeadLetters, on: try Place(context), context.visitor)
+            try await perform(.purgeDeadLetters, on: try Place(context), context.principal)
         }
         group.post("queues/:vhost/:name/dead-letters/requeue") { _, context in
-            try await perform(.reviveDeadLetters, on: try Place(context), context.visitor)
+            try await perform(.reviveDeadLetters, on: try Place(context), context.principal)
         }
     }
 
@@ -61,7 +61,7 @@ struct Queues {
     }
 
     private func list(
-        _ request: Request, _ visitor: Principal, _ isMeant: @escaping @Sendable (QueueRecord, NodeBroker) -> Bool
+        _ request: Request, _ principal: Principal, _ isMeant: @escaping @Sendable (QueueRecord, NodeBroker) -> Bool
     ) async throws -> SampledAnswer<QueueList> {
         try await view.sampled(.queue, for: request) { query in
             guard request.query["diagnosis"] == "true" else { return try await list(by: query, isMeant) }
@@ -74,7 +74,7 @@ struct Queues {
             var whole = query
             whole.columns = []
             let page = try JSON(of: try await list(by: whole, isMeant))
-            let items = try await QueueDiagnoses(view: view).add(to: page["items"]?.array ?? [], for: visitor)
+            let items = try await QueueDiagnoses(view: view).add(to: page["items"]?.array ?? [], for: principal)
             return .chosen(page.setting("items", to: .array(items.map { $0.narrowed(to: query.columns) })))
         }
     }
@@ -122,13 +122,13 @@ struct Queues {
 
     // MARK: Changes
 
-    private func declare(_ place: Place, _ body: JSON, _ visitor: Principal) async throws -> Response {
+    private func declare(_ place: Place, _ body: JSON, _ principal: Principal) async throws -> Response {
         let durable = try body.flag("durable") ?? true
         let autoDelete = try body.flag("auto_delete") ?? false
         guard let arguments = (body["arguments"] ?? .null).fieldTable else {
             throw HTTPError(.badRequest, message: "arguments must be an object")
         }
-        let isNew = try await view.operate(in: place.vhost, for: visitor) { operations, broker, answer in
+        let isNew = try await view.operate(in: place.vhost, for: principal) { operations, broker, answer in
             let name = operations.access.plain(queue: place.name)
             try operations.access.check(.configure, queue: name)
             try QueueRequest.check(name: name, vhost: place.vhost)
@@ -146,9 +146,9 @@ struct Queues {
 
     // A path names a queue byte for byte: what it does not find is not looked for without line ends.
 
-    private func delete(_ place: Place, _ conditions: SealConditions, _ visitor: Principal) async throws -> Response {
+    private func delete(_ place: Place, _ conditions: SealConditions, _ principal: Principal) async throws -> Response {
         try await view.refresh()
-        let ready = try await view.operate(in: place.vhost, for: visitor) { operations, _, answer in
+        let ready = try await view.operate(in: place.vhost, for: principal) { operations, _, answer in
             _ = try operations.access.queue(named: place.name, .configure)
             operations.deleteQueue(place.name, conditions, isCounted: false, answer)
         }
@@ -156,8 +156,8 @@ struct Queues {
         return Response(status: .noContent)
     }
 
-    private func perform(_ action: BulkAction, on place: Place, _ visitor: Principal) async throws -> Response {
-        _ = try await view.operate(in: place.vhost, for: visitor) { operations, _, answer in
+    private func perform(_ action: BulkAction, on place: Place, _ principal: Principal) async throws -> Response {
+        _ = try await view.operate(in: place.vhost, for: principal) { operations, _, answer in
             _ = try operations.access.queue(named: place.name, .read)
             operations.perform(action, on: place.name, answer)
         }

@@ -28,7 +28,7 @@ struct BindingChanges {
             try await bind(try Ends(context), try await request.exactJSON(context), context)
         }
         pair.delete(":key") { _, context in
-            try await unbind(try Ends(context), try context.part("key"), context.visitor)
+            try await unbind(try Ends(context), try context.part("key"), context.principal)
         }
     }
 
@@ -78,8 +78,8 @@ struct BindingChanges {
     }
 
     /// The binding is proposed as it is known, since arguments do not all survive a way through JSON.
-    private func unbind(_ ends: Ends, _ key: String, _ visitor: Principal) async throws -> Response {
-        try await view.operate(in: ends.vhost, for: visitor) {
+    private func unbind(_ ends: Ends, _ key: String, _ principal: Principal) async throws -> Response {
+        try await view.operate(in: ends.vhost, for: principal) {
             (operations, broker, answer: @escaping Operations.Answer<Void>) in
             let bindings = ends.explicit(broker.topology)
             guard let place = bindings.map({ BindingView($0) }).place(ofKey: key) else { throw HTTPError(.notFound) }

@@ -11,9 +11,9 @@ struct Bindings {
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("bindings") { _, context in
-            let visitor = context.visitor
+            let principal = context.principal
             let topology = try await view.look { $0.topology }
-            return topology.virtualHosts.filter { visitor.sees(vhost: $0.name, in: topology) }
+            return topology.virtualHosts.filter { principal.sees(vhost: $0.name, in: topology) }
                 .flatMap { Bindings.all(in: $0.name, topology) }
         }
         group.get("bindings/:vhost") { _, context in
