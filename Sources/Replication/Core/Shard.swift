@@ -115,7 +115,7 @@ package final class Shard {
     }
 
     /// Returns the position in `groups` at which a group is or would be inserted.
-    func place(of group: GroupID) -> Int { groups.firstPlace { $0 >= group } }
+    func place(of group: GroupID) -> Int { groups.partitioningIndex { $0 >= group } }
 
     /// Returns the leader of a group and its term, as far as this node knows. For a group without a replica here and
     /// without an announced leader, returns a member that is up and can redirect, with term 0.

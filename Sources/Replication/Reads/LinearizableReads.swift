@@ -33,7 +33,7 @@ struct WaitingReads {
     var isEmpty: Bool { waiting.isEmpty }
 
     fileprivate func position(of id: UInt64) -> Int? {
-        let position = waiting.firstPlace { $0.id >= id }
+        let position = waiting.partitioningIndex { $0.id >= id }
         return position < waiting.count && waiting[position].id == id ? position : nil
     }
 }

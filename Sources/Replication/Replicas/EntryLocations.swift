@@ -27,14 +27,14 @@ package struct EntryLocations {
 
     package subscript(index: LogIndex) -> EntryLocation? {
         if index > base { return index < end ? places[Int(index - base) - 1] : nil }
-        let place = retained.firstPlace(from: index)
+        let place = retained.position(from: index)
         return place < retained.count && retained[place].index == index ? retained[place] : nil
     }
 
     /// The first entry from `index` on.
     package func first(from index: LogIndex) -> EntryLocation? {
         if index <= base {
-            let place = retained.firstPlace(from: index)
+            let place = retained.position(from: index)
             if place < retained.count { return retained[place] }
         }
         return self[max(index, base.next)]
@@ -52,7 +52,7 @@ package struct EntryLocations {
     package func byteCount(in ranges: [ClosedRange<LogIndex>]) -> Int {
         var sum = 0
         for range in ranges {
-            var place = retained.firstPlace(from: range.lowerBound)
+            var place = retained.position(from: range.lowerBound)
             while place < retained.count, retained[place].index <= range.upperBound {
                 sum += Int(retained[place].length)
                 place += 1
@@ -140,7 +140,7 @@ extension EntryLocations {
         if location.index > base {
             places[Int(location.index - base) - 1] = copy
         } else {
-            retained[retained.firstPlace(from: location.index)] = copy
+            retained[retained.position(from: location.index)] = copy
         }
         return true
     }
@@ -148,7 +148,7 @@ extension EntryLocations {
     /// An entry at or below the base that the machine needs and that was missing.
     package mutating func retain(_ location: EntryLocation) {
         precondition(location.index <= base)
-        retained.insert(location, at: retained.firstPlace(from: location.index))
+        retained.insert(location, at: retained.position(from: location.index))
         byteCount += Int(location.length)
     }
 
@@ -166,25 +166,12 @@ extension EntryLocations {
 extension [EntryLocation] {
     /// Of locations ascending by index: the place of this very one.
     func place(of location: EntryLocation) -> Int? {
-        let place = firstPlace(from: location.index)
+        let place = position(from: location.index)
         return place < count && self[place] == location ? place : nil
     }
 
     var byteCount: Int { reduce(0) { $0 + Int($1.length) } }
 
-    /// Of locations ascending by index: the place of the first from `index` on.
-    func firstPlace(from index: LogIndex) -> Int { firstPlace { $0.index >= index } }
-}
-
-extension Array {
-    /// Where the elements begin of which `isBehind` holds; they must be the last ones.
-    func firstPlace(where isBehind: (Element) -> Bool) -> Int {
-        var low = 0
-        var high = count
-        while low < high {
-            let middle = (low + high) / 2
-            if isBehind(self[middle]) { high = middle } else { low = middle + 1 }
-        }
-        return low
-    }
+    /// Returns the position of the first location at or after `index`. The locations are sorted by index.
+    func position(from index: LogIndex) -> Int { partitioningIndex { $0.index >= index } }
 }

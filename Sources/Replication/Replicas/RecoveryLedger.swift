@@ -83,7 +83,7 @@ package struct RecoveryLedger: Sendable {
     }
 
     private func place(of group: GroupID) -> Int? {
-        let low = groups.firstPlace { $0.group >= group }
+        let low = groups.partitioningIndex { $0.group >= group }
         return low < groups.count && groups[low].group == group ? low : nil
     }
 }

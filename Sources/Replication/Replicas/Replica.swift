@@ -217,7 +217,7 @@ struct ReadWindow {
         // Mostly there are no gaps.
         let distance = Int(clamping: index - first)
         if distance < entries.count && entries[distance].index == index { return entries[distance] }
-        let low = entries.firstPlace { $0.index >= index }
+        let low = entries.partitioningIndex { $0.index >= index }
         return low < entries.count && entries[low].index == index ? entries[low] : nil
     }
 

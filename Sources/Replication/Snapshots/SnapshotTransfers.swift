@@ -126,7 +126,7 @@ package struct IncomingSnapshot {
     /// - Returns: false when nobody waits for it.
     package mutating func append(_ location: EntryLocation) -> Bool {
         guard writing?.entries[location.index] == location.term else { return false }
-        let place = received.firstPlace(from: location.index)
+        let place = received.position(from: location.index)
         guard place == received.count || received[place].index != location.index else { return false }
         received.insert(location, at: place)
         return true
