@@ -9,6 +9,10 @@ package struct ConfiguredListener: Hashable, Sendable {
     package var tls: TLSOptions?
     package var webSocket: WebSocketOptions?
 
+    package var kind: ListenerKind {
+        ListenerKind(clientProtocol: clientProtocol, isEncrypted: tls != nil, isWebSocket: webSocket != nil)
+    }
+
     /// Whether the node must not run without this listener. The keys of the others were accepted and ignored by earlier
     /// releases, so a problem with them is only a warning.
     package var isRequired: Bool { clientProtocol == .amqp091 && webSocket == nil }
@@ -55,11 +59,13 @@ package struct ClientListeners: Hashable, Sendable {
     var plugins: Set<String> = []
     /// The sections, such as `stomp`, whose listeners stay closed because one of their settings is invalid.
     var disabledSections: Set<String> = []
+    /// The listeners that stay closed because their port is taken.
+    var closed: Set<ConfiguredListener> = []
 
     /// - Parameter tls: `ssl_options`.
     func all(tls: TLSOptions) -> [ConfiguredListener] {
         var stomp = stomp
-        let hasWebSTOMP = plugins.contains("rabbitmq_web_stomp")
+        let hasWebSTOMP = !plugins.isDisjoint(with: ["rabbitmq_web_stomp", "rabbitmq_web_stomp_examples"])
         // RabbitMQ's Web STOMP plugin depends on its STOMP plugin, and enables it.
         if !stomp.plain.isConfigured && (hasWebSTOMP || plugins.contains("rabbitmq_stomp")) {
             stomp.plain = NamedListeners(ListenAddress(host: ListenAddress.everywhere, port: 61_613))
@@ -74,7 +80,7 @@ package struct ClientListeners: Hashable, Sendable {
         if !disabledSections.contains("web_amqp") {
             listeners += webAMQP.listeners(.amqp091, defaultPort: plugins.contains("rabbitmq_web_amqp") ? 15_678 : nil)
         }
-        return listeners
+        return listeners.filter { !closed.contains($0) }
     }
 }
 

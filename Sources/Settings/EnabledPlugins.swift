@@ -2,11 +2,26 @@
 package enum EnabledPlugins {
     package static let fileName = "enabled_plugins"
 
+    private static let served = [
+        "rabbitmq_stomp", "rabbitmq_web_stomp", "rabbitmq_web_stomp_examples", "rabbitmq_web_amqp",
+    ]
+    /// The plugins whose clients or links would fail. Most others are built in, or do not affect clients.
+    private static let missing = ["amqp1_0", "federation", "mqtt", "shovel", "stream", "web_mqtt"].map {
+        "rabbitmq_" + $0
+    }
+
+    /// Returns a warning for a plugin that Warren lacks, or for a misspelt name.
+    static func warning(for name: String) -> String? {
+        guard !served.contains(name) else { return nil }
+        guard !missing.contains(name) else { return "the plugin \(name) has no effect: Warren does not support it" }
+        return name.nearest(of: served).map { "the plugin \(name) has no effect; did you mean \($0)?" }
+    }
+
     /// Returns the setting that the file stands for, or nil if it names no plugin.
     package static func setting(_ bytes: [UInt8], origin: String) -> Setting? {
         let text = String(decoding: ConfigurationText.utf8(bytes) ?? [], as: UTF8.self)
         let names = text.split(whereSeparator: \.isNewline).flatMap { line in
-            line.prefix { $0 != "%" }.split { !$0.isLetter && !$0.isNumber && $0 != "_" }
+            line.prefix { $0 != "%" }.split { !$0.isLetter && !$0.isNumber && $0 != "_" && $0 != "-" }
         }
         return names.isEmpty ? nil : Setting(key: fileName, value: names.joined(separator: ","), origin: origin)
     }

@@ -34,6 +34,7 @@ extension ServerConfiguration {
         configuration.settleOptionalTLS()
         configuration.broker.clusterName = configuration.clusterName
         configuration.settle(on: machine, &problems)
+        configuration.settlePortClashes()
         return (configuration, problems)
     }
 

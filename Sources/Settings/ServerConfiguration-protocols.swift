@@ -28,7 +28,9 @@ extension ServerConfiguration {
 
     private static let stompKeys: [String: Parser] = [
         "enabled_plugins": { configuration, value in
-            configuration.listeners.plugins = Set(value.split { $0 == "," || $0 == " " }.map { String($0) })
+            let names = value.split { $0 == "," || $0 == " " }.map { String($0) }
+            configuration.listeners.plugins = Set(names)
+            configuration.warnings += names.compactMap(EnabledPlugins.warning)
             return nil
         },
         "stomp.listeners.tcp": noListeners(\.listeners.stomp.plain, "stomp.listeners.tcp"),
@@ -105,8 +107,29 @@ extension ServerConfiguration {
     private static func origin(_ web: Path<WebListeners>) -> Parser {
         { configuration, value in
             configuration[keyPath: web].options.allowedOrigins.append(value)
-            return value == "*" || value == "null" || value.contains("://")
-                ? nil : "an origin such as https://app.example.com, or *"
+            return value == "*" || value == "null" || (value.contains("://") && !value.contains("*"))
+                ? nil : "an origin such as https://app.example.com, or * alone"
+        }
+    }
+
+    /// Closes the optional listeners whose port is needed for something else, so that they cannot take it first.
+    mutating func settlePortClashes() {
+        var used = [plainManagement, secureManagement, (try? ownNode())?.address].compactMap(\.self)
+        for listener in clientListeners {
+            let address = listener.address
+            let isTaken = used.contains { other in
+                let hosts = [address.host, other.host]
+                return other.port == address.port
+                    && (hosts[0] == hosts[1] || hosts.contains { $0 == "::" || $0 == "0.0.0.0" })
+            }
+            if isTaken && address.port != 0 && !listener.isRequired {
+                listeners.closed.insert(listener)
+                warnings.append(
+                    "port \(address.port) is used by another listener, so the \(listener.kind.displayName) listener stays closed"
+                )
+            } else {
+                used.append(address)
+            }
         }
     }
 

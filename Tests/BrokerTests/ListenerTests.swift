@@ -37,6 +37,15 @@ import Testing
         #expect(try exchange(input, expectsProxyHeader: true).starts(with: "ERROR\nmessage:Bad CONNECT".utf8))
     }
 
+    @Test func aListedOriginMatchesAsABrowserSendsIt() {
+        var options = WebSocketOptions(subprotocols: [], prefersText: true)
+        options.allowedOrigins = ["HTTPS://a.example.com:443/", "http://b.example.com:8080"]
+        let origins = [
+            "https://a.example.com", "http://b.example.com:8080", "http://a.example.com", "http://b.example.com",
+        ]
+        #expect(origins.map { options.allows(origin: $0, host: nil) } == [true, true, false, false])
+    }
+
     @Test(arguments: [
         (nil, "mq.example.com", true), ("https://mq.example.com", "MQ.example.com:15674", true),
         ("http://localhost:8000", "127.0.0.1:15674", true), ("http://[::1]:8000", "localhost:15674", true),

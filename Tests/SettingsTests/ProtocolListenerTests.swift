@@ -50,6 +50,11 @@ import Testing
         ("web_stomp.allow_origins.1 = example.com", ["stomp 61613"], "Web STOMP stays off"),
         ("stomp.listeners.ssl.1 = 61614", ["stomp 61613", "web stomp 15674"], "needs ssl_options.certfile"),
         ("web_stomp.ssl.port = 15673", ["stomp 61613", "web stomp 15674"], "needs web_stomp.ssl.certfile"),
+        ("web_stomp.allow_origins.1 = https://*.example.com", ["stomp 61613"], "or * alone"),
+        ("stomp.listeners.tcp.1 = 127.0.0.1:5672", ["web stomp 15674"], "port 5672 is used by another listener"),
+        ("web_stomp.tcp.port = 15672", ["stomp 61613"], "the Web STOMP listener stays closed"),
+        ("enabled_plugins = rabbitmq_stmop, rabbitmq_management", [], "did you mean rabbitmq_stomp?"),
+        ("enabled_plugins = rabbitmq_stomp, rabbitmq_mqtt", ["stomp 61613"], "rabbitmq_mqtt has no effect"),
         ("stomp.tcp_listen_options.backlog = 9", ["stomp 61613", "web stomp 15674"], "has no effect"),
     ])
     func aBadSettingIsAWarningAndClosesWhatDependsOnIt(line: String, open: [String], warning: String) throws {

@@ -14,6 +14,12 @@ package struct ListenerKind: Hashable, Sendable {
     package var isEncrypted: Bool
     package var isWebSocket: Bool
 
+    package init(clientProtocol: ClientProtocol, isEncrypted: Bool, isWebSocket: Bool) {
+        self.clientProtocol = clientProtocol
+        self.isEncrypted = isEncrypted
+        self.isWebSocket = isWebSocket
+    }
+
     /// RabbitMQ's name for such a listener: `amqp`, `stomp/ssl`, `http/web-stomp`.
     package var protocolName: String {
         let name = clientProtocol == .amqp091 ? "amqp" : clientProtocol.rawValue

@@ -22,7 +22,9 @@ package struct WebSocketOptions: Hashable, Sendable {
     package func allows(origin: String?, host: String?) -> Bool {
         guard let origin = origin?.lowercased() else { return true }
         guard allowedOrigins.isEmpty else {
-            return allowedOrigins.contains { $0 == "*" || [origin, origin + "/"].contains($0.lowercased()) }
+            return allowedOrigins.contains {
+                $0 == "*" || WebSocketOptions.serialized($0) == WebSocketOptions.serialized(origin)
+            }
         }
         guard let separator = origin.firstRange(of: "://"), let host else { return false }
         let names = [origin[separator.upperBound...], host.lowercased()[...]].map(WebSocketOptions.hostName)
@@ -36,6 +38,13 @@ package struct WebSocketOptions: Hashable, Sendable {
         guard allowedOrigins.isEmpty, let origin = origin?.lowercased() else { return false }
         guard let separator = origin.firstRange(of: "://") else { return true }
         return !WebSocketOptions.isLoopback(WebSocketOptions.hostName(origin[separator.upperBound...]))
+    }
+
+    /// Returns an origin as a browser sends it: in lower case, without a final slash or the scheme's default port.
+    private static func serialized(_ origin: String) -> Substring {
+        let text = origin.lowercased().dropLast(origin.hasSuffix("/") ? 1 : 0)
+        let defaultPort = text.hasPrefix("https:") ? ":443" : ":80"
+        return text.dropLast(text.hasSuffix(defaultPort) ? defaultPort.count : 0)
     }
 
     /// Removes the port from `host:port` or `[address]:port`.
