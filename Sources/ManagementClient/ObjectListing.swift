@@ -6,7 +6,12 @@ package enum ObjectListing {
     /// A row for each object, with these members.
     package static func table(_ objects: [JSON], _ members: [String]) -> String {
         var table = TextTable(members)
-        for object in objects { table.append(members.map { object[$0]?.text ?? "" }) }
+        // A consumer describes its queue and its channel by objects, of which a cell has room only for the name.
+        let references = ["queue", "channel_details"]
+        for object in objects {
+            table.append(
+                members.map { ((references.contains($0) ? object[$0]?["name"] : nil) ?? object[$0])?.text ?? "" })
+        }
         return table.text
     }
 }

@@ -23,7 +23,8 @@ enum Destination {
         }
         let shown = String(decoding: header.prefix(300), as: UTF8.self)
         let invalid = STOMPFailure(
-            "Invalid destination", "'\(shown)' is not a valid destination for \(frame.command.name)")
+            "Invalid destination",
+            "'\(shown)' is not a valid destination for \(frame.command.name). Write a slash within a name as %2F.")
         let parts = header.split(separator: 47, omittingEmptySubsequences: false).map {
             String(validating: $0, as: UTF8.self)?.replacing("%2F", with: "/")
         }

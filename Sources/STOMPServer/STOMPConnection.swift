@@ -170,6 +170,7 @@ package final class STOMPConnection: ProtocolAdapter {
         let http = user == nil && options.usesHTTPAuthorization ? gateway.httpCredentials : nil
         let credentials = http ?? .password(user: name, password ?? fallback)
         let usesCertificate = user == nil && options.logsInByCertificate && gateway.certificateSubject != nil
+        let namesHost = frame["host"] != nil && vhost != "/"
         let done = { [self] (refusal: Refusal?) in
             guard refusal == nil else {
                 let who = usesCertificate ? "the certificate's user" : "user '\(credentials.user)'"
@@ -182,7 +183,9 @@ package final class STOMPConnection: ProtocolAdapter {
                 opened(session)
                 finish(sendsReceipt: false)
             } catch {
-                fail(STOMPFailure("Bad CONNECT", error.text))
+                fail(
+                    STOMPFailure(
+                        "Bad CONNECT", error.text + (namesHost ? " (the 'host' header names the virtual host)" : "")))
             }
         }
         gateway.mechanism = usesCertificate ? "EXTERNAL" : "PLAIN"

@@ -67,7 +67,8 @@ extension STOMPFrame {
     func number<Number: FixedWidthInteger>(_ name: StaticString) throws(STOMPFailure) -> Number? {
         guard let value = self[name] else { return nil }
         guard let number = value.decimal.flatMap(Number.init(exactly:)) ?? string(name).flatMap({ Number($0) }) else {
-            throw .invalid(name, "a number from \(Number.min) to \(Number.max)")
+            throw .invalid(
+                name, "a whole number" + (Number.bitWidth < 64 ? " from \(Number.min) to \(Number.max)" : ""))
         }
         return number
     }

@@ -119,6 +119,7 @@ def test_the_command_line_names_the_protocol(broker, client):
 
     for listing in ("list", "channels", "consumers"):
         assert client.protocol in run(listing)
+    assert "{" not in run("consumers")
     assert run("protocols").splitlines()[-1].split()[:3] == ["stomp", "1", "1"]
     run("close", next(one["name"] for one in json.loads(run("list", "--format", "json")) if "STOMP" in one["protocol"]))
     Management.wait(lambda: client.protocol not in run("list"))

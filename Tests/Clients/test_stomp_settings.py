@@ -81,6 +81,12 @@ def test_a_login_by_the_http_authorization_header(serve, is_on, answer):
     assert client.try_login(login=None, passcode=None, host="shop").command == answer
 
 
+@pytest.mark.parametrize("name, answer", [("localhost", "CONNECTED"), ("rebound.example", "ERROR")])
+def test_only_a_local_page_can_log_in_as_guest(serve, name, answer):
+    client = serve().web_stomp(origin=f"http://{name}:8000", host=f"{name}:15674")
+    assert client.try_login().command == answer
+
+
 def bench(*options):
     command = [BINARY, "bench", "--amqp", f"amqp://127.0.0.1:{amqp_port(1)}", "--seconds", "0.5", "--warmup", "0"]
     return subprocess.run([*command, *options], capture_output=True, text=True, timeout=120, check=False)

@@ -39,3 +39,10 @@ package struct ListenerDescription: Sendable {
         try pipeline.addHandler(ClientHandler(self, broker: broker, outgoing: outgoing))
     }
 }
+
+extension ChannelHandlerContext {
+    /// Names a client and the port that it chose, for the log lines of the steps before the adapter.
+    var logFields: Logger.Metadata {
+        ["peer": "\(remoteAddress?.ipAddress ?? "unknown")", "port": "\(localAddress?.port ?? 0)"]
+    }
+}

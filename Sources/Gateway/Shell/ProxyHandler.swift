@@ -43,7 +43,7 @@ final class ProxyHandler: ChannelInboundHandler {
             let problem = error as? ProxyHeader.Failure == .missing ? "missing" : "malformed"
             logger.warning(
                 "connection refused: the PROXY protocol header is \(problem)",
-                metadata: ["peer": "\(context.remoteAddress?.ipAddress ?? "unknown")"])
+                metadata: context.logFields)
             context.close(promise: nil)
         }
     }

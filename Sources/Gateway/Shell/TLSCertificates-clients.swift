@@ -11,7 +11,7 @@ extension TLSCertificates {
     }
 }
 
-/// Logs why a client did not get through the handshake of TLS: its certificate, or what it speaks.
+/// Logs why a client's TLS handshake failed.
 private final class HandshakeWitness: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
 
@@ -21,9 +21,10 @@ private final class HandshakeWitness: ChannelInboundHandler {
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
         if case .handshakeFailed(let failure)? = error as? NIOSSLError, let reason = HandshakeWitness.reason(failure) {
+            let isPlain = ["HTTP_REQUEST", "HTTPS_PROXY_REQUEST", "WRONG_VERSION_NUMBER"].contains(reason)
             logger.warning(
-                "connection refused: TLS: \(reason)",
-                metadata: ["peer": "\(context.remoteAddress?.ipAddress ?? "unknown")"])
+                "connection refused: TLS: \(reason)\(isPlain ? "; the client seems not to use TLS" : "")",
+                metadata: context.logFields)
         }
         context.fireErrorCaught(error)
     }

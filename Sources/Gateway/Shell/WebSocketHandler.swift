@@ -70,7 +70,7 @@ final class WebSocketHandler: ChannelDuplexHandler {
             } catch {
                 logger.warning(
                     "connection closed: WebSocket: \(error.reason)",
-                    metadata: ["peer": "\(context.remoteAddress?.ipAddress ?? "unknown")"])
+                    metadata: context.logFields)
                 end = .protocolError
             }
             return length

@@ -52,13 +52,19 @@ final class WebSocketUpgradeHandler: ChannelInboundHandler, RemovableChannelHand
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
         guard error is HTTPParserError, decoder.take() != nil else { return context.fireErrorCaught(error) }
-        reject(Rejection(status: .badRequest, reason: "the client does not speak HTTP"), context: context)
+        reject(
+            Rejection(
+                status: .badRequest,
+                reason: "the client does not speak HTTP; it may be using TLS, the PROXY protocol, or a plain socket"),
+            context: context)
     }
 
     /// Returns the response headers that depend on the listener's options.
     private func check(_ request: HTTPRequestHead) throws(Rejection) -> HTTPHeaders {
         guard request.uri.prefix(while: { $0 != "?" }) == options.path else {
-            throw Rejection(status: .notFound, reason: "WebSockets are served at \(options.path)")
+            throw Rejection(
+                status: .notFound,
+                reason: "WebSockets are served at \(options.path), not \(request.uri.prefix { $0 != "?" }.prefix(200))")
         }
         guard request.method == .GET,
             request.headers[canonicalForm: "upgrade"].contains(where: { $0.lowercased() == "websocket" })
@@ -80,7 +86,7 @@ final class WebSocketUpgradeHandler: ChannelInboundHandler, RemovableChannelHand
     private func reject(_ rejection: Rejection, context: ChannelHandlerContext) {
         logger.warning(
             "connection refused: WebSocket: \(rejection.reason)",
-            metadata: ["peer": "\(context.remoteAddress?.ipAddress ?? "unknown")"])
+            metadata: context.logFields)
         let body = rejection.reason + "\n"
         var headers: HTTPHeaders = [
             "Connection": "close", "Content-Type": "text/plain; charset=utf-8", "Content-Length": "\(body.utf8.count)",
