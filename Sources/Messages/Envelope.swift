@@ -27,6 +27,7 @@ public enum UnreadableMessage: Error, Hashable, Sendable, CustomStringConvertibl
     /// The bytes are not a valid envelope.
     case malformed(DecodingFailure)
 
+    /// The reason, for a log line.
     public var description: String {
         switch self {
         case .unknownFormat(let format): "unknown format \(format)"

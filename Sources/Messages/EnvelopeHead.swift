@@ -9,6 +9,7 @@ public struct EnvelopeHead: ~Copyable {
     @usableFromInline var addressStart = 1
     @usableFromInline var addressLimit = 0
 
+    /// Creates an empty head.
     public init() {}
 
     /// The bytes written so far.

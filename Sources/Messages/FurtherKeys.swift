@@ -13,6 +13,7 @@ public struct FurtherKeys: Hashable, Sendable {
     /// The message was dead-lettered with its queue's own routing key, so its header `CC` is no longer used to route.
     public var replaceCopies: Bool
 
+    /// Creates the keys of one message.
     public init(hidden: [Bytes], replaceCopies: Bool = false) {
         self.hidden = hidden
         self.replaceCopies = replaceCopies

@@ -14,6 +14,7 @@ public struct MessageView {
     public let routingKey: UnsafeRawBufferPointer
     /// The property flags and list, as in a content header frame of AMQP 0-9-1. They have not been validated.
     public let properties: UnsafeRawBufferPointer
+    /// The payload, as it was published.
     public let body: UnsafeRawBufferPointer
 
     /// Reads a stored message. All lengths are checked, because the bytes come from a disk or a peer.
