@@ -124,9 +124,8 @@ extension ServerConfiguration {
             }
             if isTaken && address.port != 0 && !listener.isRequired {
                 listeners.closed.insert(listener)
-                warnings.append(
-                    "port \(address.port) is used by another listener, so the \(listener.kind.displayName) listener stays closed"
-                )
+                let name = listener.kind.displayName
+                warnings.append("port \(address.port) is used by another listener; the \(name) listener stays closed")
             } else {
                 used.append(address)
             }
