@@ -190,7 +190,8 @@ final class ClientHandler: ChannelDuplexHandler, ConnectionTransport {
     private func close(mode: CloseMode) {
         guard let context, !isClosing else { return }
         isClosing = true
-        setReading(true)
+        // The client's own close is noticed only by reading.
+        if mode == .output { setReading(true) }
         let channel = context.channel
         // A client that neither reads nor closes must not keep the socket.
         let timeout = TimeAmount.nanoseconds(Int64(clamping: broker.configuration.closeTimeout.nanoseconds))
