@@ -66,10 +66,11 @@ extension ClientConnection {
         gateway.disconnected()
     }
 
-    /// Everything is said: the socket closes once it is written.
+    /// Closes the socket once the output is written.
     func finish() {
         guard !output.hasLostSocket else { return release() }
-        tearDown(to: .closed)
+        // The output is finished first, so that the teardown does not resume reading from a paused socket.
         output.finish()
+        tearDown(to: .closed)
     }
 }
