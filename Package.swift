@@ -87,8 +87,9 @@ let package = Package(
         module("Messages", ["AMQP", "Primitives"]),
         module("STOMP", ["Primitives"]),
         module("Raft", ["Primitives"]),
-        module("QuorumQueue", ["Primitives", heap]),
-        module("QueueClient", ["Primitives", "QuorumQueue"]),
+        module("StreamLog", ["Primitives"]),
+        module("QuorumQueue", ["Primitives", "StreamLog", heap]),
+        module("QueueClient", ["Primitives", "QuorumQueue", "StreamLog"]),
         module("Topology", ["CCrypto", "CPCRE2", "Primitives", hashTrees]),
         module("LogStore", ["CPlatform", "Primitives"]),
         module("PeerLink", ["CCrypto", "Primitives", nioCore, nioPosix, logging]),
@@ -103,7 +104,7 @@ let package = Package(
             "Gateway",
             [
                 "AMQP", "CCrypto", "CRelease", "LogStore", "Messages", "PeerLink", "Primitives", "QueueClient",
-                "QueueHost", "QuorumQueue", "Replication", "Topology", nioCore, nioHTTP1, nioPosix, nioSSL,
+                "QueueHost", "QuorumQueue", "Replication", "StreamLog", "Topology", nioCore, nioHTTP1, nioPosix, nioSSL,
                 nioWebSocket, logging,
             ]),
         module(
@@ -209,6 +210,7 @@ let package = Package(
             ]),
         tests("SimulationTests", ["Simulation", "SimulatorArguments", "Primitives"]),
         tests("STOMPTests", ["STOMP", "Primitives"]),
+        tests("StreamLogTests", ["StreamLog", "Primitives"]),
         tests("TidyTests", []),
         tests("TopologyTests", ["Topology", "Primitives"]),
     ],

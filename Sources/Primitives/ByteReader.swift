@@ -89,3 +89,11 @@ public struct ByteReader {
         position += count
     }
 }
+
+extension ByteReader {
+    /// Reads a varint length and that many bytes, as a slice of `bytes`, which is what the reader reads.
+    package mutating func readSlice(of bytes: Bytes, limit: Int = Int(UInt32.max)) throws(DecodingFailure) -> Bytes {
+        let length = try readLengthPrefixed(limit: limit).count
+        return bytes[offset - length..<offset]
+    }
+}

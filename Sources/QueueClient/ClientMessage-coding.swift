@@ -140,11 +140,3 @@ extension ResumedSession {
         }
     }
 }
-
-extension ByteReader {
-    /// A varint length and that many bytes, as a slice of `bytes`, which is what the reader reads.
-    mutating func readSlice(of bytes: Bytes) throws(DecodingFailure) -> Bytes {
-        let length = try readLengthPrefixed(limit: Int(UInt32.max)).count
-        return bytes[offset - length..<offset]
-    }
-}

@@ -3,7 +3,8 @@ enum Arrows {
     /// The targets from the bottom up: one may import those before it.
     static let order = [
         "CCrypto", "CHeap", "CLZ4", "CPCRE2", "CPlatform", "CRelease", "Primitives", "AMQP", "Messages", "STOMP",
-        "Raft", "QuorumQueue", "QueueClient", "Topology", "LogStore", "PeerLink", "Replication", "QueueHost", "Gateway",
+        "Raft", "StreamLog",
+        "QuorumQueue", "QueueClient", "Topology", "LogStore", "PeerLink", "Replication", "QueueHost", "Gateway",
         "AMQPServer", "STOMPServer", "Settings", "History", "CConsoleFiles", "ManagementFormat", "Management",
         "ManagementClient", "AMQPClient", "Bench", "FaultProbes", "SimulatorArguments", "warren", "Simulation",
         "Simulator",
@@ -23,7 +24,7 @@ enum Arrows {
     /// No clock, no randomness, no I/O, no threads, no event loop: time and entropy come in as arguments.
     static let pure: Set = [
         "Primitives", "AMQP", "Messages", "STOMP", "Raft", "QuorumQueue", "QueueClient", "Topology", "QueueHost",
-        "AMQPServer", "STOMPServer", "Settings", "History",
+        "AMQPServer", "STOMPServer", "Settings", "History", "StreamLog",
     ]
     /// Pure but for the files in their `Shell` folder.
     static let pureCore: Set = ["LogStore", "PeerLink", "Replication", "Gateway"]

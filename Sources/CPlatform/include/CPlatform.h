@@ -9,6 +9,9 @@
 /// (0 for a fresh checksum). Uses the CPU's instructions where it has them.
 uint32_t warren_crc32c(uint32_t crc, const void *_Nullable bytes, size_t length);
 
+/// The CRC-32 of zlib.
+uint32_t warren_crc32(const void *_Nullable bytes, size_t length);
+
 /// The same by the table alone, for CPUs without the instructions and as the reference of the tests.
 uint32_t warren_crc32c_portable(uint32_t crc, const void *_Nullable bytes, size_t length);
 

@@ -1,0 +1,115 @@
+package import Primitives
+
+/// Collects the entries of one stream protocol publisher. A batch is enqueued as one body and becomes one chunk.
+///
+/// The body starts with the format escape of stored messages, so it cannot be mistaken for an envelope:
+///
+///     00 00 01, u8 length and reference, u8 length and filter, u16 entries, u32 records, u32 CRC-32 of the data,
+///     u64 publishing ID of each entry if there is a reference, data
+package struct StreamBatch: ~Copyable {
+    /// The size at which a batch is complete. A single entry may be larger.
+    package static let targetSize = 256 << 10
+    private static let format: UInt8 = 1
+
+    /// The name under which the stream deduplicates, at most 255 bytes; empty for none.
+    package let reference: Bytes
+    /// See `StreamChunk.filter`. It is reset with the batch.
+    package var filter = Bytes()
+    package private(set) var entryCount = 0
+    package private(set) var recordCount = 0
+    private var ids = ByteWriter()
+    private var lastID: UInt64 = 0
+    private var data = ByteWriter()
+
+    package init(reference: Bytes) {
+        precondition(reference.count <= 255)
+        self.reference = reference
+    }
+
+    package var isEmpty: Bool { entryCount == 0 }
+
+    /// Whether the batch has room for an entry. With a reference, the IDs within a batch have to increase.
+    package func accepts(id: UInt64, size: Int) -> Bool {
+        entryCount == 0
+            || entryCount < Int(UInt16.max) && data.count + size <= StreamBatch.targetSize
+                && (reference.isEmpty || id > lastID)
+    }
+
+    /// Adds a well-formed `StreamEntry`, including its header, that the batch `accepts`.
+    package mutating func append(_ entry: UnsafeRawBufferPointer, id: UInt64, records: Int) {
+        if !reference.isEmpty { ids.write(id) }
+        lastID = id
+        data.write(entry)
+        entryCount += 1
+        recordCount += records
+    }
+
+    /// Empties the batch.
+    ///
+    /// - Parameter keepingCapacity: false for a publisher that may stay idle.
+    package mutating func removeAll(keepingCapacity: Bool) {
+        if !keepingCapacity { (ids, data) = (ByteWriter(), ByteWriter()) }
+        ids.removeAll()
+        data.removeAll()
+        (entryCount, recordCount, filter) = (0, 0, Bytes())
+    }
+
+    package var encodedLength: Int { 15 + reference.count + filter.count + ids.count + data.count }
+
+    /// Fills a buffer of `encodedLength` bytes.
+    package func encode(into body: UnsafeMutableRawBufferPointer) {
+        var head = ByteWriter(capacity: encodedLength - data.count)
+        head.write(UInt16(0))
+        head.write(StreamBatch.format)
+        head.write(UInt8(reference.count))
+        head.write(reference)
+        head.write(UInt8(filter.count))
+        head.write(filter)
+        head.write(UInt16(entryCount))
+        head.write(UInt32(recordCount))
+        head.write(data.withUnsafeBytes { CRC32.checksum($0) })
+        ids.withUnsafeBytes { head.write($0) }
+        head.withUnsafeBytes { body.copyMemory(from: $0) }
+        let rest = UnsafeMutableRawBufferPointer(rebasing: body[head.count...])
+        data.withUnsafeBytes { rest.copyMemory(from: $0) }
+    }
+
+    /// Whether an enqueued body is a batch rather than an envelope.
+    static func isBatch(_ body: UnsafeRawBufferPointer) -> Bool {
+        body.count >= 3 && body[0] == 0 && body[1] == 0 && body[2] == format
+    }
+}
+
+/// An encoded `StreamBatch`, read in place.
+struct DecodedBatch {
+    let reference: Bytes
+    /// Without offset, time and epoch.
+    let chunk: StreamChunk
+    private let ids: Bytes
+
+    init(_ body: Bytes) throws(DecodingFailure) {
+        (reference, chunk, ids) = try body.withUnsafeBytes { buffer throws(DecodingFailure) in
+            var reader = ByteReader(buffer)
+            func slice(_ count: Int) throws(DecodingFailure) -> Bytes {
+                try reader.skip(count)
+                return body[reader.offset - count..<reader.offset]
+            }
+            try reader.skip(3)
+            let reference = try slice(Int(try reader.read(UInt8.self)))
+            let filter = try slice(Int(try reader.read(UInt8.self)))
+            let (entries, records) = (Int(try reader.read(UInt16.self)), Int(try reader.read(UInt32.self)))
+            let checksum = try reader.read(UInt32.self)
+            let ids = try slice(reference.isEmpty ? 0 : 8 * entries)
+            guard entries >= 1, records >= entries, reader.remaining >= 4 * entries else { throw .invalid("batch") }
+            var chunk = StreamChunk(
+                entries: try slice(reader.remaining), entryCount: entries, recordCount: records, checksum: checksum)
+            (chunk.filter, chunk.referenceLength) = (filter.compacted(), UInt8(reference.count))
+            return (reference, chunk, ids)
+        }
+    }
+
+    /// Returns the publishing ID of an entry of a batch that has a reference.
+    func id(of entry: Int) -> UInt64 {
+        ids.withUnsafeBytes { UInt64(littleEndian: $0.loadUnaligned(fromByteOffset: 8 * entry, as: UInt64.self)) }
+    }
+}

@@ -1,0 +1,76 @@
+package import Primitives
+
+/// What one node's files hold of a stream, from the offset of the last `trim` on.
+package struct StreamInventory: Hashable, Sendable {
+    /// The offsets that can be read as far as is known: ascending, disjoint and not adjacent.
+    package var ranges: [Range<UInt64>] = []
+    /// The sum of the chunks' `data.count`.
+    package var dataBytes: UInt64 = 0
+    /// The size of the stream's files.
+    package var diskBytes: UInt64 = 0
+    package var segmentCount = 0
+    /// The time of the oldest chunk, which may be unknown only if `ranges` is empty.
+    package var firstTime: WallTime?
+
+    package init() {}
+
+    /// Returns the first part of `wanted` that is missing.
+    package func firstGap(in wanted: Range<UInt64>) -> Range<UInt64>? {
+        var start = wanted.lowerBound
+        for range in ranges where range.upperBound > start && start < wanted.upperBound {
+            if range.lowerBound > start { return start..<min(range.lowerBound, wanted.upperBound) }
+            start = range.upperBound
+        }
+        return start < wanted.upperBound ? start..<wanted.upperBound : nil
+    }
+}
+
+/// When a segment file is closed and the next one begun. Disk space is freed by whole segments.
+package struct SegmentLimits: Hashable, Sendable {
+    /// The most bytes of a file, unless one block is larger.
+    package var bytes: Int
+    /// The most milliseconds between the first and the last chunk of a file.
+    package var duration: UInt64?
+
+    package init(bytes: Int, duration: UInt64? = nil) { (self.bytes, self.duration) = (bytes, duration) }
+}
+
+/// The files of all streams of a node. Calls block, and are made one at a time from a thread that is not an event loop.
+///
+/// A stream's files are opened and recovered by the first call that names it. After a crash they hold at least what
+/// was written before the last `sync`, and never a chunk that was not written. Damage is never returned as data: the
+/// damaged offsets leave the inventory instead, and `insert` puts them back.
+package protocol StreamStorage: AnyObject {
+    /// The streams that have files, ascending.
+    func groups() throws(DiskFailure) -> [GroupID]
+    /// Cheap enough to be called after every other call.
+    func inventory(of group: GroupID) throws(DiskFailure) -> StreamInventory
+
+    /// Writes consecutive chunks as the stream's new end: whatever the files hold from the first chunk's offset on is
+    /// discarded. The chunks may follow a gap. After a failure, the same call can be repeated.
+    func append(_ chunks: [StreamChunk], to group: GroupID, limits: SegmentLimits) throws(DiskFailure)
+    /// Writes consecutive chunks from another replica, and discards nothing. They may overlap what the files hold.
+    func insert(_ chunks: [StreamChunk], into group: GroupID, limits: SegmentLimits) throws(DiskFailure)
+    /// Makes everything durable that the inventory lists, including what an earlier process wrote without a sync.
+    func sync(_ group: GroupID) throws(DiskFailure)
+
+    /// Returns consecutive chunks of about `byteLimit` bytes, the first of which holds `offset`. The result is empty if
+    /// the offset is missing or turns out to be damaged.
+    func read(_ group: GroupID, from offset: UInt64, byteLimit: Int) throws(DiskFailure) -> [StreamChunk]
+    /// Returns the first offset of the oldest chunk whose time is not before `time`; nil if there is none. If offsets
+    /// are missing directly before that chunk, the first of them is returned, because they may qualify too.
+    func offset(in group: GroupID, atOrAfter time: WallTime) throws(DiskFailure) -> UInt64?
+    /// Returns the lowest first offset of a chunk from which on `dataBytes` is at most `limit`, but never one beyond
+    /// the newest chunk; nil if there are no chunks.
+    func offset(in group: GroupID, keepingBytes limit: UInt64) throws(DiskFailure) -> UInt64?
+
+    /// Forgets the records before `offset`, and deletes the files that hold nothing else. The offset itself is not
+    /// stored, so the caller repeats it after a start. It may be lower than that of the previous call.
+    func trim(_ group: GroupID, before offset: UInt64) throws(DiskFailure)
+    /// Deletes all files of a stream.
+    func remove(_ group: GroupID) throws(DiskFailure)
+    /// Verifies about `byteLimit` more bytes from the device, going round all streams.
+    ///
+    /// - Returns: the streams whose inventory has lost offsets.
+    func scrub(byteLimit: Int) throws(DiskFailure) -> [GroupID]
+}

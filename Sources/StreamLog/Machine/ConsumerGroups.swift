@@ -1,0 +1,162 @@
+package import Primitives
+
+/// The session to which a consumer belongs.
+package struct StreamSessionID: Hashable, Sendable {
+    package let node: NodeID
+    package let loop: UInt16
+    package let incarnation: Incarnation
+    package let number: UInt64
+
+    package init(node: NodeID, loop: UInt16, incarnation: Incarnation, number: UInt64) {
+        (self.node, self.loop, self.incarnation, self.number) = (node, loop, incarnation, number)
+    }
+}
+
+/// A member of a single active consumer group.
+package struct StreamMember: Hashable, Sendable {
+    package let session: StreamSessionID
+    /// Chosen by the gateway, and unique within the session.
+    package let consumer: UInt64
+
+    package init(session: StreamSessionID, consumer: UInt64) { (self.session, self.consumer) = (session, consumer) }
+
+    func encode(into writer: inout ByteWriter) {
+        writer.write(session.node.rawValue)
+        writer.write(session.loop)
+        writer.write(session.incarnation.rawValue)
+        writer.writeVarint(session.number)
+        writer.writeVarint(consumer)
+    }
+
+    init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+        session = StreamSessionID(
+            node: NodeID(try reader.read()), loop: try reader.read(), incarnation: Incarnation(try reader.read()),
+            number: try reader.readVarint())
+        consumer = try reader.readVarint()
+    }
+}
+
+/// Which member of a group may read.
+package struct StreamGroupStatus: Hashable, Sendable {
+    /// Increases with every change of the status, across all groups of the stream. It is never 0.
+    package var version: UInt64
+    package var active: StreamMember
+    /// Another member is to take over. The active one has to stop reading and then send `StreamCommand.release`.
+    package var isHandingOver = false
+
+    func encode(into writer: inout ByteWriter) {
+        writer.writeVarint(version)
+        active.encode(into: &writer)
+        writer.write(isHandingOver ? 1 : 0 as UInt8)
+    }
+}
+
+extension StreamGroupStatus {
+    init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+        self.init(
+            version: try reader.readOffset(), active: try StreamMember(decoding: &reader),
+            isHandingOver: try reader.readBool())
+    }
+}
+
+/// The single active consumer groups of a stream.
+///
+/// In a plain stream, the oldest member is active. In partition `p` of a super stream, member `p` modulo the number of
+/// members is, so that the partitions spread over the consumers.
+package struct ConsumerGroups: Sendable {
+    /// The most members of all groups of a stream.
+    package static let memberLimit = 16_384
+
+    private struct Group {
+        /// In the order in which they joined; never empty.
+        var members: [StreamMember]
+        var partition: UInt32?
+        var status: StreamGroupStatus
+
+        var preferred: StreamMember { members[Int(partition ?? 0) % members.count] }
+    }
+
+    private var groups: [Bytes: Group] = [:]
+    package private(set) var memberCount = 0
+    /// The highest version of any group's status.
+    package private(set) var version: UInt64 = 0
+
+    package func status(of group: String) -> StreamGroupStatus? { groups[Bytes(group)]?.status }
+
+    /// Returns false if the stream has too many members.
+    mutating func join(_ name: Bytes, _ member: StreamMember, partition: UInt32?) -> Bool {
+        guard memberCount < ConsumerGroups.memberLimit else { return false }
+        if let group = groups[name] {
+            guard !group.members.contains(member) else { return true }
+            groups[name]?.members.append(member)
+            rebalance(name)
+        } else {
+            version += 1
+            let status = StreamGroupStatus(version: version, active: member)
+            groups[name] = Group(members: [member], partition: partition, status: status)
+        }
+        memberCount += 1
+        return true
+    }
+
+    mutating func leave(_ name: Bytes, where isLeaving: (StreamMember) -> Bool) {
+        guard let members = groups[name]?.members else { return }
+        let staying = members.filter { !isLeaving($0) }
+        memberCount -= members.count - staying.count
+        guard !staying.isEmpty else { return groups[name] = nil }
+        groups[name]?.members = staying
+        rebalance(name)
+    }
+
+    mutating func endSession(_ session: StreamSessionID) {
+        let joined = groups.filter { $0.value.members.contains { $0.session == session } }
+        for name in joined.keys.sorted(by: { $0.precedes($1) }) { leave(name) { $0.session == session } }
+    }
+
+    mutating func release(_ name: Bytes, by member: StreamMember) {
+        guard let group = groups[name], group.status.isHandingOver, group.status.active == member else { return }
+        publish(group.preferred, isHandingOver: false, in: name)
+    }
+
+    /// A handover that has begun is never withdrawn, because the active member may have stopped already.
+    private mutating func rebalance(_ name: Bytes) {
+        guard let group = groups[name] else { return }
+        if !group.members.contains(group.status.active) {
+            publish(group.preferred, isHandingOver: false, in: name)
+        } else if group.preferred != group.status.active && !group.status.isHandingOver {
+            publish(group.status.active, isHandingOver: true, in: name)
+        }
+    }
+
+    private mutating func publish(_ active: StreamMember, isHandingOver: Bool, in name: Bytes) {
+        version += 1
+        groups[name]?.status = StreamGroupStatus(version: version, active: active, isHandingOver: isHandingOver)
+    }
+
+    func encode(into writer: inout ByteWriter) {
+        writer.writeVarint(version)
+        writer.writeVarint(UInt64(groups.count))
+        for (name, group) in groups.sorted(by: { $0.key.precedes($1.key) }) {
+            writer.writeLengthPrefixed(name)
+            writer.writeVarint(UInt64(group.members.count))
+            for member in group.members { member.encode(into: &writer) }
+            writer.writeOptionalVarint(group.partition.map { UInt64($0) })
+            group.status.encode(into: &writer)
+        }
+    }
+
+    mutating func restore(from reader: inout ByteReader) throws(DecodingFailure) {
+        version = try reader.readOffset()
+        for _ in 0..<(try reader.readVarint()) {
+            let name = Bytes(try reader.readName())
+            let group = Group(
+                members: try reader.readList { reader throws(DecodingFailure) in try StreamMember(decoding: &reader) },
+                partition: try reader.readOptionalVarint().map { UInt32(clamping: $0) },
+                status: try StreamGroupStatus(decoding: &reader))
+            memberCount += group.members.count
+            guard group.members.contains(group.status.active), memberCount <= ConsumerGroups.memberLimit,
+                groups.updateValue(group, forKey: name) == nil
+            else { throw .invalid("consumer group") }
+        }
+    }
+}

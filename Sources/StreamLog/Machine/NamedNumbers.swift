@@ -1,0 +1,66 @@
+package import Primitives
+
+/// A number under a client's name: a consumer's stored offset, or a publisher's highest publishing ID.
+package struct NamedNumber: Hashable, Sendable {
+    package let name: String
+    package let value: UInt64
+}
+
+/// A bounded table of numbers by name. When it is full, the quarter that was written longest ago is forgotten.
+package struct NamedNumbers: Sendable {
+    private let limit: Int
+    /// By bytes, because different strings can compare equal.
+    private var items: [Bytes: (value: UInt64, written: UInt64)] = [:]
+    private var writeCount: UInt64 = 0
+
+    init(limit: Int) { self.limit = limit }
+
+    package var count: Int { items.count }
+
+    package subscript(name: Bytes) -> UInt64? { items[name]?.value }
+
+    /// All numbers, in the order of their names.
+    package var all: [NamedNumber] {
+        items.sorted { $0.key.precedes($1.key) }.map {
+            NamedNumber(name: String(decoding: $0.key), value: $0.value.value)
+        }
+    }
+
+    mutating func set(_ name: Bytes, to value: UInt64) {
+        writeCount += 1
+        if let index = items.index(forKey: name) { return items.values[index] = (value, writeCount) }
+        if items.count >= limit {
+            let oldestKept = items.values.map(\.written).sorted()[limit / 4]
+            items = items.filter { $0.value.written >= oldestKept }
+        }
+        // The name may be a slice of a log entry, which must not stay in memory.
+        items[name.compacted()] = (value, writeCount)
+    }
+
+    mutating func remove(_ name: Bytes) { items[name] = nil }
+
+    /// Writes the numbers in the order in which they were last set, which is all that forgetting depends on.
+    func encode(into writer: inout ByteWriter) {
+        writer.writeVarint(UInt64(items.count))
+        for (name, item) in items.sorted(by: { $0.value.written < $1.value.written }) {
+            writer.writeLengthPrefixed(name)
+            writer.writeVarint(item.value)
+        }
+    }
+
+    mutating func restore(from reader: inout ByteReader) throws(DecodingFailure) {
+        let count = try reader.readVarint()
+        guard count <= UInt64(limit) else { throw .invalid("number of names") }
+        for _ in 0..<count {
+            let name = Bytes(copying: try reader.readLengthPrefixed(limit: StreamCommand.nameLimit))
+            set(name, to: try reader.readVarint())
+        }
+        guard items.count == Int(count) else { throw .invalid("repeated name") }
+    }
+}
+
+extension Bytes {
+    func precedes(_ other: Bytes) -> Bool {
+        withUnsafeBytes { own in other.withUnsafeBytes { own.lexicographicallyPrecedes($0) } }
+    }
+}

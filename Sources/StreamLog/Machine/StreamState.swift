@@ -1,0 +1,196 @@
+package import Primitives
+
+/// Records that a log entry has added to a stream.
+package struct StreamAppend: Sendable {
+    /// Where the messages lie in their log entry.
+    package enum Source: Sendable {
+        /// A range of the entry's bodies. `chunk` lacks only its data.
+        case bodies(Range<Int>)
+        /// Ordinals of a queue's messages. `chunk` lacks its data and lengths.
+        case messages(Range<Int>)
+    }
+
+    package var chunk: StreamChunk
+    /// The entry that holds the messages.
+    package let index: LogIndex
+    package var source: Source
+}
+
+/// The deliberate bugs that the simulator can plant in streams.
+package enum StreamBug: Sendable {
+    /// A snapshot forgets the publishers' highest IDs.
+    case forgetsSequences
+    /// A snapshot releases log entries before the stream's files are synced.
+    case snapshotsBeforeSync
+    /// A leader's snapshot is installed before its records have been fetched.
+    case installsWithoutRecords
+    /// Retention by size removes one chunk too many.
+    case trimsTooMuch
+    /// A reader that asks again after a failure skips a record.
+    case skipsAfterRetry
+}
+
+/// The replicated state of a stream, or of a queue's history. It holds no messages, so its size does not depend on the
+/// stream's length. Each replica copies the messages from the log to its `StreamStorage`.
+package struct StreamState: Sendable {
+    package enum Role: UInt8, Sendable {
+        /// Published messages are appended.
+        case stream = 0
+        /// The acknowledged messages of a queue are appended.
+        case history = 1
+        /// A queue keeps no history now. The offsets continue if it keeps one again.
+        case formerHistory = 2
+    }
+
+    package private(set) var role: Role
+    /// The oldest record that is kept; equal to `nextOffset` if there is none.
+    package private(set) var firstOffset: UInt64
+    package private(set) var nextOffset: UInt64
+    /// The first offset of the newest chunk.
+    private var lastChunkOffset: UInt64
+    package private(set) var storedOffsets = NamedNumbers(limit: 65_536)
+    /// The highest publishing ID of each reference.
+    package private(set) var sequences = NamedNumbers(limit: 4_096)
+    package private(set) var groups = ConsumerGroups()
+
+    /// What the current entry has appended, in order. This and the next three are not part of the replicated state.
+    package private(set) var appended: [StreamAppend] = []
+    /// Messages that were dropped as duplicates since this process started.
+    package private(set) var duplicateCount: UInt64 = 0
+    private var time = WallTime.zero
+    private var epoch: UInt64 = 0
+
+    package init(role: Role, initialOffset: UInt64 = 0) {
+        self.role = role
+        (firstOffset, nextOffset, lastChunkOffset) = (initialOffset, initialOffset, initialOffset)
+    }
+
+    package var status: StreamStatus {
+        StreamStatus(
+            firstOffset: firstOffset, nextOffset: nextOffset, lastChunkOffset: max(firstOffset, lastChunkOffset))
+    }
+
+    package var approximateSnapshotSize: Int { 64 + 32 * (storedOffsets.count + sequences.count + groups.memberCount) }
+
+    // MARK: Applying
+
+    /// Starts the next log entry.
+    package mutating func begin(time: WallTime, term: Term) {
+        appended.removeAll(keepingCapacity: appended.capacity <= 16)
+        (self.time, epoch) = (time, term.rawValue)
+    }
+
+    /// Appends `count` published bodies of equal length, which start at `start` in the entry's bodies.
+    ///
+    /// - Returns: the number of new records.
+    package mutating func publish(count: Int, length: Int, at start: Int, of entry: Entry) -> UInt64 {
+        let (before, bodies) = (nextOffset, entry.bodies)
+        bodies.withUnsafeBytes { buffer in
+            for ordinal in 0..<count {
+                let range = start + ordinal * length..<start + (ordinal + 1) * length
+                if StreamBatch.isBatch(UnsafeRawBufferPointer(rebasing: buffer[range])) {
+                    appendBatch(bodies[range], endingAt: range.upperBound, of: entry.index)
+                } else {
+                    appendEnvelope(at: range, of: entry.index)
+                }
+            }
+        }
+        return nextOffset - before
+    }
+
+    private mutating func appendEnvelope(at range: Range<Int>, of index: LogIndex) {
+        let last = appended.count - 1
+        guard last >= 0, appended[last].chunk.format == .envelopes, case .bodies(let open) = appended[last].source,
+            open.upperBound == range.lowerBound, nextOffset < StreamChunk.offsetLimit
+        else { return append(StreamChunk(envelopes: Bytes(), lengths: [UInt32(range.count)]), index, .bodies(range)) }
+        appended[last].source = .bodies(open.lowerBound..<range.upperBound)
+        appended[last].chunk.lengths.append(UInt32(range.count))
+        appended[last].chunk.entryCount += 1
+        appended[last].chunk.recordCount += 1
+        nextOffset += 1
+    }
+
+    /// A malformed batch is ignored, identically on every replica. No gateway writes one.
+    private mutating func appendBatch(_ body: Bytes, endingAt end: Int, of index: LogIndex) {
+        guard let batch = try? DecodedBatch(body) else { return }
+        var chunk = batch.chunk
+        if !batch.reference.isEmpty {
+            let lastID = batch.id(of: chunk.entryCount - 1)
+            if let highest = sequences[batch.reference], batch.id(of: 0) <= highest {
+                guard lastID > highest else { return duplicateCount += UInt64(chunk.recordCount) }
+                chunk = chunk.dropping { entry, _ in batch.id(of: entry) <= highest }
+                duplicateCount += UInt64(batch.chunk.recordCount - chunk.recordCount)
+            }
+            sequences.set(batch.reference, to: lastID)
+        }
+        let range = end - chunk.data.count..<end
+        chunk.data = Bytes()
+        append(chunk, index, .bodies(range))
+    }
+
+    /// Appends acknowledged messages of a queue to its history.
+    package mutating func archive(_ ordinals: Range<Int>, of index: LogIndex) {
+        var chunk = StreamChunk(envelopes: Bytes(), lengths: [])
+        (chunk.entryCount, chunk.recordCount) = (ordinals.count, ordinals.count)
+        append(chunk, index, .messages(ordinals))
+    }
+
+    private mutating func append(_ chunk: StreamChunk, _ index: LogIndex, _ source: StreamAppend.Source) {
+        guard UInt64(chunk.recordCount) <= StreamChunk.offsetLimit - nextOffset else { return }
+        var chunk = chunk
+        (chunk.firstOffset, chunk.time, chunk.epoch) = (nextOffset, time, epoch)
+        (lastChunkOffset, nextOffset) = (nextOffset, chunk.endOffset)
+        appended.append(StreamAppend(chunk: chunk, index: index, source: source))
+    }
+
+    /// Applies a command of a session, or of the leader if `session` is nil.
+    ///
+    /// - Returns: false if a consumer could not join its group because of `ConsumerGroups.memberLimit`.
+    package mutating func apply(_ command: StreamCommand, from session: StreamSessionID?) -> Bool {
+        switch (command, session) {
+        case (.keepHistory(let isKept), _) where role != .stream:
+            role = isKept ? .history : .formerHistory
+            if !isKept { firstOffset = nextOffset }
+        case (.trim(let offset), _): firstOffset = max(firstOffset, min(offset, nextOffset))
+        case (.storeOffset(let name, let offset), _): storedOffsets.set(Bytes(name), to: offset)
+        case (.deleteOffset(let name), _): storedOffsets.remove(Bytes(name))
+        case (.join(let group, let consumer, let partition), let session?):
+            return groups.join(Bytes(group), StreamMember(session: session, consumer: consumer), partition: partition)
+        case (.leave(let group, let consumer), let session?):
+            groups.leave(Bytes(group)) { $0 == StreamMember(session: session, consumer: consumer) }
+        case (.release(let group, let consumer), let session?):
+            groups.release(Bytes(group), by: StreamMember(session: session, consumer: consumer))
+        default: break
+        }
+        return true
+    }
+
+    /// Removes the consumers of a session that has ended from their groups.
+    package mutating func endSession(_ session: StreamSessionID) { groups.endSession(session) }
+
+    #if TEST_HOOKS
+        /// The planted bug `forgetsSequences`.
+        package mutating func forgetSequences() { sequences = StreamState(role: role).sequences }
+    #endif
+
+    // MARK: Snapshots
+
+    package func encode(into writer: inout ByteWriter) {
+        writer.write(role.rawValue)
+        for offset in [firstOffset, nextOffset, lastChunkOffset] { writer.writeVarint(offset) }
+        storedOffsets.encode(into: &writer)
+        sequences.encode(into: &writer)
+        groups.encode(into: &writer)
+    }
+
+    package init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+        guard let role = Role(rawValue: try reader.read()) else { throw .invalid("stream role") }
+        self.role = role
+        (firstOffset, nextOffset) = (try reader.readOffset(), try reader.readOffset())
+        lastChunkOffset = try reader.readOffset()
+        guard max(firstOffset, lastChunkOffset) <= nextOffset else { throw .invalid("stream offsets") }
+        try storedOffsets.restore(from: &reader)
+        try sequences.restore(from: &reader)
+        try groups.restore(from: &reader)
+    }
+}

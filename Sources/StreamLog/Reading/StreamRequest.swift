@@ -1,0 +1,61 @@
+package import Primitives
+
+/// Where a consumer starts to read.
+package enum StreamPosition: Hashable, Sendable {
+    case first
+    /// The newest chunk.
+    case last
+    /// The next record that is published.
+    case next
+    /// This offset, or the first one that is kept. Beyond the end, nothing is read until the stream gets there.
+    case offset(UInt64)
+    /// Like `offset`, but an offset beyond the end means `next`.
+    case offsetOrNext(UInt64)
+    /// The first chunk that was committed at or after this time.
+    case time(WallTime)
+}
+
+/// The extent of a stream.
+package struct StreamStatus: Hashable, Sendable {
+    package let firstOffset: UInt64
+    package let nextOffset: UInt64
+    /// The first offset of the newest chunk; `nextOffset` if the stream is empty.
+    package let lastChunkOffset: UInt64
+
+    package var recordCount: UInt64 { nextOffset - firstOffset }
+}
+
+/// A question to a replica of a stream. Any request can be repeated, at the same replica or another.
+package enum StreamRequest: Hashable, Sendable {
+    /// The chunks from an offset on. Any replica answers, as soon as it has one.
+    case read(from: UInt64)
+    /// The status of a consumer group. Any replica answers, as soon as its version exceeds `after`.
+    case watch(group: String, after: UInt64)
+    /// Like `read`, for a replica that lacks a range. It is answered at once.
+    case fetch(from: UInt64)
+
+    // The leader answers these, and its answer includes everything that was committed before the request.
+    case resolve(StreamPosition)
+    case storedOffset(name: String)
+    case sequence(reference: String)
+    case tracking
+
+    package var needsLeader: Bool {
+        switch self {
+        case .read, .watch, .fetch: false
+        case .resolve, .storedOffset, .sequence, .tracking: true
+        }
+    }
+}
+
+package enum StreamReply: Sendable {
+    /// Consecutive chunks. The first holds the requested offset, or else the first record that is kept.
+    case chunks([StreamChunk], StreamStatus)
+    case group(StreamGroupStatus)
+    case position(UInt64, StreamStatus)
+    /// A stored offset or a publisher's sequence; nil if there is none under that name.
+    case number(UInt64?)
+    case tracking(offsets: [NamedNumber], sequences: [NamedNumber])
+    /// This node cannot answer, because it does not lead, has no replica, or lacks the records.
+    case unavailable(leader: NodeID?)
+}

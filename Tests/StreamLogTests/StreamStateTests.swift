@@ -1,0 +1,151 @@
+import Primitives
+import Testing
+
+@testable import StreamLog
+
+/// Applies entries to a `StreamState`, and collects the complete chunks.
+private struct Replica {
+    var state = StreamState(role: .stream)
+    var chunks: [StreamChunk] = []
+    private var index: UInt64 = 0
+
+    mutating func publish(_ bodies: [[UInt8]]) {
+        index += 1
+        let entry = Array(bodies.joined()).withUnsafeBytes {
+            Entry(
+                kind: .commands, group: GroupID(1), index: LogIndex(index), term: Term(1),
+                timestamp: WallTime(milliseconds: index), headers: UnsafeRawBufferPointer(start: nil, count: 0),
+                bodies: $0)
+        }
+        state.begin(time: entry.header.timestamp, term: entry.term)
+        var start = 0
+        for body in bodies {
+            _ = state.publish(count: 1, length: body.count, at: start, of: entry)
+            start += body.count
+        }
+        for var append in state.appended {
+            if case .bodies(let range) = append.source { append.chunk.data = entry.bodies[range] }
+            chunks.append(append.chunk)
+        }
+    }
+
+    mutating func apply(_ command: StreamCommand, from session: UInt64 = 1) {
+        let isAccepted = state.apply(command, from: member(session).session)
+        #expect(isAccepted)
+    }
+}
+
+private func member(_ session: UInt64) -> StreamMember {
+    StreamMember(
+        session: StreamSessionID(node: NodeID(1), loop: 0, incarnation: Incarnation(1), number: session), consumer: 7)
+}
+
+/// A batch whose messages consist of one byte, their publishing ID.
+private func batch(_ ids: ClosedRange<UInt8>, reference: String = "") -> [UInt8] {
+    var batch = StreamBatch(reference: Bytes(reference))
+    for id in ids { [0, 0, 0, 1, id].withUnsafeBytes { batch.append($0, id: UInt64(id), records: 1) } }
+    var body = [UInt8](repeating: 0, count: batch.encodedLength)
+    body.withUnsafeMutableBytes { batch.encode(into: $0) }
+    return body
+}
+
+private func encoded(_ state: StreamState) -> Bytes {
+    var writer = ByteWriter()
+    state.encode(into: &writer)
+    return writer.take()
+}
+
+private func restored(_ state: StreamState) throws -> StreamState {
+    try encoded(state).withUnsafeBytes {
+        var reader = ByteReader($0)
+        return try StreamState(decoding: &reader)
+    }
+}
+
+@Suite struct StreamStateTests {
+    @Test func theChecksumIsThatOfZlibAtEveryLength() {
+        #expect(CRC32.checksum(Bytes("123456789")) == 0xCBF4_3926)
+        var random = SeededRandom(seed: 1)
+        var (bytes, crc) = ([UInt8](), UInt32.max)
+        for _ in 0..<700 {
+            bytes.append(UInt8(truncatingIfNeeded: random.next()))
+            crc ^= UInt32(bytes[bytes.count - 1])
+            for _ in 0..<8 { crc = crc >> 1 ^ (crc & 1 == 0 ? 0 : 0xEDB8_8320) }
+            #expect(CRC32.checksum(Bytes(bytes)) == ~crc)
+        }
+    }
+
+    @Test func theEnvelopesOfAnEntryShareAChunkAndEachBatchHasItsOwn() {
+        var replica = Replica()
+        replica.publish([[1, 2], [3], batch(1...3), [4]])
+        #expect(replica.chunks.map(\.firstOffset) == [0, 2, 5])
+        #expect(replica.chunks.map(\.format) == [.envelopes, .amqp10, .envelopes])
+        #expect(replica.chunks[0].lengths == [2, 1] && replica.chunks[0].data == Bytes([1, 2, 3]))
+        #expect(replica.state.status == StreamStatus(firstOffset: 0, nextOffset: 6, lastChunkOffset: 5))
+    }
+
+    @Test func aReferenceDropsExactlyTheIDsThatItHasUsed() throws {
+        var replica = Replica()
+        replica.publish([batch(0...2, reference: "a"), batch(1...2, reference: "a")])
+        replica.state = try restored(replica.state)
+        replica.publish([batch(1...4, reference: "a"), batch(1...1, reference: "b"), batch(1...1)])
+        #expect(replica.chunks.map(\.recordCount) == [3, 2, 1, 1])
+        #expect(replica.chunks[1].data == Bytes([0, 0, 0, 1, 3, 0, 0, 0, 1, 4]))
+        #expect(replica.chunks.allSatisfy { $0.checksum == CRC32.checksum($0.data) })
+        #expect(replica.state.sequences.all.map(\.value) == [4, 1])
+    }
+
+    @Test func aSubBatchIsNeverSplit() {
+        let data = Bytes([0, 0, 0, 1, 9] + [0x80, 0, 3, 0, 0, 0, 1, 0, 0, 0, 1, 9] + [0, 0, 0, 1, 9])
+        let chunk = StreamChunk(entries: data, entryCount: 3, recordCount: 5, checksum: 0)
+        #expect((0..<5).map { chunk.dropping(before: $0).firstOffset } == [0, 1, 1, 1, 4])
+    }
+
+    @Test func trimmingNeverGoesBackOrBeyondTheEnd() {
+        var replica = Replica()
+        replica.publish([batch(1...5)])
+        for (offset, first) in [(3, 3), (1, 3), (99, 5)] as [(UInt64, UInt64)] {
+            replica.apply(.trim(before: offset))
+            #expect(replica.state.firstOffset == first && replica.state.status.lastChunkOffset == first)
+        }
+    }
+
+    @Test func aFullTableForgetsTheSameNamesAfterASnapshot() throws {
+        var replica = Replica()
+        for name in 0..<4_096 { replica.publish([batch(1...1, reference: "\(name)")]) }
+        replica.publish([batch(2...2, reference: "0")])
+        var other = replica
+        other.state = try restored(replica.state)
+        replica.publish([batch(1...1, reference: "new")])
+        other.publish([batch(1...1, reference: "new")])
+        #expect(encoded(replica.state) == encoded(other.state))
+        #expect(replica.state.sequences[Bytes("0")] == 2 && replica.state.sequences[Bytes("1")] == nil)
+    }
+
+    @Test func theOldestMemberOfAGroupIsActive() {
+        var replica = Replica()
+        for session in 1...3 as ClosedRange<UInt64> {
+            replica.apply(.join(group: "g", consumer: 7, partition: nil), from: session)
+        }
+        #expect(replica.state.groups.status(of: "g")?.active == member(1))
+        replica.state.endSession(member(1).session)
+        #expect(replica.state.groups.status(of: "g")?.active == member(2))
+        replica.apply(.leave(group: "g", consumer: 7), from: 2)
+        replica.apply(.leave(group: "g", consumer: 7), from: 3)
+        #expect(replica.state.groups.status(of: "g") == nil && replica.state.groups.memberCount == 0)
+    }
+
+    @Test func aPartitionIsHandedOverOnlyAfterItsRelease() throws {
+        var replica = Replica()
+        replica.apply(.join(group: "g", consumer: 7, partition: 1), from: 1)
+        replica.apply(.join(group: "g", consumer: 7, partition: 1), from: 2)
+        replica.apply(.release(group: "g", consumer: 7), from: 2)
+        replica.state = try restored(replica.state)
+        #expect(
+            replica.state.groups.status(of: "g")
+                == StreamGroupStatus(version: 2, active: member(1), isHandingOver: true)
+        )
+        replica.apply(.release(group: "g", consumer: 7), from: 1)
+        #expect(replica.state.groups.status(of: "g") == StreamGroupStatus(version: 3, active: member(2)))
+    }
+}
