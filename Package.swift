@@ -98,7 +98,9 @@ let package = Package(
             [
                 "LogStore", "PeerLink", "Primitives", "Raft", "Topology", heap, nioCore, nioPosix, logging,
             ]),
-        module("QueueHost", ["LogStore", "Primitives", "QueueClient", "QuorumQueue", "Replication", "Topology"]),
+        module(
+            "QueueHost",
+            ["LogStore", "Primitives", "QueueClient", "QuorumQueue", "Replication", "StreamLog", "Topology"]),
 
         module(
             "Gateway",

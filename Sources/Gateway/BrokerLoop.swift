@@ -19,10 +19,9 @@ package final class BrokerLoop {
 
     /// The time of the last tick; a few milliseconds old at most.
     package private(set) var now: Instant
-    private var lastSweep = Instant.zero
     private var random: SeededRandom
-    /// The last serial number, and the last generation of a queue client.
-    private var last: (serial: UInt64, generation: UInt32) = (0, 0)
+    /// The last serial number, the last generation of a queue client, and the time of the last sweep.
+    private var last: (serial: UInt64, generation: UInt32, sweep: Instant) = (0, 0, .zero)
     /// Grows whenever the topology has changed: cached routes hold for one value.
     package internal(set) var topologyGeneration: UInt64 = 1
     /// All nodes take messages whose key and properties are any bytes; see `checkText`.
@@ -48,6 +47,7 @@ package final class BrokerLoop {
     var queues: [GroupID: QueueHandle] = [:]
     private(set) lazy var deadLetters = DeadLetterPublisher(self)
     private(set) lazy var notices = NoticePublisher(self)
+    private(set) lazy var streams = StreamRequests(self)
     package internal(set) var tracing = Tracing()
     /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
     package var planted = BugSwitch<BrokerBug>()
@@ -96,6 +96,7 @@ package final class BrokerLoop {
         switch news {
         case .tick(let now): tick(now: now)
         case .leaderChanged(let group, let leader, let term): leaderChanged(group, node: leader, term: term)
+        case .leaderMessage(.stream(let answer), _, let sender, _): streams.receive(answer, from: sender)
         case .leaderMessage(let message, let group, let sender, _): received(message, group: group, from: sender)
         case .topologyApplied(let applied):
             for one in applied where !one.changes.isEmpty { topologyChanged(one.changes) }
@@ -146,6 +147,7 @@ package final class BrokerLoop {
             askAnother(handle)
             handle.markDirty()
         }
+        streams.linkReset(node)
         gatewayLost(node)
         forgetRequesterQueries(at: node)
         endQuestions(of: node)
@@ -161,9 +163,9 @@ package final class BrokerLoop {
             for connection in connections.values { connection.deadlines.lastReceived = now }
         }
         self.now = now
-        guard now - lastSweep >= Interval.milliseconds(100) else { return }
-        let isHalfSecond = now.nanoseconds / 500_000_000 != lastSweep.nanoseconds / 500_000_000
-        lastSweep = now
+        guard now - last.sweep >= Interval.milliseconds(100) else { return }
+        let isHalfSecond = now.nanoseconds / 500_000_000 != last.sweep.nanoseconds / 500_000_000
+        last.sweep = now
         if isHome { tellUsage() }
         endQuestions()
         takeSample()
@@ -186,6 +188,7 @@ package final class BrokerLoop {
         for handle in idle where handle.client.isIdle { forget(handle) }
         deadLetters.tick(now: now)
         notices.tick(now: now)
+        streams.tick(now: now)
         guard isHalfSecond else { return }
         tracing.follow(node.topology)
         for id in schedule.takeDue(now: now) {

@@ -7,6 +7,7 @@ extension ClientMessage {
         case resume = 2
         case status = 3
         case flow = 4
+        case stream = 5
     }
 
     /// Writes a tag (u8), the gateway (u16 node, u16 shard) and the message's fields: counters as varints, byte strings
@@ -34,6 +35,9 @@ extension ClientMessage {
         case .flow(let message):
             begin(.flow, into: &writer)
             message.encode(into: &writer)
+        case .stream(let question):
+            begin(.stream, into: &writer)
+            question.encode(into: &writer)
         }
     }
 
@@ -64,6 +68,8 @@ extension ClientMessage {
                 message = .status(gateway: gateway, requestID: try reader.readVarint())
             case .flow:
                 message = .flow(try FlowMessage(gateway, decoding: &reader))
+            case .stream:
+                message = .stream(try StreamQuestion(gateway, decoding: &reader))
             }
             guard reader.isAtEnd else { throw .invalid("client message length") }
             return message

@@ -12,6 +12,8 @@ public enum ClientMessage: Sendable {
     case status(gateway: GatewayID, requestID: UInt64)
     /// Pauses or continues deliveries. It is sent only when all nodes know the feature `pausedDeliveries`.
     case flow(FlowMessage)
+    /// Reads a stream, at its leader or another replica. It is sent only when all nodes know the feature `streams`.
+    case stream(StreamQuestion)
 
     /// Whom the answer goes to. The receiver of a link checks that the node is the link's.
     public var gateway: GatewayID {
@@ -20,6 +22,7 @@ public enum ClientMessage: Sendable {
         case .resume(let request): request.gateway
         case .status(let gateway, _): gateway
         case .flow(let message): message.gateway
+        case .stream(let question): question.gateway
         }
     }
 }

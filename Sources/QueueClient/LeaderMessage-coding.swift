@@ -9,6 +9,7 @@ extension LeaderMessage {
         case events = 4
         case status = 5
         case groupGone = 6
+        case stream = 7
     }
 
     /// Writes a tag (u8) and the message's fields: counters as varints, byte strings behind a varint length.
@@ -36,6 +37,9 @@ extension LeaderMessage {
             writer.writeVarint(consumers)
         case .groupGone:
             writer.write(Tag.groupGone.rawValue)
+        case .stream(let answer):
+            writer.write(Tag.stream.rawValue)
+            answer.encode(into: &writer)
         }
     }
 
@@ -68,6 +72,7 @@ extension LeaderMessage {
             self = .status(
                 requestID: requestID, ready: ready, unacknowledged: unacknowledged, consumers: try reader.readVarint())
         case .groupGone: self = .groupGone
+        case .stream: self = .stream(try StreamAnswer(decoding: &reader, of: bytes))
         }
     }
 }

@@ -16,6 +16,8 @@ public enum LeaderMessage: Sendable {
     case status(requestID: UInt64, ready: UInt64, unacknowledged: UInt64, consumers: UInt64)
     /// The queue was deleted by a committed command of the topology. Never said for a group that is merely unknown.
     case groupGone
+    /// The answer of any replica to a request about a stream.
+    case stream(StreamAnswer)
 }
 
 /// The answer to a resume.

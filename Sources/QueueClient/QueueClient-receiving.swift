@@ -37,6 +37,8 @@ extension QueueClient {
         case .groupGone:
             vanish()
             events.append(.queueGone)
+        // Whoever asked takes the answer.
+        case .stream: break
         }
     }
 

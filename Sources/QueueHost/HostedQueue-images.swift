@@ -105,7 +105,7 @@ extension HostedQueue {
 
     /// The entries of an image have to stay in the log while the image is being read.
     func pinsLog() -> Bool {
-        guard let image else { return false }
+        guard let image else { return stream?.writer.defersSnapshot ?? false }
         if replica.logByteCount - image.logSize < QueueImage.growthLimit { return true }
         dropImage()
         return false

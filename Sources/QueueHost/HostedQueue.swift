@@ -3,6 +3,7 @@ import Primitives
 import QueueClient
 import QuorumQueue
 import Replication
+import StreamLog
 import Topology
 
 /// The state of a queue that exists only while its replica leads.
@@ -14,6 +15,7 @@ final class QueueLeadership {
     /// The rules and the machine version that this leader proposed last.
     var proposedRules: QueueRules?
     var proposedVersion: UInt32 = 0
+    var proposedStreamRole: StreamState.Role?
     /// The traffic whose departures have been counted, by this leader or an earlier one.
     var counted: QueueTraffic
 
@@ -30,6 +32,8 @@ final class HostedQueue: HostedMachine {
     unowned let service: QueueService
     var machine = QueueMachine()
     private(set) var leadership: QueueLeadership?
+    /// The messages of the stream, or of the queue's history; nil while the machine has no `stream`.
+    private(set) var stream: StreamReplica?
     private(set) var samples = TrafficSamples()
     var head = QueueHead()
     /// The disk reads for `head` that have not completed.
@@ -46,6 +50,7 @@ final class HostedQueue: HostedMachine {
     enum Read {
         case counts(GatewayID, requestID: UInt64)
         case image
+        case stream(StreamQuestion)
     }
 
     init(_ replica: ReplicaHandle, service: QueueService) {
@@ -62,6 +67,8 @@ final class HostedQueue: HostedMachine {
     var refersToNothing: Bool { inPlace(&machine) { $0.isEmpty } }
     var nextTimeout: WallTime? { inPlace(&machine) { $0.nextTimeout } }
     var servesOtherNodes: Bool { true }
+    /// Consumers of a stream read from followers, which should learn of a commit at once.
+    var isUrgent: Bool { stream != nil && inPlace(&machine) { $0.isStream } }
 
     /// The queue's record in the local metadata.
     var record: QueueRecord? { host.topology.queue(group: replica.group) }
@@ -70,7 +77,7 @@ final class HostedQueue: HostedMachine {
 
     var sample: QueueSample {
         QueueSample(
-            traffic: machine.traffic, ready: machine.messagesReady, unacknowledged: machine.messagesUnacknowledged)
+            traffic: machine.traffic, ready: machine.listedMessages, unacknowledged: machine.messagesUnacknowledged)
     }
 
     func apply(_ entry: Entry, now: Instant) {
@@ -81,6 +88,7 @@ final class HostedQueue: HostedMachine {
             samples.noteActivity(at: now, isBacklogged: isBacklogged, sample)
         }
         machine.apply(entry, into: &service.effects)
+        if inPlace(&machine, { $0.stream != nil }) { hostedStream().applied(entry) }
         // Followers drop the effects.
         if let leadership {
             leadership.port.perform(service.effects)
@@ -94,6 +102,22 @@ final class HostedQueue: HostedMachine {
     func restore(_ state: any GroupState, at index: LogIndex) {
         guard let restored = state as? QueueMachine else { preconditionFailure("not the state of a queue") }
         machine = restored
+        #if TEST_HOOKS
+            if service.streams.planted(.forgetsSequences) { machine.forgetStreamSequences() }
+        #endif
+        if machine.stream != nil { hostedStream().restored() }
+    }
+
+    private func hostedStream() -> StreamReplica {
+        if let stream { return stream }
+        let hosted = service.streams.replica(of: replica.group)
+        stream = hosted
+        hosted.attach(to: self)
+        return hosted
+    }
+
+    func persist(then done: @escaping () -> Void) {
+        if let stream { stream.writer.persist(then: done) } else { done() }
     }
 
     func willBeRemoved() {
@@ -210,10 +234,25 @@ final class HostedQueue: HostedMachine {
             }
         }
         guard host.isMetadataCurrent, let record else { return }
+        proposeStreamRole(of: record, leadership)
         let rules = QueueRules(topology.effectiveArguments(of: record), of: record)
         guard leadership.proposedRules ?? machine.rules != rules else { return }
         leadership.proposedRules = rules
         propose { $0.configure(rules, asOf: topology.lastApplied) }
+    }
+
+    /// Makes the machine a stream, or starts or stops its history, as the record and the policies require.
+    private func proposeStreamRole(of record: QueueRecord, _ leadership: QueueLeadership) {
+        guard host.topology.isEnabled(.streams) else { return }
+        stream?.setNeedsReview()
+        let wanted = StreamSettings(of: record, in: host.topology).role
+        // Until the leader serves, unapplied entries may change the role.
+        guard replica.isServing, wanted != leadership.proposedStreamRole ?? machine.stream?.role ?? .formerHistory
+        else { return }
+        leadership.proposedStreamRole = wanted
+        let command: StreamCommand =
+            wanted == .stream ? .create(initialOffset: record.initialOffset) : .keepHistory(wanted == .history)
+        propose { $0.stream(command, isLeaders: true) }
     }
 
     // MARK: Timer
@@ -254,6 +293,7 @@ final class HostedQueue: HostedMachine {
         case .counts(let gateway, let requestID):
             service.refuse(.status(gateway: gateway, requestID: requestID), group: replica.group)
         case .image: service.refuseImage(id)
+        case .stream(let question): service.streams.refuse(question, group: replica.group)
         }
     }
 
@@ -264,6 +304,12 @@ final class HostedQueue: HostedMachine {
             guard !isAbandoned, leadership?.lease?.end ?? .open == .open else { return false }
             service.deliver([(gateway, .status(requestID: requestID, of: machine))], group: replica.group)
         case .image?: takeImage(id: id)
+        case .stream(let question)?:
+            if let stream {
+                stream.server.answer(question)
+            } else {
+                service.streams.refuse(question, group: replica.group)
+            }
         case nil: break
         }
         reads[id] = nil
@@ -271,6 +317,7 @@ final class HostedQueue: HostedMachine {
     }
 
     func entriesRead(_ id: UInt64, _ result: Result<[Entry], EntryReadFailure>) {
+        if stream?.writer.entriesRead(id, result) == true { return }
         if headReads.remove(id) != nil { head.finishReading(try? result.get().first) } else { imageRead(id, result) }
     }
 

@@ -1,6 +1,7 @@
 import Primitives
 import QueueClient
 import QuorumQueue
+import StreamLog
 
 extension ClientMessage {
     /// About what the encoding takes, so that a buffer is made once.
@@ -13,6 +14,7 @@ extension ClientMessage {
 extension LeaderMessage {
     /// About what the encoding takes, so that a buffer is made once.
     var sizeHint: Int {
+        if case .stream(let answer) = self { return answer.reply.sizeHint }
         guard case .events(let stretch) = self else { return 256 }
         var size = 64
         for event in stretch.events {

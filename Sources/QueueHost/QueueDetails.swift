@@ -16,6 +16,8 @@ package struct QueueDetails: Sendable {
     package var head: Bytes?
     /// The head has to be read, which begins with the next flush.
     package var isReading: Bool
+    /// The stream, or the queue's history; nil for a queue that keeps none.
+    package var stream: StreamSummary?
 }
 
 /// The part before the body of a queue's oldest message. It is read only when a monitor asks for it.
@@ -56,7 +58,7 @@ extension QueueService {
             contents: contents, messageBytes: bytes,
             consumerCapacity: consumers == 0 ? 0 : queue.samples.capacity(at: now, isBacklogged: queue.isBacklogged),
             idleSince: queue.samples.isAtRest(at: now) ? queue.samples.lastActivity : nil, head: queue.head.bytes,
-            isReading: queue.head.awaited != nil)
+            isReading: queue.head.awaited != nil, stream: queue.stream?.summary)
     }
 
     private func updateHead(of queue: HostedQueue, to id: MessageID?) {

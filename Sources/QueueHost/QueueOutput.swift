@@ -9,6 +9,10 @@ package struct QueueOutput: Sendable {
     package var deadLettersWaiting: [GroupID] = []
     /// Answers to requests about images.
     package var images: [(question: UInt64, answer: QueueImageAnswer)] = []
+    /// Work on the files of streams. The jobs run in order, and each is answered by `StreamService.finished`.
+    package var streamJobs: [StreamJob] = []
 
-    package var isEmpty: Bool { leaderMessages.isEmpty && deadLettersWaiting.isEmpty && images.isEmpty }
+    package var isEmpty: Bool {
+        leaderMessages.isEmpty && deadLettersWaiting.isEmpty && images.isEmpty && streamJobs.isEmpty
+    }
 }

@@ -2,6 +2,7 @@ package import Primitives
 package import QueueClient
 package import QuorumQueue
 package import Replication
+import StreamLog
 package import Topology
 
 /// Runs the queues of a shard: routes the messages of queue clients to the leaders, and holds the timers, counters and
@@ -19,6 +20,7 @@ package final class QueueService: MachineService {
     /// The effects of the entry that was applied last. All queues share the buffer.
     var effects: [QueueEffect] = []
     private var rules = RulePass()
+    package private(set) lazy var streams = StreamService(self)
     /// Messages that left the queues led by this node other than by an acknowledgement.
     package private(set) var departures = (quorum: QueueEndings(), classic: QueueEndings())
     /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
@@ -36,6 +38,15 @@ package final class QueueService: MachineService {
     }
 
     func remove(_ group: GroupID) { queues[group] = nil }
+
+    package func replicaRemoved(_ group: GroupID) { streams.remove(group) }
+
+    package func prepareToInstall(_ state: any GroupState, in group: GroupID, then done: @escaping (Bool) -> Void) {
+        guard let status = (state as? QueueMachine)?.stream?.status, !streams.planted(.installsWithoutRecords) else {
+            return done(true)
+        }
+        streams.replica(of: group).repair.fetch(status, then: done)
+    }
 
     /// Returns a copy of a queue's state machine.
     package func machine(of group: GroupID) -> QueueMachine? { queues[group]?.machine }
@@ -67,12 +78,18 @@ package final class QueueService: MachineService {
         case .leader: output.leaderMessages.append((group, node, 0, try LeaderMessage(decoding: content)))
         case .leaderToLoop:
             let inner = try LoopContent(decoding: content)
-            output.leaderMessages.append((group, node, inner.shard, try LeaderMessage(decoding: inner.content)))
+            let message = try LeaderMessage(decoding: inner.content)
+            if inner.shard != StreamRepair.loop {
+                output.leaderMessages.append((group, node, inner.shard, message))
+            } else if case .stream(let answer) = message {
+                streams.replicas[group]?.repair.receive(answer, from: node)
+            }
         default: throw .invalid("peer message kind")
         }
     }
 
     private func receive(_ message: ClientMessage, group: GroupID) {
+        if case .stream(let question) = message { return streams.receive(question, group: group) }
         guard let queue = queues[group], let leadership = queue.leadership else { return refuse(message, group: group) }
         queue.receive(message, leadership)
     }
@@ -124,6 +141,7 @@ package final class QueueService: MachineService {
         case .featureLevelRaised, .replaced: policiesChanged()
         case .nodeIncarnation(host.node, let incarnation) where incarnation == host.incarnation(of: host.node):
             policiesChanged()
+            streams.removeOrphans()
         default: break
         }
     }
@@ -171,6 +189,7 @@ package final class QueueService: MachineService {
             queues[expiry.group]?.expireSessions(of: expiry.node)
         }
         while timers.next <= now, let group = timers.images.pop(due: now) { queues[group]?.imageTimerFired() }
+        while timers.next <= now, let group = timers.streams.pop(due: now) { streams.timerFired(group) }
         continueRulePass()
     }
 

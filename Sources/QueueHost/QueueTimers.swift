@@ -9,8 +9,10 @@ struct QueueTimers {
     var leases = DeadlineQueue<GroupID>() { didSet { update() } }
     /// When to check whether an image is still being read.
     var images = DeadlineQueue<GroupID>() { didSet { update() } }
+    /// When a stream has to write, trim, fetch or answer. `GroupID.topology` stands for the scrub of all streams.
+    var streams = DeadlineQueue<GroupID>() { didSet { update() } }
     /// The earliest deadline. It is stored because the shard asks for it after every tick.
     private(set) var next = Instant.distantFuture
 
-    private mutating func update() { next = min(sessions.next, leases.next, images.next) }
+    private mutating func update() { next = min(sessions.next, leases.next, images.next, streams.next) }
 }

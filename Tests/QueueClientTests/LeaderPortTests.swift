@@ -86,6 +86,7 @@ private func describe(_ message: LeaderMessage) -> String {
     case .status(let requestID, let ready, let unacknowledged, let consumers):
         return "status \(requestID): \(ready) \(unacknowledged) \(consumers)"
     case .groupGone: return "gone"
+    case .stream: return "stream"
     }
 }
 

@@ -128,6 +128,7 @@ func describe(_ message: ClientMessage) -> String {
     case .commands(let message):
         return "#\(message.number) b\(message.batchID & 0xffff_ffff) " + describe(message.batch)
     case .status(_, let requestID): return "status \(requestID)"
+    case .stream: return "stream"
     case .flow(let message):
         return "#\(message.number) "
             + message.changes.map { "s\($0.session) c\($0.consumer) \($0.state)" }.joined(separator: ", ")

@@ -49,6 +49,7 @@ extension CommandEncoder {
         case .upgrade(let version): upgrade(to: version)
         case .seal(let conditions): seal(conditions)
         case .sealUnused: sealUnused()
+        case .stream(let embedded), .leaderStream(let embedded): stream(embedded.command, isLeaders: command.isLeaders)
         case .serve: serve()
         case .look(let skipped, let count): look(skipped: skipped, count: count)
         case .reviveDeadLetters: perform(.reviveDeadLetters)

@@ -33,6 +33,7 @@ package final class GatewayChannel {
     package internal(set) lazy var namedTransactions = NamedTransactions(self)
 
     var sessions: [GroupID: QueueSession] = [:]
+    var streamSessions: [GroupID: StreamSession] = [:]
     /// The messages that `Operations.take` has taken, oldest first.
     private var held: [(queue: QueueRecord, session: QueueSession, number: UInt64)] = []
     /// The `reply-to` value of the channel's requests, while it takes direct replies.
@@ -126,6 +127,7 @@ package final class GatewayChannel {
         let open = sessions.values.sorted { $0.id < $1.id }
         sessions.removeAll()
         for session in open { session.close() }
+        for session in streamSessions.values.sorted(by: { $0.id < $1.id }) { session.close() }
         broker.usage.leave(Usage(.channels, of: .user(access.user)))
         broker.unregister(self)
     }

@@ -22,6 +22,7 @@ extension BrokerLoop {
             default: break
             }
         }
+        streams.metadataChanged()
         announce(changes)
     }
 

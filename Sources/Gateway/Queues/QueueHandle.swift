@@ -1,6 +1,7 @@
 import Primitives
 import QueueClient
 import QuorumQueue
+import StreamLog
 import Topology
 
 /// One queue as this event loop uses it: the queue client and those who have sessions there.
@@ -44,11 +45,15 @@ final class QueueHandle {
 
     /// Whether the queue ends with the one node that has it.
     let isTransient: Bool
+    /// The first offset, if the queue is a stream.
+    private let initialOffset: UInt64?
 
     init(group: GroupID, broker: BrokerLoop, generation: UInt32) {
         self.group = group
         self.broker = broker
-        isTransient = broker.node.topology.queue(group: group)?.isTransient ?? false
+        let record = broker.node.topology.queue(group: group)
+        isTransient = record?.isTransient ?? false
+        initialOffset = record?.type == .stream ? record?.initialOffset : nil
         client = QueueClient(
             group: group, gateway: broker.gateway, incarnation: broker.node.incarnation, generation: generation)
     }
@@ -58,6 +63,8 @@ final class QueueHandle {
     /// Opens a session for the user that `make` returns.
     func open<User: QueueUser>(_ make: (SessionID) -> User) -> User {
         let session = client.openSession(number: broker.nextNumber())
+        // The leader's metadata may not have the stream's record yet, and it would take the messages for a queue's.
+        if let initialOffset { client.perform(session, .create(initialOffset: initialOffset)) }
         let user = make(session)
         users[session.number] = user
         markDirty()

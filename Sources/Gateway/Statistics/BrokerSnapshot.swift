@@ -87,6 +87,8 @@ package struct ConsumerSnapshot: Sendable {
     package var candidate: ConsumerID?
     /// It consumes from a classic queue, and holds as many messages as its prefetch count allows.
     package var isBlocked = false
+    /// Set if it reads a stream, or the history of a queue.
+    package var stream: StreamConsumerSnapshot?
 
     package init(client: ClientIdentity, channel: UInt16, tag: String, queue: String) {
         (self.client, self.channel, self.tag, self.queue) = (client, channel, tag, queue)

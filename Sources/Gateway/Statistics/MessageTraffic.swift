@@ -61,6 +61,7 @@ package struct MessageTraffic: Hashable, Sendable {
     /// Stored inline, because a direct reply and a get update it.
     private var fromQuorum = DeliveryTraffic()
     private var fromClassic = DeliveryTraffic()
+    private var fromStream = DeliveryTraffic()
 
     package init() {}
 
@@ -73,12 +74,14 @@ package struct MessageTraffic: Hashable, Sendable {
             switch type {
             case .quorum: fromQuorum
             case .classic: fromClassic
+            case .stream: fromStream
             }
         }
         set {
             switch type {
             case .quorum: fromQuorum = newValue
             case .classic: fromClassic = newValue
+            case .stream: fromStream = newValue
             }
         }
     }
@@ -104,5 +107,6 @@ package struct MessageTraffic: Hashable, Sendable {
         sum.unroutableDeadLetters += more.unroutableDeadLetters
         sum.fromQuorum += more.fromQuorum
         sum.fromClassic += more.fromClassic
+        sum.fromStream += more.fromStream
     }
 }

@@ -1,4 +1,5 @@
 public import Primitives
+package import StreamLog
 
 /// The first byte of a command header.
 enum CommandTag: UInt8 {
@@ -19,6 +20,7 @@ enum CommandTag: UInt8 {
     case seal = 15
     case serve = 16
     case look = 17
+    case stream = 18
     case gatewayDown = 32
     case gatewayUp = 33
     case gatewayExpired = 34
@@ -27,6 +29,7 @@ enum CommandTag: UInt8 {
     case configure = 37
     case upgrade = 38
     case sealUnused = 39
+    case leaderStream = 40
 }
 
 /// Why a message comes back to its queue.
@@ -68,6 +71,8 @@ public enum Command: Hashable, Sendable {
     case look(skipped: UInt32, count: UInt32)
     /// The queue takes nothing any more and is to be deleted, if it is as the conditions say.
     case seal(SealConditions)
+    /// A session's command for the stream. All nodes have to know the feature `streams`.
+    case stream(EmbeddedStreamCommand)
     case gatewayDown(NodeID)
     case gatewayUp(NodeID, Incarnation)
     case gatewayExpired(NodeID)
@@ -80,6 +85,8 @@ public enum Command: Hashable, Sendable {
     /// The queue takes nothing any more and is to be deleted, unless it has consumers: nobody used it for as long as it
     /// stays then.
     case sealUnused
+    /// The leader's command for the stream, or for the queue's history.
+    case leaderStream(EmbeddedStreamCommand)
 
     /// How many sequence numbers the command takes, which is also how many commands it counts as; 0 for a session
     /// header.
@@ -94,11 +101,17 @@ public enum Command: Hashable, Sendable {
     /// Whether only the leader of the queue may say this.
     public var isLeaders: Bool {
         switch self {
-        case .gatewayDown, .gatewayUp, .gatewayExpired, .detachUnknown, .tick, .configure, .upgrade, .sealUnused:
+        case .gatewayDown, .gatewayUp, .gatewayExpired, .detachUnknown, .tick, .configure, .upgrade, .sealUnused,
+            .leaderStream:
             true
         default: false
         }
     }
+}
+
+/// A command of the `StreamLog` module within a queue's log.
+public struct EmbeddedStreamCommand: Hashable, Sendable {
+    package let command: StreamCommand
 }
 
 /// What has to hold for a queue to be deleted.

@@ -1,4 +1,5 @@
 public import Primitives
+package import StreamLog
 
 /// Builds the command headers and the bodies of a batch. The format is that of the module's page.
 ///
@@ -207,6 +208,12 @@ public struct CommandEncoder: ~Copyable, Sendable {
 
     /// Leader: the queue ends, unless it has consumers. All nodes have to know version 3 of the machine.
     public mutating func sealUnused() { leaderCommand(.sealUnused) }
+
+    /// Adds a command for the stream, as a command of the session or of the leader.
+    package mutating func stream(_ command: StreamCommand, isLeaders: Bool) {
+        if isLeaders { leaderCommand(.leaderStream) } else { sessionCommand(.stream) }
+        command.encode(into: &headers)
+    }
 
     /// The batch; the encoder is empty afterwards, and the next batch starts with a session header of its own.
     public mutating func take() -> CommandBatch {

@@ -1,4 +1,5 @@
 public import Primitives
+import StreamLog
 
 /// Reads the command headers of a batch or an entry, one by one and in place. The bytes are not trusted.
 public struct CommandReader {
@@ -61,6 +62,9 @@ public struct CommandReader {
             return .seal(SealConditions(rawValue: conditions))
         case .reviveDeadLetters: return .reviveDeadLetters
         case .purgeDeadLetters: return .purgeDeadLetters
+        case .stream, .leaderStream:
+            let embedded = EmbeddedStreamCommand(command: try StreamCommand(decoding: &reader))
+            return tag == .stream ? .stream(embedded) : .leaderStream(embedded)
         }
     }
 

@@ -171,7 +171,11 @@ extension QueueMachine {
 
     private mutating func settle(_ slot: Int, _ numbers: ClosedRange<UInt64>) {
         let before = consumers[slot].unsettled.count
-        consumers[slot].unsettled.remove(numbers) { _ in }
+        if keepsHistory && slot != deadLetterSlot {
+            settleIntoHistory(slot, numbers)
+        } else {
+            consumers[slot].unsettled.remove(numbers) { _ in }
+        }
         let settled = before - consumers[slot].unsettled.count
         unsettledCount -= settled
         if slot != deadLetterSlot {
@@ -195,11 +199,11 @@ extension QueueMachine {
         tidy(slot)
     }
 
-    /// Moves messages from a consumer to `returning`.
+    /// Moves messages from a consumer to `scratch.returning`.
     mutating func take(_ numbers: ClosedRange<UInt64>, from slot: Int, _ reason: ReturnReason) {
         // A local array, since the closure may not reach into the machine while one of its consumers changes.
         var runs: [MessageRun] = []
-        swap(&runs, &returning)
+        swap(&runs, &scratch.returning)
         var taken = 0
         // What the broker itself tries again tells nothing of consumers.
         let countsLetters = version < 4
@@ -213,10 +217,10 @@ extension QueueMachine {
             taken += Int(run.count)
         }
         unsettledCount -= taken
-        swap(&runs, &returning)
+        swap(&runs, &scratch.returning)
     }
 
-    /// Moves everything a consumer holds to `returning`.
+    /// Moves everything a consumer holds to `scratch.returning`.
     mutating func takeAll(from slot: Int, _ reason: ReturnReason) {
         if consumers[slot].unsettled.count == 0 { return }
         take(1...CommandLimits.number, from: slot, reason)

@@ -54,8 +54,8 @@ extension QueueMachine {
             if version >= 4, run.state.death == .rejected { run.state.redelivered = true }
             run.state.death = nil
             run.state.deliveryCount = 0
-            returning.append(run)
+            scratch.returning.append(run)
         }
-        if !returning.isEmpty { ready.insert(&returning) }
+        if !scratch.returning.isEmpty { ready.insert(&scratch.returning) }
     }
 }

@@ -2,7 +2,7 @@ import Primitives
 
 extension QueueMachine {
     /// Applies a command of the leader.
-    mutating func apply(leaders command: Command, into effects: inout [QueueEffect]) {
+    mutating func apply(leaders command: Command, of entry: Entry, into effects: inout [QueueEffect]) {
         switch command {
         case .gatewayDown(let node): suspend(node)
         case .gatewayUp(let node, let incarnation):
@@ -14,6 +14,7 @@ extension QueueMachine {
         case .upgrade(let version):
             if QueueMachine.versions.contains(version) { self.version = max(self.version, version) }
         case .sealUnused: if attachedConsumers == 0 { isSealed = true } else { effects.append(.stays) }
+        case .leaderStream(let embedded): _ = apply(embedded, from: nil, of: entry)
         default:
             // A tick brings time, which every entry brings.
             break

@@ -10,18 +10,18 @@ extension QueueMachine {
         guard !consumers[slot].options.takesDeadLetters else { return takeAll(from: slot, .unused) }
         guard let oldest = consumers[slot].unsettled.first else { return }
         let last = consumers[slot].id.number == 0 ? CommandLimits.number : oldest
-        swap(&failing, &returning)
+        swap(&scratch.failing, &scratch.returning)
         take(oldest...last, from: slot, .failed)
-        swap(&failing, &returning)
+        swap(&scratch.failing, &scratch.returning)
         takeAll(from: slot, .unused)
     }
 
     /// Puts back what was taken from one or more consumers.
     mutating func putBackLeft() {
         guard version >= 2 else { return putBack(.failed) }
-        swap(&failing, &returning)
+        swap(&scratch.failing, &scratch.returning)
         putBack(.failed)
-        swap(&failing, &returning)
+        swap(&scratch.failing, &scratch.returning)
         putBack(.unused)
     }
 

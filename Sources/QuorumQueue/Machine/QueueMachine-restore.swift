@@ -28,6 +28,7 @@ extension QueueMachine {
         try restoreWaiting(&reader)
         try restorePublishers(&reader)
         if version >= 2 { isSealed = try reader.readFlags(below: 2) != 0 }
+        try restoreStream(&reader)
         try checkPositions()
         guard summary == head else { throw .invalid("totals") }
     }

@@ -109,8 +109,8 @@ extension QueueMachine {
 
     /// What the time of a new entry brings about.
     mutating func wake() {
-        while let run = delayed.pop(due: time.milliseconds) { returning.append(run) }
-        if !returning.isEmpty { ready.insert(&returning) }
+        while let run = delayed.pop(due: time.milliseconds) { scratch.returning.append(run) }
+        if !scratch.returning.isEmpty { ready.insert(&scratch.returning) }
         expire()
     }
 
@@ -147,11 +147,11 @@ extension QueueMachine {
 
     // MARK: Coming back
 
-    /// Puts what `returning` has where it belongs: dead letters among their like, what has failed too often too, the
+    /// Puts what `scratch.returning` has where it belongs: dead letters among their like, what has failed too often too, the
     /// rest to its place, at once or later.
     mutating func putBack(_ reason: ReturnReason) {
         var kept: [MessageRun] = []
-        swap(&kept, &returning)
+        swap(&kept, &scratch.returning)
         var dead: [MessageRun] = []
         kept.removeAll { run in
             if run.state.death != nil {
@@ -167,7 +167,7 @@ extension QueueMachine {
         }
         deadLetters.prepend(dead)
         ready.insert(&kept)
-        swap(&kept, &returning)
+        swap(&kept, &scratch.returning)
     }
 
     private func retryDelay(_ state: MessageState, _ reason: ReturnReason) -> UInt64? {

@@ -1,10 +1,12 @@
 import Primitives
 
 extension QueueMachine.Turn {
-    /// Applies a session command, or answers it again, or refuses it. `ordinal`: that of the first message, for an
-    /// enqueue.
+    /// Applies a session command, repeats its answer, or refuses it.
+    ///
+    /// - Parameter messages: for an enqueue, the ordinal of its first message and the end of its last body.
     mutating func apply(
-        _ command: Command, ordinal: Int, to machine: inout QueueMachine, into effects: inout [QueueEffect]
+        _ command: Command, at messages: (ordinal: Int, bodiesEnd: Int), of entry: Entry,
+        to machine: inout QueueMachine, into effects: inout [QueueEffect]
     ) {
         if isRefused { return }
         if place == nil, command != .open, machine.planted(.opensUnknownSessions) {
@@ -28,8 +30,13 @@ extension QueueMachine.Turn {
         if accepted == 0 { return }
         machine.prepare(for: command, into: &effects)
         switch command {
+        case .enqueue(let run) where machine.isStream:
+            machine.appendToStream(run, last: accepted, endingAt: messages.bodiesEnd, of: entry)
+        case .stream(let embedded):
+            guard !machine.apply(embedded, from: id, of: entry) else { break }
+            machine.record(.consumerRefused(.limit), at: place, sequence: sequence - 1, into: &effects)
         case .enqueue(let run):
-            let first = Position(index: machine.appliedIndex, ordinal: ordinal + run.count - accepted)
+            let first = Position(index: machine.appliedIndex, ordinal: messages.ordinal + run.count - accepted)
             guard let id = run.options.publishingID else {
                 machine.enqueue(run, first, count: accepted, in: self, at: place, into: &effects)
                 break
@@ -150,6 +157,7 @@ extension QueueMachine {
             free(Int(consumer.slot))
         }
         sessions[place].consumers = []
+        endStreamSession(sessions[place].id)
     }
 
     /// Completes one or more `release`: the messages and the consumers' turns.

@@ -1,4 +1,5 @@
 public import Primitives
+import StreamLog
 
 extension QueueMachine {
     /// The versions of the behaviour that this code has. A queue's goes up with an entry that its leader proposes once
@@ -41,6 +42,7 @@ extension QueueMachine {
         encodeWaiting(into: &writer)
         encodePublishers(into: &writer)
         if version >= 2 { writer.write((isSealed ? 1 : 0) as UInt8) }
+        encodeStream(into: &writer)
     }
 
     private func encode(_ session: Session, into writer: inout ByteWriter) {
@@ -166,6 +168,7 @@ extension QueueMachine {
     /// Costs time in proportion to sessions and consumers.
     public var approximateSnapshotSize: Int {
         var size = 48 + nodes.count * 6 + gateways.count * 11 + publishers.records.count * 16
+        size += stream?.approximateSnapshotSize ?? 0
         size += (ready.returned.storedRunCount + delayed.runCount + deadLetters.runCount) * 9
         ready.forEachLevel { size += 3 + $1.storedRunCount * 6 + $1.states.runCount * 6 }
         for session in sessions {

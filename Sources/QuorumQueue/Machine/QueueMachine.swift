@@ -1,4 +1,5 @@
 public import Primitives
+package import StreamLog
 
 /// The state machine of one queue: committed entries in, state and effects out.
 ///
@@ -56,10 +57,11 @@ public struct QueueMachine: Sendable {
 
     /// Sessions that the current entry touched, in order of first touch; empty between entries.
     var touched: [(session: SessionID, through: UInt64)] = []
-    /// Room for runs on their way back; empty between commands.
-    var returning: [MessageRun] = []
-    /// The same for those whose consumers have failed, where others come back with them.
-    var failing: [MessageRun] = []
+    /// Scratch memory for runs that go back to the queue, and for those among them whose consumers have failed. Both
+    /// are empty between commands.
+    var scratch = (returning: [MessageRun](), failing: [MessageRun]())
+    /// Set if the group is a stream, or a queue that keeps or once kept a history.
+    package internal(set) var stream: StreamState?
     /// The simulator's deliberate bugs; not part of the replicated state. `planted(…)` is always false in a server.
     package var planted = BugSwitch<QueueBug>()
 
@@ -108,11 +110,10 @@ public struct QueueMachine: Sendable {
         }
         appliedIndex = entry.index
         time = max(time, min(entry.header.timestamp, QueueMachine.latestTime))
+        stream?.begin(time: time, term: entry.term)
         guard entry.header.kind == .commands else { return }
         wake()
-        entry.headers.withUnsafeBytes { headers in
-            apply(headers, bodiesLength: entry.header.bodiesLength, into: &effects)
-        }
+        entry.headers.withUnsafeBytes { apply($0, of: entry, into: &effects) }
         for touch in touched { effects.append(.applied(touch.session, through: touch.through)) }
         touched.removeAll(keepingCapacity: touched.capacity <= 64)
         settleArrivals(into: &effects)
@@ -136,8 +137,9 @@ public struct QueueMachine: Sendable {
     }
 
     private mutating func apply(
-        _ headers: UnsafeRawBufferPointer, bodiesLength: Int, into effects: inout [QueueEffect]
+        _ headers: UnsafeRawBufferPointer, of entry: Entry, into effects: inout [QueueEffect]
     ) {
+        let bodiesLength = entry.header.bodiesLength
         var reader = CommandReader(headers)
         var turn: Turn?
         var ordinal = 0
@@ -157,7 +159,7 @@ public struct QueueMachine: Sendable {
                 turn?.meanLength = meanLength
             } else if command.isLeaders {
                 turn = nil
-                apply(leaders: command, into: &effects)
+                apply(leaders: command, of: entry, into: &effects)
             } else {
                 let firstOrdinal = ordinal
                 if case .enqueue(let run) = command {
@@ -168,7 +170,8 @@ public struct QueueMachine: Sendable {
                         return
                     }
                 }
-                if turn?.apply(command, ordinal: firstOrdinal, to: &self, into: &effects) == nil { ignoredCount += 1 }
+                let place = (ordinal: firstOrdinal, bodiesEnd: bodies)
+                if turn?.apply(command, at: place, of: entry, to: &self, into: &effects) == nil { ignoredCount += 1 }
             }
         }
     }

@@ -143,6 +143,7 @@ package final class Shard {
     func removeReplica(_ group: GroupID, at index: LogIndex) {
         replicas[group]?.machine?.willBeRemoved()
         guard let replica = replicas.removeValue(forKey: group) else { return }
+        service(for: replica.founding.kind)?.replicaRemoved(group)
         readiness.replicaRemoved(group)
         campaigns.end(group)
         membership.end(replica)

@@ -115,6 +115,8 @@ package enum ShardEvent: Equatable, Sendable {
     /// A record that is no entry is damaged on this disk; it is written again.
     case recordDamaged(DamagedRecord)
     case entryRepaired(GroupID, LogIndex)
+    /// See `MachineHost.report`.
+    case machineReport(GroupID, String, isFault: Bool)
     case snapshotTaken(GroupID, LogIndex)
     case snapshotInstalled(GroupID, LogIndex, from: NodeID)
     /// A snapshot that a leader sent is not one.

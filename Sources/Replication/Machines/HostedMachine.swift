@@ -25,6 +25,9 @@ package protocol HostedMachine: AnyObject {
     func restore(_ state: any GroupState, at index: LogIndex)
     /// Returns whether the log must not be compacted now, because the machine is reading old entries.
     func pinsLog() -> Bool
+    /// Calls `done`, possibly at once, when the machine's own files durably hold everything that it has applied so far.
+    /// A snapshot waits for that, because it releases the entries. There is one such call at a time.
+    func persist(then done: @escaping () -> Void)
     /// The replica is about to be removed from this node. Its handle must not be used afterwards.
     func willBeRemoved()
 
@@ -81,6 +84,7 @@ extension HostedMachine {
     package var servesOtherNodes: Bool { false }
 
     package func pinsLog() -> Bool { false }
+    package func persist(then done: @escaping () -> Void) { done() }
     package func willBeRemoved() {}
     package func didBecomeLeader() {}
     package func startServing() {}

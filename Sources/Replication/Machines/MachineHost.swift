@@ -51,6 +51,14 @@ package final class MachineHost {
     /// See `Shard.progress(of:)`.
     package func progress(of group: GroupID) -> GroupProgress? { shard.progress(of: group) }
 
+    /// The other members of a group that has a replica on this node.
+    package func peers(in group: GroupID) -> [NodeID] { shard.replicas[group]?.peers ?? [] }
+
+    /// Writes a line about a group to the node's log.
+    package func report(_ text: String, about group: GroupID, isFault: Bool) {
+        shard.output.events.append(.machineReport(group, text, isFault: isFault))
+    }
+
     // MARK: Peers
 
     /// The other nodes of the cluster, ascending.

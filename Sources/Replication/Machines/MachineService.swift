@@ -16,6 +16,13 @@ package protocol MachineService: AnyObject {
     /// Handles a peer message whose `PeerMessageKind.groupKind` is this service's kind. The group may have no replica
     /// on this node.
     func receive(_ kind: PeerMessageKind, _ content: Bytes, group: GroupID, from node: NodeID) throws(DecodingFailure)
+    /// Fetches and syncs whatever a leader's snapshot refers to outside the log. The snapshot is installed only then,
+    /// because the replica counts towards the quorum for everything that it covers. The replica may have no machine.
+    ///
+    /// - Parameter done: may be called at once. With false, the transfer is abandoned, and the leader offers another.
+    func prepareToInstall(_ state: any GroupState, in group: GroupID, then done: @escaping (Bool) -> Void)
+    /// The shard has removed its replica of a group.
+    func replicaRemoved(_ group: GroupID)
     /// The local metadata has applied a change, and the shard has created or removed replicas accordingly.
     func metadataChanged(_ change: TopologyChange)
 
@@ -34,6 +41,11 @@ extension MachineService {
         throw .invalid("peer message kind")
     }
 
+    package func prepareToInstall(_ state: any GroupState, in group: GroupID, then done: @escaping (Bool) -> Void) {
+        done(true)
+    }
+
+    package func replicaRemoved(_ group: GroupID) {}
     package func metadataChanged(_ change: TopologyChange) {}
     package var nextDeadline: Instant { .distantFuture }
     package func runTimers() {}

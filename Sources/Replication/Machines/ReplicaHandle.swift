@@ -33,6 +33,16 @@ package final class ReplicaHandle {
     /// Whether commands have been proposed or appended that are not applied yet.
     package var hasUnapplied: Bool { replica.hasPending || replica.applied < replica.raft.lastIndex }
 
+    /// The time that an entry would get now.
+    package var time: WallTime { shard.clock.time(of: replica, now: shard.now) }
+
+    /// Stops or continues applying committed entries, so that a machine with files of its own can bound its backlog.
+    package func pauseApplying(_ isPaused: Bool) {
+        guard isPaused != replica.isApplyPaused else { return }
+        replica.isApplyPaused = isPaused
+        if !isPaused { shard.enqueue(replica) }
+    }
+
     // MARK: Leading
 
     /// Queues commands for the next entry. They are dropped if this replica does not lead or loses the leadership.

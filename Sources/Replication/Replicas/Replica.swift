@@ -33,6 +33,8 @@ final class Replica {
     var locations: EntryLocations
     /// Index of the last entry applied to the state machine.
     var applied = LogIndex.zero
+    /// See `ReplicaHandle.pauseApplying`.
+    var isApplyPaused = false
     /// The time that the entries have come to: a leader's never run backwards.
     var groupTime = SteadyTime()
     /// What recovery found is not all applied yet.

@@ -24,7 +24,8 @@ package final class ReplicationNode {
     let logger: Logger
     /// What this start found in the data directory, as the others are told.
     let found: StoreMark?
-    private let disk: FileDisk
+    /// The data directory.
+    package let disk: FileDisk
     let writer: LogWriter
     let reader: LogReader
     let digests: DigestBoard

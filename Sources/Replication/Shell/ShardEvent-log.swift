@@ -106,6 +106,8 @@ extension ShardEvent {
             logger.error(
                 "cannot read the snapshot received from the leader",
                 metadata: ["group": "\(group)", "from": "\(leader)", "reason": "\(reason)"])
+        case .machineReport(let group, let text, let isFault):
+            logger.log(level: isFault ? .error : .notice, "\(text)", metadata: ["group": "\(group)"])
         case .snapshotTooLarge(let group):
             logger.error(
                 "the queue's state is too large for a snapshot; its log cannot be compacted",

@@ -47,7 +47,7 @@ package final class SnapshotJobs {
         case (.own(let index), .encoded(let state)): shard.snapshotTaker.stateEncoded(replica, at: index, state)
         case (.offer(let name), .encoded(let state)): shard.snapshotSender.stateEncoded(replica, name, state)
         case (.install(let name, let node, let term), .decoded(let state)):
-            shard.snapshotReceiver.install(state, name, replica, from: node, leaderTerm: term)
+            shard.snapshotReceiver.prepareToInstall(state, name, replica, from: node, leaderTerm: term)
         case (.install(let name, let node, _), .unreadable(let reason)):
             shard.snapshotReceiver.refuse(name, replica, from: node, reason: reason)
         default: preconditionFailure("not the result of the work")

@@ -22,6 +22,7 @@ protocol SnapshotReceiverHost: ShardContext {
     func release(_ locations: [EntryLocation])
     func dropUnneeded(_ replica: Replica)
     func dropCachedEntries(of replica: Replica)
+    func service(for kind: GroupKind) -> (any MachineService)?
     func put(_ state: any GroupState, at index: LogIndex, into replica: Replica)
 }
 
@@ -216,9 +217,27 @@ final class SnapshotReceiver {
 
     // MARK: Installing
 
+    /// Installs a decoded snapshot once the machine's service has fetched the files that it refers to.
+    func prepareToInstall(
+        _ state: any GroupState, _ name: SnapshotName, _ replica: Replica, from node: NodeID, leaderTerm: Term
+    ) {
+        guard let service = shard.service(for: replica.founding.kind) else {
+            return install(state, name, replica, from: node, leaderTerm: leaderTerm)
+        }
+        service.prepareToInstall(state, in: replica.group) { [weak self, weak replica] isReady in
+            guard let self, let replica, shard.replicas[replica.group] === replica else { return }
+            if isReady {
+                install(state, name, replica, from: node, leaderTerm: leaderTerm)
+            } else if let incoming = replica.reception.snapshot, incoming.name == name, incoming.isDecoding {
+                abandon(replica)
+            }
+        }
+    }
+
     /// Writes the records of a complete and decoded snapshot. The last of them makes it current.
-    func install(_ state: any GroupState, _ name: SnapshotName, _ replica: Replica, from node: NodeID, leaderTerm: Term)
-    {
+    private func install(
+        _ state: any GroupState, _ name: SnapshotName, _ replica: Replica, from node: NodeID, leaderTerm: Term
+    ) {
         guard var incoming = replica.reception.snapshot, incoming.name == name, incoming.isDecoding else { return }
         // In the meantime the log has grown and was compacted beyond the snapshot.
         guard name.index > replica.locations.base else { return abandon(replica) }

@@ -114,8 +114,11 @@ final class SnapshotTaker {
     private func take(_ replica: Replica, _ state: any GroupState, live: [ClosedRange<LogIndex>]) {
         guard let term = replica.raft.term(at: replica.applied) else { return }
         replica.snapshots.writing = OwnSnapshots.Pending(index: replica.applied, term: term, live: live)
-        shard.snapshotJobs.start(
-            .encode(state), size: state.approximateSnapshotSize, for: .own(replica.applied), replica)
+        let index = replica.applied
+        replica.machine?.persist { [weak self, weak replica] in
+            guard let self, let replica, shard.replicas[replica.group] === replica else { return }
+            shard.snapshotJobs.start(.encode(state), size: state.approximateSnapshotSize, for: .own(index), replica)
+        }
     }
 
     /// Writes the encoded state, unless a leader's snapshot has arrived in the meantime.

@@ -48,7 +48,10 @@ package struct StreamBatch: ~Copyable {
     ///
     /// - Parameter keepingCapacity: false for a publisher that may stay idle.
     package mutating func removeAll(keepingCapacity: Bool) {
-        if !keepingCapacity { (ids, data) = (ByteWriter(), ByteWriter()) }
+        if !keepingCapacity {
+            ids = ByteWriter()
+            data = ByteWriter()
+        }
         ids.removeAll()
         data.removeAll()
         (entryCount, recordCount, filter) = (0, 0, Bytes())

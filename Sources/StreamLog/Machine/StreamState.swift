@@ -26,8 +26,8 @@ package enum StreamBug: Sendable {
     case installsWithoutRecords
     /// Retention by size removes one chunk too many.
     case trimsTooMuch
-    /// A reader that asks again after a failure skips a record.
-    case skipsAfterRetry
+    /// A replica serves the chunks that follow damaged ones in their place.
+    case readsPastGaps
 }
 
 /// The replicated state of a stream, or of a queue's history. It holds no messages, so its size does not depend on the

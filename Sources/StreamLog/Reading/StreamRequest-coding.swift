@@ -8,7 +8,9 @@ extension StreamRequest {
             if let number { writer.writeVarint(number) }
         }
         switch self {
-        case .read(let offset): write(1, number: offset)
+        case .read(let offset, let byteLimit):
+            write(1, number: offset)
+            writer.writeVarint(UInt64(byteLimit))
         case .watch(let group, let version): write(2, group, number: version)
         case .fetch(let offset): write(3, number: offset)
         case .storedOffset(let name): write(4, name)
@@ -25,7 +27,10 @@ extension StreamRequest {
 
     package init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         switch try reader.read(UInt8.self) {
-        case 1: self = .read(from: try reader.readVarint())
+        case 1:
+            self = .read(
+                from: try reader.readVarint(),
+                byteLimit: min(Int(clamping: try reader.readVarint()), StreamRequest.readLimit))
         case 2: self = .watch(group: try reader.readName(), after: try reader.readVarint())
         case 3: self = .fetch(from: try reader.readVarint())
         case 4: self = .storedOffset(name: try reader.readName())
@@ -57,7 +62,8 @@ extension StreamReply {
             status.encode(into: &writer)
         case .group(let status):
             writer.write(2 as UInt8)
-            status.encode(into: &writer)
+            writer.write(status == nil ? 0 : 1 as UInt8)
+            status?.encode(into: &writer)
         case .position(let offset, let status):
             writer.write(3 as UInt8)
             writer.writeVarint(offset)
@@ -77,6 +83,9 @@ extension StreamReply {
         case .unavailable(let leader):
             writer.write(6 as UInt8)
             writer.write(leader?.rawValue ?? 0)
+        case .missing(let offset):
+            writer.write(7 as UInt8)
+            writer.writeVarint(offset)
         }
     }
 
@@ -94,13 +103,14 @@ extension StreamReply {
                 throw .invalid("order of chunks")
             }
             self = .chunks(chunks, try StreamStatus(decoding: &reader))
-        case 2: self = .group(try StreamGroupStatus(decoding: &reader))
+        case 2: self = .group(try reader.readBool() ? try StreamGroupStatus(decoding: &reader) : nil)
         case 3: self = .position(try reader.readVarint(), try StreamStatus(decoding: &reader))
         case 4: self = .number(try reader.readOptionalVarint())
         case 5: self = .tracking(offsets: try reader.readList(named), sequences: try reader.readList(named))
         case 6:
             let leader = try reader.read(UInt16.self)
             self = .unavailable(leader: leader == 0 ? nil : NodeID(leader))
+        case 7: self = .missing(until: try reader.readOffset())
         default: throw .invalid("stream reply")
         }
     }

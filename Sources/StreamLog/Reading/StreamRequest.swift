@@ -22,14 +22,20 @@ package struct StreamStatus: Hashable, Sendable {
     /// The first offset of the newest chunk; `nextOffset` if the stream is empty.
     package let lastChunkOffset: UInt64
 
+    package init(firstOffset: UInt64, nextOffset: UInt64, lastChunkOffset: UInt64) {
+        (self.firstOffset, self.nextOffset, self.lastChunkOffset) = (firstOffset, nextOffset, lastChunkOffset)
+    }
+
     package var recordCount: UInt64 { nextOffset - firstOffset }
 }
 
 /// A question to a replica of a stream. Any request can be repeated, at the same replica or another.
 package enum StreamRequest: Hashable, Sendable {
-    /// The chunks from an offset on. Any replica answers, as soon as it has one.
-    case read(from: UInt64)
-    /// The status of a consumer group. Any replica answers, as soon as its version exceeds `after`.
+    /// About `byteLimit` bytes of chunks from an offset on. Any replica answers, as soon as it has a chunk, or after
+    /// `pollTime` without any. With a limit of 0, it answers at once with the status alone.
+    case read(from: UInt64, byteLimit: Int)
+    /// The status of a consumer group. Any replica answers, as soon as its version exceeds `after`, or after `pollTime`
+    /// without a status.
     case watch(group: String, after: UInt64)
     /// Like `read`, for a replica that lacks a range. It is answered at once.
     case fetch(from: UInt64)
@@ -39,6 +45,11 @@ package enum StreamRequest: Hashable, Sendable {
     case storedOffset(name: String)
     case sequence(reference: String)
     case tracking
+
+    /// How long a replica keeps a request that it cannot answer yet. This bounds what abandoned requests cost.
+    package static let pollTime = Interval.seconds(20)
+    /// The highest `byteLimit`.
+    package static let readLimit = 1 << 20
 
     package var needsLeader: Bool {
         switch self {
@@ -51,11 +62,13 @@ package enum StreamRequest: Hashable, Sendable {
 package enum StreamReply: Sendable {
     /// Consecutive chunks. The first holds the requested offset, or else the first record that is kept.
     case chunks([StreamChunk], StreamStatus)
-    case group(StreamGroupStatus)
+    case group(StreamGroupStatus?)
     case position(UInt64, StreamStatus)
     /// A stored offset or a publisher's sequence; nil if there is none under that name.
     case number(UInt64?)
     case tracking(offsets: [NamedNumber], sequences: [NamedNumber])
-    /// This node cannot answer, because it does not lead, has no replica, or lacks the records.
+    /// This node cannot answer, because it does not lead, has no replica, or is behind.
     case unavailable(leader: NodeID?)
+    /// This replica's files have lost the records from the requested offset up to this one.
+    case missing(until: UInt64)
 }

@@ -74,6 +74,8 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
     case untypedQueuePolicies = "classic_policies_for_untyped_queues"
     /// Nodes report the traffic of each virtual host to the history.
     case virtualHostHistory = "virtual_host_history"
+    /// Streams, and the histories of quorum queues.
+    case streams = "streams"
 
     /// From which level on it is there.
     package var level: FeatureLevel {
@@ -88,7 +90,7 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
         case .queueTypes: FeatureLevel(known: 9)
         case .conditionalChanges, .deadLettersBeforeDeletion: FeatureLevel(known: 10)
         case .partialPartitions, .storeHistories, .queueBacklogBytes, .pausedDeliveries, .untypedQueuePolicies,
-            .virtualHostHistory:
+            .virtualHostHistory, .streams:
             FeatureLevel(known: 11)
         }
     }
@@ -116,6 +118,7 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
         case .queueBacklogBytes: "Queues count their backlog in bytes, and full queues can dead-letter to each other"
         case .untypedQueuePolicies: "Policies for classic queues apply to queues that were declared without a type"
         case .virtualHostHistory: "The history records the traffic of each virtual host"
+        case .streams: "Streams are available, and quorum queues can keep a history of acknowledged messages"
         case .pausedDeliveries: "Messages for a client that is not reading stay on their queue's leader"
         case .conditionalChanges: "Concurrent changes to one object through different nodes do not overwrite each other"
         }

@@ -7,6 +7,8 @@ package enum QueueType: String, Hashable, Sendable, CaseIterable {
     case quorum
     /// RabbitMQ's older type.
     case classic
+    /// An append-only log, which any number of consumers read from any offset.
+    case stream
 }
 
 extension QueueRecord {
@@ -20,6 +22,11 @@ extension QueueRecord {
 
     /// The type that the declaration names. Restrictions of a type apply only to a queue whose owner asked for it.
     package var declaredType: QueueType? { arguments["x-queue-type"] == nil ? nil : type }
+
+    /// The offset of a stream's first message.
+    package var initialOffset: UInt64 {
+        if case .int(let offset)? = arguments["x-stream-initial-offset"] { UInt64(clamping: offset) } else { 0 }
+    }
 
     /// Whether clients find what they know of RabbitMQ's classic queues. Durable queues from before
     /// `ClusterFeature.queueTypes` go on as quorum queues, whatever their type.

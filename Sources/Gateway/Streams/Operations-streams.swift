@@ -1,0 +1,203 @@
+import Primitives
+import QueueClient
+import QueueHost
+import QuorumQueue
+package import StreamLog
+package import Topology
+
+// Reading and trimming streams. Each operation also works on the history of a queue. Its answer reflects everything
+// that was committed before it, and everything that the channel had sent to the stream.
+extension Operations {
+    /// Whether a queue is a stream, or has a policy that keeps its history.
+    package func hasLog(_ record: QueueRecord) -> Bool {
+        record.type == .stream || StreamSettings(of: record, in: topology).role == .history
+    }
+
+    /// Opens a cursor, if the user may read the stream. No chunk arrives before the answer.
+    package func read(_ name: String, from position: StreamPosition, _ answer: @escaping Answer<StreamCursor>) {
+        ask(.resolve(position), of: name, answer) { [broker] reply, record in
+            guard case .position(let offset, let status) = reply else { return nil }
+            return StreamCursor(record, from: offset, status, requests: broker.streams)
+        }
+    }
+
+    /// Finds the offset at which a consumer would start.
+    package func resolve(
+        _ position: StreamPosition, in name: String, _ answer: @escaping Answer<(offset: UInt64, status: StreamStatus)>
+    ) {
+        ask(.resolve(position), of: name, answer) { reply, _ in
+            if case .position(let offset, let status) = reply { (offset, status) } else { nil }
+        }
+    }
+
+    package func streamStatus(_ name: String, _ answer: @escaping Answer<StreamStatus>) {
+        resolve(.next, in: name) { answer($0.map(\.status)) }
+    }
+
+    /// Finds the offset that a consumer has stored under its name.
+    package func storedOffset(of consumer: String, in name: String, _ answer: @escaping Answer<UInt64?>) {
+        number(.storedOffset(name: consumer), named: consumer, in: name, answer)
+    }
+
+    /// Finds the highest publishing ID of a reference.
+    package func publisherSequence(of reference: String, in name: String, _ answer: @escaping Answer<UInt64?>) {
+        number(.sequence(reference: reference), named: reference, in: name, answer)
+    }
+
+    /// Lists all stored offsets and publisher sequences.
+    package func streamTracking(
+        _ name: String, _ answer: @escaping Answer<(offsets: [NamedNumber], sequences: [NamedNumber])>
+    ) {
+        ask(.tracking, of: name, answer) { reply, _ in
+            if case .tracking(let offsets, let sequences) = reply { (offsets, sequences) } else { nil }
+        }
+    }
+
+    /// Removes the messages before a position on all replicas, if the user may configure the stream.
+    ///
+    /// - Parameter answer: gets the number of removed messages, and the stream's new extent.
+    package func truncate(
+        _ name: String, before position: StreamPosition,
+        _ answer: @escaping Answer<(removed: UInt64, status: StreamStatus)>
+    ) {
+        withLog(name, .configure, answer) { record, ifGone in
+            ask(.resolve(position), of: record, answer, ifGone: ifGone) { reply in
+                guard case .position(let offset, let before) = reply else { return }
+                // The end is fixed now, so a command that is delayed cannot remove newer messages.
+                let end = min(offset, before.nextOffset)
+                perform(.trim(before: end), on: record, answer, ifGone: ifGone) {
+                    let status = StreamStatus(
+                        firstOffset: end, nextOffset: before.nextOffset,
+                        lastChunkOffset: max(end, before.lastChunkOffset))
+                    answer(.success((end - before.firstOffset, status)))
+                }
+            }
+        }
+    }
+
+    /// Stores a consumer's offset, or deletes it if `offset` is nil, if the user may read the stream.
+    package func storeOffset(_ offset: UInt64?, of consumer: String, in name: String, _ answer: @escaping Answer<Void>)
+    {
+        withLog(name, .read, answer) { record, ifGone throws(Refusal) in
+            guard (1...StreamCommand.nameLimit).contains(consumer.utf8.count) else {
+                throw .invalid("a consumer's name must be 1 to \(StreamCommand.nameLimit) bytes long")
+            }
+            let command = offset.map { StreamCommand.storeOffset(name: consumer, offset: $0) }
+            perform(command ?? .deleteOffset(name: consumer), on: record, answer, ifGone: ifGone) {
+                answer(.success(()))
+            }
+        }
+    }
+
+    // MARK: Steps
+
+    private func number(
+        _ request: StreamRequest, named key: String, in name: String, _ answer: @escaping Answer<UInt64?>
+    ) {
+        // A longer name cannot have been stored, and the leader's node would not decode the request.
+        guard key.utf8.count <= StreamCommand.nameLimit else {
+            return withLog(name, .read, answer) { _, _ in answer(.success(nil)) }
+        }
+        ask(request, of: name, answer) { reply, _ in if case .number(let number) = reply { .some(number) } else { nil }
+        }
+    }
+
+    private func withLog<Value>(
+        _ name: String, _ kind: PermissionKind, _ answer: @escaping Answer<Value>,
+        _ use: @escaping (QueueRecord, _ ifGone: @escaping () -> Void) throws(Refusal) -> Void
+    ) {
+        withQueue(name, kind, answer) { record, ifGone throws(Refusal) in
+            guard hasLog(record) else {
+                try checkCurrent()
+                throw .invalid(
+                    "\(TopologyResource.queue(record.name, vhost: vhost)) is not a stream, and has no policy with "
+                        + "'history-max-age' or 'history-max-bytes'")
+            }
+            try use(record, ifGone)
+        }
+    }
+
+    private func ask<Value>(
+        _ request: StreamRequest, of name: String, _ answer: @escaping Answer<Value>,
+        _ interpret: @escaping (StreamReply, QueueRecord) -> Value?
+    ) {
+        withLog(name, .read, answer) { record, ifGone in
+            ask(request, of: record, answer, ifGone: ifGone) { reply in
+                answer(interpret(reply, record).map { .success($0) } ?? .failure(silence(of: record)))
+            }
+        }
+    }
+
+    private func ask<Value>(
+        _ request: StreamRequest, of record: QueueRecord, _ answer: @escaping Answer<Value>,
+        ifGone: @escaping () -> Void, _ use: @escaping (StreamReply) -> Void
+    ) {
+        afterOwnCommands(to: record) {
+            guard isAwaited() else { return }
+            broker.streams.ask(request, of: record.group, timeout: broker.configuration.operationTimeout) { result in
+                guard isAwaited() else { return }
+                switch result {
+                case .success(let reply): use(reply)
+                case .failure(.streamDeleted): ifGone()
+                case .failure(.timedOut): answer(.failure(silence(of: record)))
+                }
+            }
+        }
+    }
+
+    private func afterOwnCommands(to record: QueueRecord, _ action: @escaping () -> Void) {
+        if let session = channel?.streamSessions[record.group] { return session.whenCommitted(action) }
+        if let session = channel?.sessions[record.group] { return session.whenCommitted(action) }
+        action()
+    }
+
+    private func perform<Value>(
+        _ command: StreamCommand, on record: QueueRecord, _ answer: @escaping Answer<Value>,
+        ifGone: @escaping () -> Void, _ done: @escaping () -> Void
+    ) {
+        guard let handle = broker.existing(record.group) else { return ifGone() }
+        let oneShot = handle.open { OneShotStreamCommand(handle, $0) }
+        oneShot.start(command, while: isAwaited) { end in
+            guard isAwaited() else { return }
+            switch end {
+            case nil: done()
+            case .queueGone?: ifGone()
+            case .lost?: answer(.failure(silence(of: record)))
+            }
+        }
+    }
+
+    private func silence(of record: QueueRecord) -> Refusal {
+        .unavailable(
+            "\(TopologyResource.queue(record.name, vhost: vhost)) has no leader, or the leader did not respond")
+    }
+}
+
+/// One command to a stream, in a session of its own.
+private final class OneShotStreamCommand: QueueUser {
+    private let handle: QueueHandle
+    private let session: SessionID
+    private var sequence: UInt64 = 0
+    private var answer: ((SessionEnd?) -> Void)?
+
+    init(_ handle: QueueHandle, _ session: SessionID) { (self.handle, self.session) = (handle, session) }
+
+    /// - Parameter answer: gets nil when the command is committed.
+    func start(
+        _ command: StreamCommand, while isAwaited: @escaping () -> Bool, _ answer: @escaping (SessionEnd?) -> Void
+    ) {
+        self.answer = answer
+        sequence = handle.client.perform(session, command)
+        guard sequence != 0 else { return ended(.queueGone) }
+        handle.limit(sequence, of: session, while: isAwaited) { [self] in handle.close(session) }
+    }
+
+    func applied(through: UInt64) {
+        guard through >= sequence else { return }
+        handle.close(session)
+        answer.take()?(nil)
+    }
+
+    func outcome(_ outcome: Outcome, of sequence: UInt64) {}
+    func ended(_ end: SessionEnd) { answer.take()?(end) }
+}

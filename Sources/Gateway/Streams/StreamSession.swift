@@ -1,0 +1,136 @@
+import Primitives
+import QueueClient
+import QuorumQueue
+package import StreamLog
+package import Topology
+
+/// One channel's commands to one stream. They take effect once and in order, across failovers.
+///
+/// While the stream is too far behind, the channel's connection is not read.
+package final class StreamSession: QueueUser {
+    package enum End: Sendable {
+        case streamDeleted
+        /// The stream's leader lost contact with this node for too long, or has too many sessions. The session's
+        /// consumers have left their groups, and its unanswered commands may or may not have taken effect.
+        case lost
+    }
+
+    /// Called when all commands up to a sequence number are on disk at a majority.
+    package var onApplied: ((_ through: UInt64) -> Void)?
+    /// Called before `onApplied` covers a `join` that was refused because the stream has too many group members.
+    package var onRefused: ((_ sequence: UInt64) -> Void)?
+    /// Called unless the session is closed first. Nothing follows.
+    package var onEnd: ((End) -> Void)?
+
+    let id: SessionID
+    private let handle: QueueHandle
+    private let channel: GatewayChannel
+    private var isOpen = true
+    private var waiting = Ring<(sequence: UInt64, done: () -> Void)>()
+    /// The request under way for each watch.
+    private var watches: [UInt64: UInt64] = [:]
+
+    fileprivate init(_ handle: QueueHandle, _ id: SessionID, channel: GatewayChannel) {
+        (self.handle, self.id, self.channel) = (handle, id, channel)
+    }
+
+    /// Appends a batch that is not empty, and returns its sequence number; 0 if the session has ended.
+    package func append(_ batch: borrowing StreamBatch) -> UInt64 {
+        let sequence = handle.client.publish(id, length: batch.encodedLength) { batch.encode(into: $0) }
+        handle.noteUnanswered()
+        didSend()
+        return sequence
+    }
+
+    /// Sends a command, and returns its sequence number; 0 if the session has ended. Names in the command have at most
+    /// `StreamCommand.nameLimit` bytes.
+    @discardableResult
+    package func perform(_ command: StreamCommand) -> UInt64 {
+        defer { didSend() }
+        return handle.client.perform(id, command)
+    }
+
+    private func didSend() {
+        guard isOpen else { return }
+        handle.markDirty()
+        if handle.client.isBlocked { channel.publisher.block(on: handle) }
+    }
+
+    /// Calls `done` when the commands so far are committed, or the stream has ended the session.
+    package func whenCommitted(_ done: @escaping () -> Void) {
+        guard isOpen, let sequence = handle.client.lastUnanswered(id) else { return done() }
+        waiting.append((sequence, done))
+    }
+
+    // MARK: Consumer groups
+
+    /// How a `StreamGroupStatus` names a consumer of this session.
+    package func member(_ consumer: UInt64) -> StreamMember {
+        StreamMember(session: StreamSessionID(id), consumer: consumer)
+    }
+
+    /// Reports the status of a group, and then its changes, with increasing versions. Changes in quick succession may
+    /// be reported as one.
+    ///
+    /// - Returns: a number for `unwatch`.
+    package func watch(group: String, _ changed: @escaping (StreamGroupStatus) -> Void) -> UInt64 {
+        let watch = channel.broker.nextNumber()
+        if isOpen { poll(watch, group, after: 0, changed) }
+        return watch
+    }
+
+    package func unwatch(_ watch: UInt64) {
+        if let request = watches.removeValue(forKey: watch) { channel.broker.streams.cancel(request) }
+    }
+
+    private func poll(_ watch: UInt64, _ group: String, after: UInt64, _ changed: @escaping (StreamGroupStatus) -> Void)
+    {
+        watches[watch] = channel.broker.streams.ask(.watch(group: group, after: after), of: handle.group) { [self] in
+            guard case .success(.group(let status)) = $0 else { return watches[watch] = nil }
+            poll(watch, group, after: status?.version ?? after, changed)
+            if let status { changed(status) }
+        }
+    }
+
+    // MARK: Events
+
+    func applied(through: UInt64) {
+        onApplied?(through)
+        while let first = waiting.first, first.sequence <= through {
+            waiting.popFirst()
+            first.done()
+        }
+    }
+
+    func outcome(_ outcome: Outcome, of sequence: UInt64) { onRefused?(sequence) }
+
+    func ended(_ end: SessionEnd) {
+        let (notify, waiters) = (onEnd, waiting)
+        forget()
+        if case .queueGone = end { notify?(.streamDeleted) } else { notify?(.lost) }
+        for waiter in waiters { waiter.done() }
+    }
+
+    /// Ends the session after its commands, which removes its consumers from their groups. No callback follows.
+    package func close() {
+        forget()
+        handle.close(id)
+    }
+
+    private func forget() {
+        for watch in watches.keys { unwatch(watch) }
+        (isOpen, waiting, onApplied, onRefused, onEnd) = (false, Ring(), nil, nil, nil)
+        if channel.streamSessions[handle.group] === self { channel.streamSessions[handle.group] = nil }
+    }
+}
+
+extension GatewayChannel {
+    /// Returns the channel's session with an existing stream, and opens it on first use. It closes with the channel.
+    package func streamSession(for stream: QueueRecord) -> StreamSession {
+        if let known = streamSessions[stream.group] { return known }
+        let handle = broker.handle(for: stream.group)
+        let session = handle.open { StreamSession(handle, $0, channel: self) }
+        streamSessions[stream.group] = session
+        return session
+    }
+}

@@ -1,0 +1,55 @@
+package import Primitives
+package import QuorumQueue
+package import StreamLog
+
+/// A request to a replica of a stream. It needs no attachment, and its sender repeats it until it is answered.
+public struct StreamQuestion: Sendable {
+    package let gateway: GatewayID
+    /// Comes back with the answer.
+    package let id: UInt64
+    package let request: StreamRequest
+
+    /// - Parameter serial: a number that the sender uses once in this incarnation. A replica may still hold a request
+    ///   of the previous process, whose answer must not be taken for this one's.
+    package init(_ request: StreamRequest, from gateway: GatewayID, _ incarnation: Incarnation, serial: UInt64) {
+        (self.gateway, self.request) = (gateway, request)
+        id = UInt64(incarnation.rawValue) << 32 &+ serial
+    }
+
+    func encode(into writer: inout ByteWriter) {
+        writer.write(id)
+        request.encode(into: &writer)
+    }
+
+    init(_ gateway: GatewayID, decoding reader: inout ByteReader) throws(DecodingFailure) {
+        (self.gateway, id, request) = (gateway, try reader.read(), try StreamRequest(decoding: &reader))
+    }
+}
+
+/// The answer to a `StreamQuestion`.
+public struct StreamAnswer: Sendable {
+    package let id: UInt64
+    package let reply: StreamReply
+
+    package init(_ reply: StreamReply, to question: StreamQuestion) { (id, self.reply) = (question.id, reply) }
+
+    func encode(into writer: inout ByteWriter) {
+        writer.write(id)
+        reply.encode(into: &writer)
+    }
+
+    init(decoding reader: inout ByteReader, of bytes: Bytes) throws(DecodingFailure) {
+        (id, reply) = (try reader.read(), try StreamReply(decoding: &reader, of: bytes))
+    }
+}
+
+extension QueueClient {
+    /// Sends a command to the stream, and returns its sequence number; 0 if the session is gone.
+    @discardableResult
+    package mutating func perform(_ session: SessionID, _ command: StreamCommand) -> UInt64 {
+        guard let place = open(session) else { return 0 }
+        let sequence = begin(place, size: StreamCommand.nameLimit)
+        encoder.stream(command, isLeaders: false)
+        return sequence
+    }
+}

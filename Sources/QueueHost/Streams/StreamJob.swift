@@ -1,0 +1,58 @@
+package import Primitives
+package import StreamLog
+
+/// Blocking work on the files of streams. The owner of the shard runs the jobs in order, on one other thread.
+package struct StreamJob: Sendable {
+    package enum Work: Sendable {
+        case append([StreamChunk], SegmentLimits)
+        case insert([StreamChunk], SegmentLimits)
+        case sync
+        case read(from: UInt64, byteLimit: Int)
+        case findTime(WallTime)
+        case findSize(UInt64)
+        case trim(before: UInt64)
+        case remove
+        // These concern all streams.
+        case list
+        case scrub(byteLimit: Int)
+    }
+
+    package struct Result: Sendable {
+        var failure: DiskFailure?
+        var chunks: [StreamChunk] = []
+        var offset: UInt64?
+        var groups: [GroupID] = []
+        /// What the stream's files hold after the job.
+        var inventory: StreamInventory?
+    }
+
+    /// Names the job in `StreamService.finished`.
+    package let id: UInt64
+    package let group: GroupID
+    package let work: Work
+
+    package func run(on storage: some StreamStorage) -> Result {
+        var result = Result()
+        do throws(DiskFailure) {
+            switch work {
+            case .append(let chunks, let limits): try storage.append(chunks, to: group, limits: limits)
+            case .insert(let chunks, let limits): try storage.insert(chunks, into: group, limits: limits)
+            case .sync: try storage.sync(group)
+            case .read(let offset, let limit): result.chunks = try storage.read(group, from: offset, byteLimit: limit)
+            case .findTime(let time): result.offset = try storage.offset(in: group, atOrAfter: time)
+            case .findSize(let limit): result.offset = try storage.offset(in: group, keepingBytes: limit)
+            case .trim(let offset): try storage.trim(group, before: offset)
+            case .remove: try storage.remove(group)
+            case .list: result.groups = try storage.groups()
+            case .scrub(let limit): result.groups = try storage.scrub(byteLimit: limit)
+            }
+        } catch {
+            result.failure = error
+        }
+        switch work {
+        case .remove, .list, .scrub: break
+        default: result.inventory = try? storage.inventory(of: group)
+        }
+        return result
+    }
+}

@@ -1,0 +1,162 @@
+import Primitives
+import QuorumQueue
+import Replication
+import StreamLog
+import Topology
+
+/// The messages of one replica of a stream, or of a queue's history. It joins the parts that write, serve, repair and
+/// trim them, and holds what those share.
+final class StreamReplica {
+    let group: GroupID
+    unowned let service: StreamService
+    let host: MachineHost
+    /// Nil while the replica has no state of the stream, and only fetches the records of a leader's snapshot.
+    private(set) weak var queue: HostedQueue?
+    private(set) lazy var writer = StreamWriter(self)
+    private(set) lazy var server = StreamResponder(self)
+    private(set) lazy var repair = StreamRepair(self)
+    private lazy var trimmer = StreamTrimmer(self)
+
+    /// What the files held after the last job; nil until they have been opened.
+    private(set) var inventory: StreamInventory?
+    /// No record before this offset is needed. It may be ahead of the machine, if another replica has reported it.
+    private(set) var firstOffset: UInt64 = 0
+    private var cachedSettings: (generation: UInt64, settings: StreamSettings)?
+    private var timerDeadline = Instant.distantFuture
+    private var hasEnded = false
+    /// The failure that was logged last; nil after a successful write.
+    private var reportedFailure: DiskFailure?
+
+    init(_ group: GroupID, service: StreamService) {
+        self.group = group
+        self.service = service
+        host = service.host
+    }
+
+    /// Reads the replicated state in place.
+    func state<Value>(_ read: (borrowing StreamState) -> Value) -> Value? {
+        guard let queue else { return nil }
+        return inPlace(&queue.machine) { $0.stream.map { read($0) } }
+    }
+
+    var status: StreamStatus {
+        let own = state { $0.status } ?? StreamStatus(firstOffset: 0, nextOffset: 0, lastChunkOffset: 0)
+        let first = min(firstOffset, own.nextOffset)
+        return StreamStatus(
+            firstOffset: first, nextOffset: own.nextOffset, lastChunkOffset: max(first, own.lastChunkOffset))
+    }
+
+    var settings: StreamSettings {
+        let generation = host.topology.generation
+        if let cachedSettings, cachedSettings.generation == generation { return cachedSettings.settings }
+        let settings = host.topology.queue(group: group).map { StreamSettings(of: $0, in: host.topology) }
+        cachedSettings = (generation, settings ?? StreamSettings())
+        return settings ?? StreamSettings()
+    }
+
+    var summary: StreamSummary? {
+        guard let (role, duplicates) = state({ ($0.role, $0.duplicateCount) }), role != .formerHistory else {
+            return nil
+        }
+        let (status, files) = (status, inventory ?? StreamInventory())
+        return StreamSummary(
+            isHistory: role == .history, status: status, dataBytes: files.dataBytes, diskBytes: files.diskBytes,
+            segmentCount: files.segmentCount,
+            firstTime: status.recordCount == 0 ? nil : files.firstTime ?? writer.firstUnwritten(from: .zero)?.time,
+            missingRecords: repair.missingCount, duplicateCount: duplicates)
+    }
+
+    // MARK: The machine
+
+    /// Starts at the machine's state, before the entry that it has just applied, if any.
+    func attach(to queue: HostedQueue) {
+        self.queue = queue
+        writer.restart(at: state { $0.appended.first?.chunk.firstOffset ?? $0.nextOffset } ?? 0)
+        firstOffset = max(firstOffset, state { $0.firstOffset } ?? 0)
+        refreshInventory()
+    }
+
+    /// The machine has taken the state of a snapshot, whose records are in the files.
+    func restored() {
+        guard let status = state({ $0.status }) else { return }
+        writer.restart(at: status.nextOffset)
+        raiseFirstOffset(to: status.firstOffset)
+        server.stateChanged()
+        review()
+    }
+
+    func applied(_ entry: Entry) {
+        guard let (first, appended) = state({ ($0.firstOffset, $0.appended) }) else { return }
+        if !appended.isEmpty { writer.add(appended, of: entry) }
+        raiseFirstOffset(to: first)
+        server.stateChanged()
+    }
+
+    func raiseFirstOffset(to offset: UInt64) {
+        guard offset > firstOffset else { return }
+        firstOffset = offset
+        refreshInventory()
+    }
+
+    func end() {
+        server.refuseWaiting()
+        writer.release()
+        repair.cancel()
+        hasEnded = true
+    }
+
+    // MARK: Files
+
+    func refreshInventory() { submit(.trim(before: firstOffset)) { _ in } }
+
+    /// Runs a job. `completion` is dropped if the replica is removed first.
+    func submit(_ work: StreamJob.Work, then completion: @escaping (StreamJob.Result) -> Void) {
+        let isWrite = work.isWrite
+        service.submit(work, for: group) { [weak self] result in
+            guard let self, !hasEnded else { return }
+            if let files = result.inventory { inventory = files }
+            if let failure = result.failure, failure != reportedFailure {
+                host.report(
+                    "cannot use the stream's files, and will try again: \(failure)", about: group, isFault: true)
+            }
+            if isWrite || result.failure != nil { reportedFailure = result.failure }
+            completion(result)
+            review()
+        }
+    }
+
+    // MARK: Time
+
+    /// Starts the repairs and trims that are due.
+    private func review() {
+        repair.review()
+        trimmer.review()
+    }
+
+    /// The leadership or the policies have changed.
+    func setNeedsReview() { wake(at: host.now) }
+
+    /// Has `timerFired` called at that time, or earlier. Each part then asks again for what it still waits for.
+    func wake(at deadline: Instant) {
+        guard deadline < timerDeadline else { return }
+        timerDeadline = deadline
+        service.queues.timers.streams.insert(group, at: deadline)
+    }
+
+    func timerFired() {
+        guard timerDeadline <= host.now else { return }
+        timerDeadline = .distantFuture
+        writer.timerFired()
+        server.expireWaiting()
+        review()
+    }
+}
+
+extension StreamJob.Work {
+    fileprivate var isWrite: Bool {
+        switch self {
+        case .append, .insert: true
+        default: false
+        }
+    }
+}

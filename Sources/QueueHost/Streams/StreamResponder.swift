@@ -1,0 +1,168 @@
+import Primitives
+import QueueClient
+import QuorumQueue
+import Replication
+import StreamLog
+
+/// Answers the requests of gateways and other replicas from one replica of a stream.
+final class StreamResponder {
+    /// A replica that lacks a range is sent this much at a time.
+    private static let fetchSize = 4 << 20
+
+    private unowned let stream: StreamReplica
+    /// Reads and watches that cannot be answered yet, oldest first.
+    private var waiting: [(question: StreamQuestion, expiry: Instant)] = []
+    /// What the waiting requests were last compared with.
+    private var seen = (end: UInt64(0), groups: UInt64(0))
+    private var lastRead: Instant?
+
+    init(_ stream: StreamReplica) { self.stream = stream }
+
+    private var now: Instant { stream.host.now }
+
+    /// Whether consumers have read in the last seconds.
+    var hasReaders: Bool { lastRead.map { now - $0 < .seconds(2) } ?? false }
+
+    private func reply(_ reply: StreamReply, to question: StreamQuestion) {
+        stream.service.reply(reply, to: question, group: stream.group)
+    }
+
+    private func refuse(_ question: StreamQuestion) { stream.service.refuse(question, group: stream.group) }
+
+    /// Answers a request, now or later. For those that need the leader, a quorum has confirmed this one.
+    func answer(_ question: StreamQuestion) {
+        guard !answersNow(question) else { return }
+        guard !stream.repair.isInstalling else { return refuse(question) }
+        waiting.append((question, now + StreamRequest.pollTime))
+        stream.wake(at: waiting[0].expiry)
+    }
+
+    /// Returns false if the request has to wait for the stream.
+    private func answersNow(_ question: StreamQuestion) -> Bool {
+        switch question.request {
+        case .read(_, 0): reply(.chunks([], stream.status), to: question)
+        case .read(let offset, let limit):
+            lastRead = now
+            return read(from: offset, byteLimit: limit, for: question)
+        case .fetch(let offset):
+            if offset < stream.firstOffset {
+                reply(.chunks([], stream.status), to: question)
+            } else if !read(from: offset, byteLimit: StreamResponder.fetchSize, for: question) {
+                refuse(question)
+            }
+        case .watch(let group, let version):
+            guard let status = stream.state({ $0.groups.status(of: group) }) ?? nil, status.version > version else {
+                return false
+            }
+            reply(.group(status), to: question)
+        case .resolve(let position): resolve(position, for: question)
+        case .storedOffset(let name):
+            reply(.number(stream.state { $0.storedOffsets[Bytes(name)] } ?? nil), to: question)
+        case .sequence(let name): reply(.number(stream.state { $0.sequences[Bytes(name)] } ?? nil), to: question)
+        case .tracking:
+            let (offsets, sequences) = stream.state { ($0.storedOffsets.all, $0.sequences.all) } ?? ([], [])
+            reply(.tracking(offsets: offsets, sequences: sequences), to: question)
+        }
+        return true
+    }
+
+    // MARK: Reading
+
+    private func read(from wanted: UInt64, byteLimit: Int, for question: StreamQuestion) -> Bool {
+        let offset = max(wanted, stream.firstOffset)
+        guard offset < stream.writer.availableEnd else { return false }
+        if let chunks = stream.writer.chunks(from: offset, byteLimit: byteLimit) {
+            send(chunks, from: offset, to: question)
+            return true
+        }
+        // Files may hold more than this replica has applied, from before a restart.
+        let end = stream.writer.writtenEnd
+        stream.submit(.read(from: offset, byteLimit: byteLimit)) { [unowned self] result in
+            guard offset >= stream.firstOffset else { return answer(question) }
+            var chunks = Array(result.chunks.prefix { $0.endOffset <= end })
+            // A reader with a small share of its gateway's memory must not hold whole blocks.
+            if byteLimit < StreamRequest.readLimit { chunks = chunks.map(\.withOwnMemory) }
+            if !chunks.isEmpty {
+                send(chunks, from: offset, to: question)
+            } else if result.failure == nil, let gap = result.inventory?.firstGap(in: offset..<end),
+                gap.lowerBound == offset
+            {
+                if stream.service.planted(.readsPastGaps),
+                    read(from: gap.upperBound, byteLimit: byteLimit, for: question)
+                {
+                    return
+                }
+                reply(.missing(until: gap.upperBound), to: question)
+            } else {
+                refuse(question)
+            }
+        }
+        return true
+    }
+
+    private func send(_ chunks: [StreamChunk], from offset: UInt64, to question: StreamQuestion) {
+        var chunks = chunks
+        chunks[0] = chunks[0].dropping(before: offset)
+        reply(.chunks(chunks, stream.status), to: question)
+    }
+
+    private func resolve(_ position: StreamPosition, for question: StreamQuestion) {
+        let status = stream.status
+        func found(_ offset: UInt64) { reply(.position(max(offset, status.firstOffset), status), to: question) }
+        switch position {
+        case .first: found(status.firstOffset)
+        case .last: found(status.lastChunkOffset)
+        case .next: found(status.nextOffset)
+        case .offset(let offset): found(offset)
+        case .offsetOrNext(let offset): found(min(offset, status.nextOffset))
+        case .time(let time):
+            // Chunks may move from memory to the files during the search, so memory is searched first.
+            let inMemory = stream.writer.firstUnwritten(from: time)?.offset ?? status.nextOffset
+            let end = stream.writer.writtenEnd
+            stream.submit(.findTime(time)) { [unowned self] result in
+                guard result.failure == nil, let files = result.inventory else { return refuse(question) }
+                // Records that are missing at the end of the files may qualify too.
+                let held = files.ranges.last?.upperBound ?? 0
+                let offset = min(result.offset ?? (held < end ? held : .max), inMemory)
+                reply(.position(max(offset, status.firstOffset), status), to: question)
+            }
+        }
+    }
+
+    // MARK: Waiting
+
+    /// Answers the waiting requests that new records or a changed consumer group satisfy.
+    func stateChanged() {
+        guard !waiting.isEmpty else { return }
+        let current = (end: stream.writer.availableEnd, groups: stream.state { $0.groups.version } ?? 0)
+        guard current != seen else { return }
+        seen = current
+        var requests = waiting
+        waiting = []
+        requests.removeAll { answersNow($0.question) }
+        waiting = requests
+    }
+
+    func expireWaiting() {
+        let count = waiting.partitioningIndex { $0.expiry > now }
+        // Without a leader this replica may be cut off, and the gateway should try another.
+        let isCutOff = stream.queue?.replica.leader == nil
+        for (question, _) in waiting[..<count] {
+            if isCutOff {
+                refuse(question)
+            } else if case .watch = question.request {
+                reply(.group(nil), to: question)
+            } else {
+                reply(.chunks([], stream.status), to: question)
+            }
+        }
+        waiting.removeFirst(count)
+        if let next = waiting.first { stream.wake(at: next.expiry) }
+    }
+
+    /// Sends the waiting requests to other replicas.
+    func refuseWaiting() {
+        for (question, _) in waiting { refuse(question) }
+        waiting = []
+    }
+}

@@ -1,0 +1,114 @@
+package import Primitives
+import QueueClient
+import QuorumQueue
+import Replication
+package import StreamLog
+import Topology
+
+/// Runs the stream replicas of a shard, and holds what they share: the jobs on their files, and their memory budget.
+package final class StreamService {
+    /// The scrub verifies this much of the files at this interval, which is about 85 GB a day.
+    private static let scrubStep = (bytes: 2 << 20, interval: Interval.seconds(2))
+
+    unowned let queues: QueueService
+    let host: MachineHost
+    /// No behaviour may depend on their order.
+    private(set) var replicas: [GroupID: StreamReplica] = [:]
+    private var completions: [UInt64: (StreamJob.Result) -> Void] = [:]
+    private var isScrubbing = false
+    /// The bytes of chunks in memory that are not in the files yet, and of those that are kept only for readers.
+    var memory = (unwritten: 0, written: 0)
+    /// The bound on each of the two.
+    let memoryLimit: Int
+    /// The streams that are waiting for another node's chunks or writing them.
+    var fetchCount = 0
+    /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
+    package var planted = BugSwitch<StreamBug>()
+
+    init(_ queues: QueueService) {
+        self.queues = queues
+        host = queues.host
+        memoryLimit = queues.configuration.cacheLimit / 2
+    }
+
+    /// Returns the replica of a stream, and creates it on first use.
+    func replica(of group: GroupID) -> StreamReplica {
+        if let known = replicas[group] { return known }
+        let replica = StreamReplica(group, service: self)
+        replicas[group] = replica
+        if !isScrubbing { scheduleScrub() }
+        return replica
+    }
+
+    func remove(_ group: GroupID) {
+        guard let replica = replicas.removeValue(forKey: group) else { return }
+        replica.end()
+        submit(.remove, for: group) { _ in }
+    }
+
+    /// Deletes the files of streams whose replicas were removed just before a crash.
+    func removeOrphans() {
+        submit(.list, for: .topology) { [unowned self] result in
+            for group in result.groups where !host.hasReplica(of: group) {
+                let hasMoved = host.topology.queue(group: group).map { !$0.members.contains(host.node) } ?? false
+                if hasMoved || host.topology.isDeleted(group) { submit(.remove, for: group) { _ in } }
+            }
+        }
+    }
+
+    // MARK: Jobs
+
+    func submit(_ work: StreamJob.Work, for group: GroupID, then completion: @escaping (StreamJob.Result) -> Void) {
+        let job = StreamJob(id: host.nextRequestID(), group: group, work: work)
+        completions[job.id] = completion
+        queues.output.streamJobs.append(job)
+    }
+
+    /// Takes the result of an item of `QueueOutput.streamJobs`.
+    package func finished(_ id: UInt64, _ result: StreamJob.Result, now: Instant) {
+        host.now = now
+        completions.removeValue(forKey: id)?(result)
+    }
+
+    // MARK: Requests
+
+    func receive(_ question: StreamQuestion, group: GroupID) {
+        guard let queue = queues.queues[group] else { return refuse(question, group: group) }
+        if question.request.needsLeader {
+            if queue.leadership != nil { queue.beginRead(.stream(question)) } else { refuse(question, group: group) }
+        } else if let stream = queue.stream {
+            stream.server.answer(question)
+        } else {
+            refuse(question, group: group)
+        }
+    }
+
+    func refuse(_ question: StreamQuestion, group: GroupID) {
+        reply(.unavailable(leader: host.leaderHint(for: group).node), to: question, group: group)
+    }
+
+    func reply(_ reply: StreamReply, to question: StreamQuestion, group: GroupID) {
+        queues.deliver([(question.gateway, .stream(StreamAnswer(reply, to: question)))], group: group)
+    }
+
+    // MARK: Timers
+
+    func timerFired(_ group: GroupID) {
+        guard group == .topology else { return replicas[group]?.timerFired() ?? () }
+        guard !replicas.isEmpty else { return isScrubbing = false }
+        submit(.scrub(byteLimit: StreamService.scrubStep.bytes), for: .topology) { [unowned self] result in
+            for group in result.groups { replicas[group]?.refreshInventory() }
+            scheduleScrub()
+        }
+    }
+
+    private func scheduleScrub() {
+        isScrubbing = true
+        queues.timers.streams.insert(.topology, at: host.now + StreamService.scrubStep.interval)
+    }
+
+    // MARK: Inspection
+
+    /// Returns the offsets that the files of a stream's replica lack; nil if there is no such replica.
+    package func missingRecords(of group: GroupID) -> UInt64? { replicas[group]?.repair.missingCount }
+}

@@ -1,0 +1,288 @@
+import LogStore
+import Primitives
+import QuorumQueue
+import Replication
+import StreamLog
+
+/// Copies a replica's new records from the log to its files, and keeps the newest in memory for readers.
+///
+/// The log is the journal: files are written in large pieces that no client waits for, and are synced only before a
+/// snapshot releases the entries.
+///
+///     files ……………………………………………… writtenEnd
+///                  recent ………………………………………………… availableEnd
+///                                                    waiting ……… the machine's next offset
+final class StreamWriter {
+    /// A write starts at this many bytes, or after this time.
+    private static let batch = (bytes: 256 << 10, delay: Interval.seconds(1))
+    /// The most written bytes that one stream keeps for its readers.
+    private static let cacheLimit = 4 << 20
+    /// Applying pauses while this many appends wait, unless writes fail: a full disk needs the next trim.
+    private static let waitingLimit = (slow: 4_096, failing: 262_144)
+    /// Snapshots, each of which syncs the files, are at least this far apart in bytes or in time.
+    private static let syncSpacing = (bytes: 64 << 20, time: Interval.milliseconds(500))
+
+    private unowned let stream: StreamReplica
+    private unowned let service: StreamService
+    /// Appends whose messages have not been taken from the log yet.
+    private var waiting = Ring<StreamAppend>()
+    /// Consecutive chunks that end at `availableEnd`. The first `writtenCount` of them are in the files.
+    private var recent = Ring<StreamChunk>()
+    private var writtenCount = 0
+    private var bytes = (unwritten: 0, written: 0)
+    /// The end of what has been given to the files. Offsets before it that they lack have to be repaired.
+    private(set) var writtenEnd: UInt64 = 0
+    /// The end of what can be read.
+    private(set) var availableEnd: UInt64 = 0
+
+    /// Changes with `restart`, which outdates the write in progress.
+    private var generation = 0
+    private var isBusy = false
+    /// When the unwritten chunks are written at the latest, or a failed job is repeated.
+    private var writeAt = Instant.distantFuture
+    private var isFailing = false
+    private var persisting: (through: UInt64, done: () -> Void)?
+    private var sinceSync = (bytes: 0, time: Instant.zero)
+    private var source = EntrySource()
+
+    /// Entries that were read back from the log for `waiting`.
+    private struct EntrySource {
+        var entries: [LogIndex: Entry] = [:]
+        var read: UInt64?
+        var failures = 0
+    }
+
+    init(_ stream: StreamReplica) {
+        self.stream = stream
+        service = stream.service
+    }
+
+    private var now: Instant { stream.host.now }
+
+    /// Continues at an offset before which the files are supposed to hold everything.
+    func restart(at offset: UInt64) {
+        release()
+        (writtenEnd, availableEnd) = (offset, offset)
+        advance()
+    }
+
+    /// Gives up everything in memory.
+    func release() {
+        account(unwritten: -bytes.unwritten, written: -bytes.written)
+        (waiting, recent, writtenCount, source) = (Ring(), Ring(), 0, EntrySource())
+        generation += 1
+    }
+
+    private func account(unwritten: Int, written: Int) {
+        bytes = (bytes.unwritten + unwritten, bytes.written + written)
+        service.memory = (service.memory.unwritten + unwritten, service.memory.written + written)
+    }
+
+    // MARK: Taking messages from the log
+
+    func add(_ appends: [StreamAppend], of entry: Entry) {
+        for append in appends { waiting.append(append) }
+        advance(entry)
+    }
+
+    private var isOverBudget: Bool { service.memory.unwritten >= service.memoryLimit }
+
+    private func advance(_ current: Entry? = nil) {
+        guard let queue = stream.queue else { return }
+        // A stream without unwritten chunks may always take one, so that others cannot starve it.
+        while let next = waiting.first, !isOverBudget || bytes.unwritten == 0 {
+            let index = next.index
+            if let entry = current?.index == index
+                ? current : source.entries[index] ?? queue.replica.cachedEntry(at: index),
+                let chunk = next.chunk(from: entry, in: queue)
+            {
+                take(chunk)
+            } else if source.failures < 3 {
+                readEntries(for: queue)
+                break
+            } else {
+                // The log has lost the entry. Its records become a gap, which is fetched from another replica.
+                guard bytes.unwritten == 0 else { break }
+                evict(keeping: 0)
+                (writtenEnd, availableEnd, source.failures) = (next.chunk.endOffset, next.chunk.endOffset, 0)
+                stream.refreshInventory()
+            }
+            waiting.popFirst()
+        }
+        write()
+        let limit = isFailing ? StreamWriter.waitingLimit.failing : StreamWriter.waitingLimit.slow
+        let isBehind = waiting.count >= limit || !isFailing && !waiting.isEmpty && isOverBudget
+        queue.replica.pauseApplying(isBehind)
+    }
+
+    private func take(_ chunk: StreamChunk) {
+        if bytes.unwritten == 0 && !isFailing { writeAt = now + StreamWriter.batch.delay }
+        recent.append(chunk)
+        availableEnd = chunk.endOffset
+        account(unwritten: chunk.footprint, written: 0)
+        sinceSync.bytes += chunk.footprint
+    }
+
+    /// Reads the entries of the next appends, of about the size of one full entry together.
+    private func readEntries(for queue: HostedQueue) {
+        guard source.read == nil else { return }
+        var (locations, size) = ([LogIndex: EntryLocation](), 0)
+        // After a failure, only the first is read, so that no other entry's damage is held against it.
+        for place in 0..<min(waiting.count, source.failures == 0 ? 1_024 : 1) where size < EntryHeader.sizeLimit {
+            guard let location = queue.replica.location(of: waiting[place].index) else { break }
+            if locations.updateValue(location, forKey: location.index) == nil { size += Int(location.length) }
+        }
+        guard !locations.isEmpty else {
+            source.failures += 1
+            return stream.wake(at: now + .milliseconds(100))
+        }
+        source.read = queue.replica.read(locations.values.sorted { $0.index < $1.index })
+    }
+
+    /// Returns whether the read was this writer's.
+    func entriesRead(_ id: UInt64, _ result: Result<[Entry], EntryReadFailure>) -> Bool {
+        guard source.read == id else { return false }
+        source.read = nil
+        source.entries = Dictionary(((try? result.get()) ?? []).map { ($0.index, $0) }) { first, _ in first }
+        if case .failure(.damaged(let location)) = result { stream.queue?.replica.reportDamage(at: location) }
+        let isUsable = waiting.first.map { source.entries[$0.index] != nil } ?? true
+        source.failures = isUsable ? 0 : source.failures + 1
+        if isUsable { advance() }
+        stream.wake(at: now + (isUsable ? StreamWriter.batch.delay : .milliseconds(100)))
+        stream.server.stateChanged()
+        return true
+    }
+
+    // MARK: Writing
+
+    private func write() {
+        guard !isBusy else { return }
+        if isFailing && now < writeAt { return stream.wake(at: writeAt) }
+        if let persisting, writtenEnd >= persisting.through { return sync() }
+        guard bytes.unwritten > 0 else { return }
+        let isPressing = persisting != nil || isOverBudget || source.failures > 0
+        guard isPressing || bytes.unwritten >= StreamWriter.batch.bytes || now >= writeAt else {
+            return stream.wake(at: writeAt)
+        }
+        // A restart replays the log from the snapshot's offset, so a write has to begin exactly there.
+        let end = persisting?.through ?? .max
+        let chunks = (writtenCount..<recent.count).lazy.map { self.recent[$0] }.prefix { $0.firstOffset < end }
+        let (batch, limits, generation) = (Array(chunks), stream.settings.segments, generation)
+        isBusy = true
+        // Records that were fetched for a leader's snapshot must not be discarded.
+        let isBehindFetched = writtenEnd < stream.repair.fetchedEnd
+        stream.submit(isBehindFetched ? .insert(batch, limits) : .append(batch, limits)) { [unowned self] result in
+            finishJob(result)
+            if generation == self.generation && !isFailing { noteWritten(batch) }
+            advance()
+            stream.server.stateChanged()
+        }
+    }
+
+    private func finishJob(_ result: StreamJob.Result) {
+        (isBusy, isFailing) = (false, result.failure != nil)
+        writeAt = isFailing ? now + StreamWriter.batch.delay : min(writeAt, now + StreamWriter.batch.delay)
+    }
+
+    private func noteWritten(_ chunks: [StreamChunk]) {
+        let size = chunks.reduce(0) { $0 + $1.footprint }
+        account(unwritten: -size, written: size)
+        writtenCount += chunks.count
+        writtenEnd = chunks.last?.endOffset ?? writtenEnd
+        writeAt = now + StreamWriter.batch.delay
+        let isWanted = stream.server.hasReaders && service.memory.written <= service.memoryLimit
+        evict(keeping: isWanted ? StreamWriter.cacheLimit : 0)
+        if isWanted { stream.wake(at: writeAt) }
+    }
+
+    private func evict(keeping limit: Int) {
+        while bytes.written > limit, let chunk = recent.popFirst() {
+            writtenCount -= 1
+            account(unwritten: 0, written: -chunk.footprint)
+        }
+        if recent.isEmpty && limit == 0 { recent.removeAll() }
+    }
+
+    func timerFired() {
+        if now >= writeAt { evict(keeping: 0) } else if bytes.written > 0 { stream.wake(at: writeAt) }
+        advance()
+        if waiting.isEmpty { (waiting, source.entries) = (Ring(), [:]) }
+        stream.server.stateChanged()
+    }
+
+    // MARK: Snapshots
+
+    /// Whether a snapshot should wait, because the files were synced a moment ago.
+    var defersSnapshot: Bool {
+        sinceSync.bytes < StreamWriter.syncSpacing.bytes && now - sinceSync.time < StreamWriter.syncSpacing.time
+    }
+
+    /// See `HostedMachine.persist`.
+    func persist(then done: @escaping () -> Void) {
+        sinceSync = (0, now)
+        guard !service.planted(.snapshotsBeforeSync) else { return done() }
+        persisting = (waiting.last?.chunk.endOffset ?? availableEnd, done)
+        write()
+    }
+
+    private func sync() {
+        isBusy = true
+        stream.submit(.sync) { [unowned self] result in
+            finishJob(result)
+            if !isFailing { persisting.take()?.done() }
+            advance()
+        }
+    }
+
+    // MARK: Reading
+
+    /// Returns about `byteLimit` bytes of chunks from an offset below `availableEnd`; nil if they have left memory.
+    func chunks(from offset: UInt64, byteLimit: Int) -> [StreamChunk]? {
+        guard let first = recent.first, first.firstOffset <= offset else { return nil }
+        var place = (0..<recent.count).partitioningIndex { recent[$0].endOffset > offset }
+        var (chunks, size) = ([StreamChunk](), 0)
+        while place < recent.count && size < byteLimit {
+            chunks.append(recent[place])
+            size += recent[place].footprint
+            place += 1
+        }
+        return chunks
+    }
+
+    /// Returns the oldest chunk that is not in the files and whose time is not before `time`.
+    func firstUnwritten(from time: WallTime) -> (offset: UInt64, time: WallTime)? {
+        let place = (writtenCount..<recent.count).partitioningIndex { recent[$0].time >= time }
+        let later = (0..<waiting.count).partitioningIndex { waiting[$0].chunk.time >= time }
+        let chunk = place < recent.count ? recent[place] : later < waiting.count ? waiting[later].chunk : nil
+        return chunk.map { ($0.firstOffset, $0.time) }
+    }
+}
+
+extension StreamAppend {
+    /// Completes the chunk with the messages of its entry.
+    fileprivate func chunk(from entry: Entry, in queue: HostedQueue) -> StreamChunk? {
+        var chunk = chunk
+        switch source {
+        case .bodies(let range): chunk.data = entry.bodies[range]
+        case .messages(let ordinals):
+            let table = queue.table(of: entry)
+            let messages = ordinals.compactMap { table[$0] }
+            guard messages.count == ordinals.count, let first = messages.first, let last = messages.last else {
+                return nil
+            }
+            chunk.lengths = messages.map { UInt32($0.length) }
+            chunk.data = entry.bodies[first.offset..<last.range.upperBound]
+        }
+        return chunk.withOwnMemory
+    }
+}
+
+extension StreamChunk {
+    /// The same chunk, which keeps at most twice its size in memory.
+    var withOwnMemory: StreamChunk {
+        guard data.heldByteCount > 2 * footprint else { return self }
+        var chunk = self
+        (chunk.data, chunk.filter) = (data.compacted(), filter.compacted())
+        return chunk
+    }
+}
