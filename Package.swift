@@ -88,6 +88,7 @@ let package = Package(
         module("STOMP", ["Primitives"]),
         module("Raft", ["Primitives"]),
         module("StreamLog", ["Primitives"]),
+        module("StreamProtocol", ["Primitives", "StreamLog"]),
         module("QuorumQueue", ["Primitives", "StreamLog", heap]),
         module("QueueClient", ["Primitives", "QuorumQueue", "StreamLog"]),
         module("Topology", ["CCrypto", "CPCRE2", "Primitives", hashTrees]),

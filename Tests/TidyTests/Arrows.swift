@@ -3,7 +3,7 @@ enum Arrows {
     /// The targets from the bottom up: one may import those before it.
     static let order = [
         "CCrypto", "CHeap", "CLZ4", "CPCRE2", "CPlatform", "CRelease", "Primitives", "AMQP", "Messages", "STOMP",
-        "Raft", "StreamLog",
+        "Raft", "StreamLog", "StreamProtocol",
         "QuorumQueue", "QueueClient", "Topology", "LogStore", "PeerLink", "Replication", "QueueHost", "Gateway",
         "AMQPServer", "STOMPServer", "Settings", "History", "CConsoleFiles", "ManagementFormat", "Management",
         "ManagementClient", "AMQPClient", "Bench", "FaultProbes", "SimulatorArguments", "warren", "Simulation",
@@ -24,7 +24,7 @@ enum Arrows {
     /// No clock, no randomness, no I/O, no threads, no event loop: time and entropy come in as arguments.
     static let pure: Set = [
         "Primitives", "AMQP", "Messages", "STOMP", "Raft", "QuorumQueue", "QueueClient", "Topology", "QueueHost",
-        "AMQPServer", "STOMPServer", "Settings", "History", "StreamLog",
+        "AMQPServer", "STOMPServer", "Settings", "History", "StreamLog", "StreamProtocol",
     ]
     /// Pure but for the files in their `Shell` folder.
     static let pureCore: Set = ["LogStore", "PeerLink", "Replication", "Gateway"]
