@@ -77,6 +77,7 @@ let package = Package(
     ],
     targets: [
         .systemLibrary(name: "CLZ4", pkgConfig: "liblz4", providers: [.apt(["liblz4-dev"])]),
+        .systemLibrary(name: "CLZ4Block", pkgConfig: "liblz4", providers: [.apt(["liblz4-dev"])]),
         .systemLibrary(name: "CPCRE2", pkgConfig: "libpcre2-8", providers: [.apt(["libpcre2-dev"])]),
         .systemLibrary(name: "CCrypto", pkgConfig: "libcrypto", providers: [.apt(["libssl-dev"])]),
         .target(name: "CHeap"),
@@ -87,7 +88,7 @@ let package = Package(
         module("Messages", ["AMQP", "Primitives"]),
         module("STOMP", ["Primitives"]),
         module("Raft", ["Primitives"]),
-        module("StreamLog", ["Primitives"]),
+        module("StreamLog", ["CLZ4Block", "Primitives"]),
         module("StreamProtocol", ["Primitives", "StreamLog"]),
         module("QuorumQueue", ["Primitives", "StreamLog", heap]),
         module("QueueClient", ["Primitives", "QuorumQueue", "StreamLog"]),

@@ -3,7 +3,7 @@ enum Arrows {
     /// The targets from the bottom up: one may import those before it.
     static let order = [
         "CCrypto", "CHeap", "CLZ4", "CPCRE2", "CPlatform", "CRelease", "Primitives", "AMQP", "Messages", "STOMP",
-        "Raft", "StreamLog", "StreamProtocol",
+        "Raft", "CLZ4Block", "StreamLog", "StreamProtocol",
         "QuorumQueue", "QueueClient", "Topology", "LogStore", "PeerLink", "Replication", "QueueHost", "Gateway",
         "AMQPServer", "STOMPServer", "Settings", "History", "CConsoleFiles", "ManagementFormat", "Management",
         "ManagementClient", "AMQPClient", "Bench", "FaultProbes", "SimulatorArguments", "warren", "Simulation",

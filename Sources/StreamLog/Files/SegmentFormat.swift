@@ -1,0 +1,152 @@
+import CLZ4Block
+import Primitives
+
+/// The first bytes of a segment file. Blocks have their own checksums, so a damaged header loses nothing.
+enum SegmentFileHeader {
+    static let size = 12
+    static let version: UInt32 = 1
+    private static let magic: UInt32 = 0x4753_5357  // "WSSG"
+
+    static func encoded() -> Bytes {
+        var writer = ByteWriter(capacity: size)
+        writer.write(magic)
+        writer.write(version)
+        writer.write(writer.withUnsafeBytes { CRC32C.checksum($0) })
+        return writer.take()
+    }
+
+    /// Whether the bytes are an intact header of a version that this release cannot read.
+    static func isUnsupported(_ bytes: Bytes) -> Bool {
+        bytes.count == size && bytes.integer(at: 0) == magic && bytes.integer(at: 4) != version
+            && bytes.integer(at: 8) == CRC32C.checksum(bytes[0..<8])
+    }
+}
+
+/// Precedes the payload of a block, which is one or more encoded chunks.
+struct BlockHeader {
+    static let size = 32
+    /// Exceeds the largest message.
+    static let payloadLimit = 1 << 30
+
+    let storedSize: Int
+    /// The size after LZ4 decompression; 0 if the payload is not compressed.
+    let expandedSize: Int
+    let offsets: Range<UInt64>
+    let checksum: UInt32
+
+    init(payload: Bytes, expandedSize: Int, offsets: Range<UInt64>) {
+        (storedSize, self.expandedSize, self.offsets) = (payload.count, expandedSize, offsets)
+        checksum = CRC32C.checksum(payload)
+    }
+
+    /// Returns nil unless `bytes` starts with an intact header.
+    init?(_ bytes: Bytes, seed: UInt32) {
+        guard bytes.count >= Self.size, bytes.integer(at: 28) == CRC32C.checksum(bytes[0..<28], seed: seed) else {
+            return nil
+        }
+        (storedSize, expandedSize) = (Int(bytes.integer(at: 0) as UInt32), Int(bytes.integer(at: 4) as UInt32))
+        let (first, end): (UInt64, UInt64) = (bytes.integer(at: 8), bytes.integer(at: 16))
+        // One byte of LZ4 expands to at most 255 bytes.
+        guard first < end, end <= StreamChunk.offsetLimit, storedSize <= Self.payloadLimit,
+            expandedSize <= min(Self.payloadLimit, storedSize * 255)
+        else { return nil }
+        (offsets, checksum) = (first..<end, bytes.integer(at: 24))
+    }
+
+    func encoded(seed: UInt32) -> Bytes {
+        var writer = ByteWriter(capacity: Self.size)
+        writer.write(UInt32(storedSize))
+        writer.write(UInt32(expandedSize))
+        writer.write(offsets.lowerBound)
+        writer.write(offsets.upperBound)
+        writer.write(checksum)
+        writer.write(writer.withUnsafeBytes { CRC32C.checksum($0, seed: seed) })
+        return writer.take()
+    }
+
+    /// Returns the block's chunks, or nil if the payload is damaged.
+    func chunks(in stored: Bytes) -> [StreamChunk]? {
+        guard stored.count == storedSize, CRC32C.checksum(stored) == checksum, let payload = expand(stored) else {
+            return nil
+        }
+        return payload.withUnsafeBytes { buffer -> [StreamChunk]? in
+            var reader = ByteReader(buffer)
+            var chunks: [StreamChunk] = []
+            var next = offsets.lowerBound
+            while !reader.isAtEnd {
+                guard let chunk = try? StreamChunk(decoding: &reader, of: payload), chunk.firstOffset == next else {
+                    return nil
+                }
+                next = chunk.endOffset
+                chunks.append(chunk)
+            }
+            return next == offsets.upperBound ? chunks : nil
+        }
+    }
+
+    private func expand(_ stored: Bytes) -> Bytes? {
+        guard expandedSize > 0 else { return stored }
+        let payload = stored.transformed(capacity: expandedSize) { LZ4_decompress_safe($0, $1, $2, $3) }
+        return payload.count == expandedSize ? payload : nil
+    }
+}
+
+/// Encodes the blocks of one stream, and stops trying to compress for a while if the data is incompressible.
+struct BlockEncoder {
+    static let targetSize = 256 << 10
+    private static let smallestCompressed = 256
+    private static let longestBackoff = 64
+
+    private var backoff = 0
+    private var blocksToSkip = 0
+
+    mutating func encode(_ chunks: ArraySlice<StreamChunk>, offsets: Range<UInt64>) -> (BlockHeader, payload: Bytes) {
+        var writer = ByteWriter(capacity: chunks.reduce(0) { $0 + $1.footprint })
+        for chunk in chunks { chunk.encode(into: &writer) }
+        let plain = writer.take()
+        guard let compressed = compress(plain) else {
+            return (BlockHeader(payload: plain, expandedSize: 0, offsets: offsets), plain)
+        }
+        return (BlockHeader(payload: compressed, expandedSize: plain.count, offsets: offsets), compressed)
+    }
+
+    /// Returns nil unless compression saves at least an eighth.
+    private mutating func compress(_ plain: Bytes) -> Bytes? {
+        guard plain.count >= Self.smallestCompressed else { return nil }
+        guard blocksToSkip == 0 else {
+            blocksToSkip -= 1
+            return nil
+        }
+        let compressed = plain.transformed(capacity: plain.count - plain.count / 8) {
+            LZ4_compress_default($0, $1, $2, $3)
+        }
+        backoff = compressed.isEmpty ? min(2 * backoff + 1, Self.longestBackoff) : 0
+        blocksToSkip = backoff
+        return compressed.isEmpty ? nil : compressed
+    }
+}
+
+extension Bytes {
+    /// Reads a little-endian integer that lies within the bytes.
+    func integer<T: FixedWidthInteger & BitwiseCopyable>(at position: Int) -> T {
+        self[position..<position + MemoryLayout<T>.size].withUnsafeBytes {
+            T(littleEndian: $0.loadUnaligned(as: T.self))
+        }
+    }
+
+    /// Returns the output of an LZ4 block function, which is empty if the function fails.
+    fileprivate func transformed(
+        capacity: Int, by function: (UnsafePointer<CChar>?, UnsafeMutablePointer<CChar>, Int32, Int32) -> Int32
+    ) -> Bytes {
+        var writer = ByteWriter(capacity: capacity)
+        writer.append(maximum: capacity) { target in
+            withUnsafeBytes { source in
+                let produced = function(
+                    source.baseAddress?.assumingMemoryBound(to: CChar.self), target.assumingMemoryBound(to: CChar.self),
+                    Int32(source.count), Int32(capacity))
+                return Swift.max(0, Int(produced))
+            }
+        }
+        return writer.take()
+    }
+}

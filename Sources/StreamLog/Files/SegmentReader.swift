@@ -1,0 +1,233 @@
+import Primitives
+
+/// Recovers and reads segments, and records the damage that it finds in them. It never changes a file.
+final class SegmentReader<D: ReadableDisk> {
+    /// The cache of indexes holds about this many spans, which take 56 bytes each.
+    private static var cacheLimit: Int { 1 << 17 }
+    private static var scanWindow: Int { 1 << 20 }
+
+    let files: OpenFiles<D>
+    /// The segments whose index is in memory although the index file is current, oldest first.
+    private var cached: [(segment: StoredSegment, cost: Int)] = []
+    private var cachedCost = 0
+
+    init(disk: D) { files = OpenFiles(disk: disk) }
+
+    // MARK: Recovery
+
+    func open(_ group: GroupID, segments names: [StreamFileName]) throws(DiskFailure) -> StoredStream {
+        let stream = StoredStream(group)
+        for name in names {
+            let segment = StoredSegment(name, of: stream)
+            try recover(segment)
+            if segment.isIndexed { segment.spans = nil }
+            stream.add(segment)
+        }
+        return stream
+    }
+
+    /// Reads the index file, and scans the part of the segment that it does not describe.
+    @discardableResult private func recover(_ segment: StoredSegment) throws(DiskFailure) -> [BlockSpan] {
+        var index = SegmentIndex(length: 0, endOffset: segment.name.firstOffset, spans: [])
+        var isIncomplete = false
+        do {
+            index = try readIndex(of: segment) ?? index
+        } catch {
+            guard error.isDamage else { throw error }
+            isIncomplete = !error.isNotFound
+        }
+        let indexedLength = index.length
+        do {
+            let file = try files.file(segment.name)
+            segment.fileSize = try files.disk.length(of: file)
+            if segment.fileSize > index.length { try scan(file, of: segment, into: &index) }
+            // A scan that reaches the end of the file has found everything that an unreadable index lists.
+            if index.length >= segment.fileSize { isIncomplete = false }
+        } catch {
+            guard error.isDamage else { throw error }
+            if error.isNotFound { markMissing(segment) }
+            isIncomplete = !error.isNotFound
+        }
+        (segment.spans, segment.length, segment.endOffset) = (index.spans, index.length, index.endOffset)
+        (segment.indexedLength, segment.syncedLength) = (indexedLength, indexedLength)
+        (segment.needsRewrite, segment.isIncomplete) = (index.length > indexedLength, isIncomplete)
+        segment.damaged = Set(index.spans.lazy.filter { $0.endPosition > segment.fileSize }.map(\.position))
+        segment.stream.upperBound = max(segment.stream.upperBound, segment.upperBound)
+        try applyLimit(to: segment)
+        return index.spans
+    }
+
+    private func readIndex(of segment: StoredSegment) throws(DiskFailure) -> SegmentIndex? {
+        let file = try files.disk.open(segment.name.index)
+        defer { files.disk.close(file) }
+        segment.indexFileSize = try files.disk.length(of: file)
+        let bytes = try files.read(file, at: 0, count: min(segment.indexFileSize, SegmentIndex.sizeLimit))
+        return SegmentIndex(bytes, for: segment.name)
+    }
+
+    /// Adds the intact blocks after `index.length`. The scan ends at the first invalid block header.
+    private func scan(_ file: D.File, of segment: StoredSegment, into index: inout SegmentIndex) throws(DiskFailure) {
+        var (window, windowStart) = (Bytes(), 0)
+        func bytes(at position: Int, count: Int) throws(DiskFailure) -> Bytes {
+            if position + count > windowStart + window.count {
+                let wanted = min(max(count, Self.scanWindow), max(0, segment.fileSize - position))
+                (window, windowStart) = (try files.read(file, at: position, count: wanted), position)
+            }
+            return window[position - windowStart..<min(position - windowStart + count, window.count)]
+        }
+        if index.length == 0, SegmentFileHeader.isUnsupported(try bytes(at: 0, count: SegmentFileHeader.size)) {
+            throw .system(errno: 95, operation: "read the newer format of", file: segment.name.segment)
+        }
+        var position = max(index.length, SegmentFileHeader.size)
+        // The index's own spans stay as they are, because only the spans after them are written again.
+        var found: [BlockSpan] = []
+        defer { index.spans += found }
+        while position + BlockHeader.size <= segment.fileSize {
+            let head = try bytes(at: position, count: BlockHeader.size)
+            guard let header = BlockHeader(head, seed: segment.name.seed(at: position)),
+                header.offsets.lowerBound >= index.endOffset,
+                position + BlockHeader.size + header.storedSize <= segment.fileSize
+            else { return }
+            let size = BlockHeader.size + header.storedSize
+            let chunks = header.chunks(in: try bytes(at: position + BlockHeader.size, count: header.storedSize)) ?? []
+            if let span = BlockSpan(chunks[...], position: position, size: size) {
+                found.add(span, mergingUpTo: BlockSpan.mergeLimit)
+            }
+            position += size
+            (index.length, index.endOffset) = (position, header.offsets.upperBound)
+        }
+    }
+
+    /// Works out which chunks are left by the limit in the segment's name.
+    func applyLimit(to segment: StoredSegment) throws(DiskFailure) {
+        let spans = try spans(of: segment)
+        segment.remainder = nil
+        defer { segment.summarize(spans) }
+        guard let limit = segment.name.limit, let span = spans.first(where: { $0.endOffset > limit }),
+            span.firstOffset < limit, let chunks = try chunks(in: span, of: segment)
+        else { return }
+        segment.remainder = BlockSpan(chunks.prefix { $0.endOffset <= limit }, position: span.position, size: span.size)
+    }
+
+    // MARK: Indexes
+
+    /// Returns a segment's index. If the index file has become unusable, the segment is recovered again.
+    func spans(of segment: StoredSegment) throws(DiskFailure) -> [BlockSpan] {
+        if let spans = segment.spans { return spans }
+        do {
+            if let index = try readIndex(of: segment), index.length == segment.length {
+                segment.spans = index.spans
+                cache(segment)
+                return index.spans
+            }
+        } catch {
+            guard error.isDamage else { throw error }
+        }
+        return try recover(segment)
+    }
+
+    /// Lets the index of a closed segment be dropped from memory later.
+    func cache(_ segment: StoredSegment) {
+        guard !segment.isCached, let count = segment.spans?.count else { return }
+        while cachedCost > Self.cacheLimit {
+            let oldest = cached.removeFirst()
+            cachedCost -= oldest.cost
+            oldest.segment.isCached = false
+            if oldest.segment.isIndexed { oldest.segment.spans = nil }
+        }
+        let cost = 64 + count
+        segment.isCached = true
+        cached.append((segment, cost))
+        cachedCost += cost
+    }
+
+    // MARK: Reading
+
+    /// Returns the chunks of a span that end after `offset`, or nil if the span turns out to be damaged.
+    func chunks(
+        in span: BlockSpan, of segment: StoredSegment, from offset: UInt64 = 0
+    ) throws(DiskFailure) -> [StreamChunk]? {
+        try load(span, of: segment, from: offset)?.chunks
+    }
+
+    /// Like `chunks`, and also returns the span's bytes.
+    func load(
+        _ span: BlockSpan, of segment: StoredSegment, from offset: UInt64 = 0
+    ) throws(DiskFailure) -> (bytes: Bytes, chunks: [StreamChunk])? {
+        do {
+            if span.endPosition <= segment.fileSize {
+                let bytes = try files.read(try files.file(segment.name), at: span.position, count: span.size)
+                if let chunks = Self.decode(bytes, as: span, of: segment.name, from: offset) { return (bytes, chunks) }
+            }
+        } catch {
+            guard error.isDamage else { throw error }
+            if error.isNotFound { markMissing(segment) }
+        }
+        segment.stream.close(segment)
+        let spans = try spans(of: segment)
+        segment.damaged.insert(span.position)
+        segment.summarize(spans)
+        return nil
+    }
+
+    private static func decode(
+        _ bytes: Bytes, as span: BlockSpan, of name: StreamFileName, from offset: UInt64
+    ) -> [StreamChunk]? {
+        var chunks: [StreamChunk] = []
+        var (start, next) = (0, span.firstOffset)
+        while next < span.endOffset {
+            guard let header = BlockHeader(bytes[start..<bytes.count], seed: name.seed(at: span.position + start)),
+                header.offsets.lowerBound == next, header.storedSize <= bytes.count - start - BlockHeader.size
+            else { return nil }
+            let payload = bytes[start + BlockHeader.size..<start + BlockHeader.size + header.storedSize]
+            (start, next) = (start + BlockHeader.size + header.storedSize, header.offsets.upperBound)
+            guard next > offset else { continue }
+            guard let decoded = header.chunks(in: payload) else { return nil }
+            for chunk in decoded where chunk.endOffset > offset && chunk.endOffset <= span.endOffset {
+                chunks.append(chunk)
+            }
+        }
+        return chunks.last?.endOffset == span.endOffset ? chunks : nil
+    }
+
+    /// Returns the readable spans that overlap an extent, from the one that holds `offset` on.
+    func spans(
+        of extent: StoredStream.Extent, from offset: UInt64, limit: Int = .max
+    ) throws(DiskFailure) -> [BlockSpan] {
+        let spans = try spans(of: extent.segment)
+        let start = spans.partitioningIndex { $0.endOffset > offset }
+        return spans[start...].prefix(limit).prefix { $0.firstOffset < extent.span.endOffset }
+            .compactMap(extent.segment.readablePart)
+    }
+
+    /// Returns the part of a run from `offset` on, or nil if damage was found. A chunk that holds `offset` counts
+    /// in full.
+    func part(of run: StoredStream.Extent, from offset: UInt64) throws(DiskFailure) -> BlockSpan? {
+        guard offset > run.span.firstOffset else { return run.span }
+        let spans = try spans(of: run, from: offset)
+        guard let first = spans.first, let chunks = try chunks(in: first, of: run.segment, from: offset),
+            var part = BlockSpan(chunks[...], position: first.position, size: first.size)
+        else { return nil }
+        part.firstOffset = max(offset, part.firstOffset)
+        for span in spans.dropFirst() { part.extend(by: span) }
+        return part
+    }
+
+    /// Notices a deleted file, which an open descriptor would hide.
+    func checkPresence(of segment: StoredSegment) throws(DiskFailure) {
+        guard !segment.isMissing else { return }
+        do {
+            files.disk.close(try files.disk.open(segment.name.segment))
+        } catch {
+            guard error.isNotFound else { throw error }
+            markMissing(segment)
+        }
+    }
+
+    private func markMissing(_ segment: StoredSegment) {
+        files.close(segment.name)
+        (segment.isMissing, segment.fileSize) = (true, 0)
+        segment.stream.close(segment)
+        segment.summarize([])
+    }
+}

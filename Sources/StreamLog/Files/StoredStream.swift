@@ -1,0 +1,149 @@
+import Primitives
+
+/// What is known about one segment file.
+final class StoredSegment {
+    unowned let stream: StoredStream
+    var name: StreamFileName
+    /// The index, including damaged and truncated spans; nil while it is only in the index file.
+    var spans: [BlockSpan]? = []
+    /// The readable spans, merged as far as possible.
+    var runs: [BlockSpan] = []
+    /// The positions of damaged spans. They are not stored, so a restart forgives a transient read error.
+    var damaged: Set<Int> = []
+    /// What remains of the span that the name's limit divides.
+    var remainder: BlockSpan?
+    /// No block in the file ends after this offset.
+    var endOffset: UInt64
+    /// The position after the last block.
+    var length = 0
+    var syncedLength = 0
+    /// The `length` that the index file describes.
+    var indexedLength = 0
+    var fileSize = 0
+    var indexFileSize = 0
+    /// The bytes after `syncedLength` may be in the page cache only and yet count as clean, as after a failed sync.
+    var needsRewrite = false
+    /// A read error cut the recovery short, so the file may hold more than `spans` lists.
+    var isIncomplete = false
+    var isMissing = false
+    var isCached = false
+
+    init(_ name: StreamFileName, of stream: StoredStream) {
+        (self.name, self.stream, endOffset) = (name, stream, name.firstOffset)
+    }
+
+    /// No record from this offset on can ever be read from the file.
+    var upperBound: UInt64 { min(isIncomplete ? .max : endOffset, name.limit ?? .max) }
+
+    /// Whether the index file can replace `spans`.
+    var isIndexed: Bool { indexedLength == length && !isIncomplete }
+
+    /// Returns the part of a span that can be read.
+    func readablePart(of span: BlockSpan) -> BlockSpan? {
+        guard !isMissing, !damaged.contains(span.position) else { return nil }
+        if span.endOffset <= name.limit ?? .max { return span }
+        return remainder?.position == span.position ? remainder : nil
+    }
+
+    /// Recomputes `runs` from the index.
+    func summarize(_ spans: [BlockSpan]) {
+        runs = []
+        for span in spans {
+            if let part = readablePart(of: span) { runs.add(part, mergingUpTo: .max) }
+        }
+        stream.isStale = true
+    }
+}
+
+/// The segments of one stream, and which of them serves each offset.
+final class StoredStream {
+    /// The part of a run that is read from its segment. It always reaches the end of the run.
+    struct Extent {
+        let segment: StoredSegment
+        var span: BlockSpan
+    }
+
+    let group: GroupID
+    /// Oldest file first.
+    var segments: [StoredSegment] = []
+    var nextSequence: UInt64 = 1
+    var trimOffset: UInt64 = 0
+    /// At least the `upperBound` of every segment.
+    var upperBound: UInt64 = 0
+    /// The segments that `append` and `insert` continue. A file of an earlier process is never continued.
+    var tail: StoredSegment?
+    var repairTail: StoredSegment?
+    var encoder = BlockEncoder()
+    /// Ascending and disjoint.
+    private(set) var extents: [Extent] = []
+    private(set) var inventory = StreamInventory()
+    /// Whether `extents` and `inventory` have to be rebuilt.
+    var isStale = true
+
+    init(_ group: GroupID) { self.group = group }
+
+    func isOpen(_ segment: StoredSegment) -> Bool { segment === tail || segment === repairTail }
+
+    /// Ensures that nothing more is written to a segment.
+    func close(_ segment: StoredSegment) {
+        if segment === tail { tail = nil }
+        if segment === repairTail { repairTail = nil }
+    }
+
+    func extent(holding offset: UInt64) -> Extent? {
+        let index = extents.partitioningIndex { $0.span.endOffset > offset }
+        return index < extents.count && extents[index].span.firstOffset <= offset ? extents[index] : nil
+    }
+
+    func add(_ segment: StoredSegment) {
+        segments.append(segment)
+        inventory.segmentCount += 1
+        nextSequence = max(nextSequence, segment.name.sequence + 1)
+        upperBound = max(upperBound, segment.upperBound)
+    }
+
+    func noteGrowth(by bytes: Int) { inventory.diskBytes += UInt64(bytes) }
+
+    /// Accounts for a new block, in constant time if the block is the stream's new end.
+    func noteBlock(_ span: BlockSpan, in segment: StoredSegment) {
+        guard !isStale, span.firstOffset >= extents.last?.span.endOffset ?? trimOffset else {
+            isStale = true
+            return
+        }
+        include(span, of: segment)
+    }
+
+    private func include(_ span: BlockSpan, of segment: StoredSegment) {
+        if let last = extents.last, last.segment === segment, last.span.isFollowed(by: span) {
+            extents[extents.count - 1].span.extend(by: span)
+        } else {
+            extents.append(Extent(segment: segment, span: span))
+        }
+        var start = span.firstOffset
+        if inventory.ranges.last?.upperBound == start { start = inventory.ranges.removeLast().lowerBound }
+        inventory.ranges.append(start..<span.endOffset)
+        inventory.dataBytes += span.dataBytes
+        inventory.firstTime = inventory.firstTime ?? span.firstTime
+    }
+
+    /// Rebuilds the extents and the inventory if they are stale. Finding damage on the way makes them stale again.
+    func refresh<D: ReadableDisk>(using reader: SegmentReader<D>) throws(DiskFailure) {
+        while isStale {
+            (isStale, extents, inventory) = (false, [], StreamInventory())
+            var runs = segments.flatMap { segment in segment.runs.map { Extent(segment: segment, span: $0) } }
+            runs.sort { $0.span.firstOffset < $1.span.firstOffset }
+            for run in runs where !isStale {
+                let start = extents.last?.span.endOffset ?? trimOffset
+                guard run.span.endOffset > start else { continue }
+                do {
+                    if let part = try reader.part(of: run, from: start) { include(part, of: run.segment) }
+                } catch {
+                    isStale = true
+                    throw error
+                }
+            }
+            inventory.segmentCount = segments.count { !$0.isMissing }
+            inventory.diskBytes = segments.reduce(0) { $0 + UInt64($1.fileSize + $1.indexFileSize) }
+        }
+    }
+}

@@ -1,0 +1,48 @@
+package import Primitives
+
+/// The name of a segment file or of its index: `stream-GROUP-SEQUENCE-FIRST[-LIMIT].seg` or `.idx`, in decimal.
+package struct StreamFileName: Hashable, Sendable {
+    private static let prefix = "stream-"
+
+    package let group: GroupID
+    /// Distinguishes the segments of a stream, which may overlap. A later file has a higher number.
+    package let sequence: UInt64
+    package let firstOffset: UInt64
+    /// The records from this offset on were discarded. A segment is truncated by renaming it, which is atomic.
+    var limit: UInt64?
+
+    init(group: GroupID, sequence: UInt64, firstOffset: UInt64) {
+        (self.group, self.sequence, self.firstOffset) = (group, sequence, firstOffset)
+    }
+
+    /// Returns nil for a file that does not belong to a stream.
+    package init?(_ name: String) {
+        guard name.hasPrefix(Self.prefix) else { return nil }
+        let numbers = name.dropFirst(Self.prefix.count).dropLast(4).split(separator: "-").compactMap { UInt64($0) }
+        guard numbers.count >= 3, numbers.dropFirst().allSatisfy({ $0 <= StreamChunk.offsetLimit }) else { return nil }
+        self.init(group: GroupID(numbers[0]), sequence: numbers[1], firstOffset: numbers[2])
+        if numbers.count > 3 { limit = numbers[3] }
+        guard name == segment || name == index else { return nil }
+    }
+
+    private var stem: String { "\(Self.prefix)\(group.rawValue)-\(sequence)-\(firstOffset)" }
+    package var segment: String { limit.map { "\(stem)-\($0).seg" } ?? "\(stem).seg" }
+    var index: String { "\(stem).idx" }
+
+    /// Returns a checksum seed that makes bytes invalid in any other file and at any other position.
+    func seed(at position: Int) -> UInt32 {
+        let words = (group.rawValue.littleEndian, sequence.littleEndian, UInt64(position).littleEndian)
+        return withUnsafeBytes(of: words) { CRC32C.checksum($0) }
+    }
+
+    /// Returns the segments of each stream, oldest first. An index whose segment file is missing counts as a segment.
+    static func segments(among names: [String]) -> [GroupID: [StreamFileName]] {
+        var byIndex: [String: StreamFileName] = [:]
+        for name in names.compactMap(StreamFileName.init) {
+            if let other = byIndex[name.index], other.limit ?? .max <= name.limit ?? .max { continue }
+            byIndex[name.index] = name
+        }
+        let sorted = byIndex.values.sorted { ($0.sequence, $0.firstOffset) < ($1.sequence, $1.firstOffset) }
+        return Dictionary(grouping: sorted, by: \.group)
+    }
+}

@@ -1,0 +1,204 @@
+package import Primitives
+
+/// Stores streams as segment files in a node's data directory. <doc:Files> describes the format.
+package final class StreamStore<D: Disk>: StreamStorage {
+    private let disk: D
+    private let reader: SegmentReader<D>
+    private let writer: SegmentWriter<D>
+    private var streams: [GroupID: StoredStream] = [:]
+    /// The files of the streams that have not been opened. The directory is listed only once.
+    private var unopened: [GroupID: [StreamFileName]] = [:]
+    private var isListed = false
+    /// The streams that remain in this round of scrubbing, the current one last, and how far that one has been read.
+    private var scrubQueue: [GroupID] = []
+    private var scrubbed: (sequence: UInt64, position: Int) = (0, 0)
+
+    package init(disk: D) {
+        self.disk = disk
+        reader = SegmentReader(disk: disk)
+        writer = SegmentWriter(disk: disk, reader: reader)
+    }
+
+    private func listFiles() throws(DiskFailure) {
+        guard !isListed else { return }
+        unopened = StreamFileName.segments(among: try disk.list())
+        isListed = true
+    }
+
+    /// Returns a stream with a current inventory.
+    private func open(_ group: GroupID) throws(DiskFailure) -> StoredStream {
+        try listFiles()
+        let stream = try streams[group] ?? recover(group)
+        try stream.refresh(using: reader)
+        return stream
+    }
+
+    private func recover(_ group: GroupID) throws(DiskFailure) -> StoredStream {
+        let stream = try reader.open(group, segments: unopened[group] ?? [])
+        (streams[group], unopened[group]) = (stream, nil)
+        return stream
+    }
+
+    package func groups() throws(DiskFailure) -> [GroupID] {
+        try listFiles()
+        return (Array(unopened.keys) + streams.values.filter { !$0.segments.isEmpty }.map(\.group)).sorted()
+    }
+
+    package func inventory(of group: GroupID) throws(DiskFailure) -> StreamInventory { try open(group).inventory }
+
+    // MARK: Writing
+
+    package func append(_ chunks: [StreamChunk], to group: GroupID, limits: SegmentLimits) throws(DiskFailure) {
+        guard let first = chunks.first else { return }
+        let stream = try open(group)
+        try writer.truncate(stream, at: first.firstOffset)
+        try writer.write(chunks, to: stream, tail: \.tail, limits: limits)
+    }
+
+    package func insert(_ chunks: [StreamChunk], into group: GroupID, limits: SegmentLimits) throws(DiskFailure) {
+        try writer.write(chunks, to: try open(group), tail: \.repairTail, limits: limits)
+    }
+
+    package func sync(_ group: GroupID) throws(DiskFailure) { try writer.sync(try open(group)) }
+
+    package func trim(_ group: GroupID, before offset: UInt64) throws(DiskFailure) {
+        let stream = try open(group)
+        if stream.trimOffset != offset { (stream.trimOffset, stream.isStale) = (offset, true) }
+        guard stream.isStale || stream.segments.first?.upperBound ?? .max <= offset else { return }
+        try writer.delete(from: stream) { $0.upperBound <= offset }
+    }
+
+    package func remove(_ group: GroupID) throws(DiskFailure) {
+        try listFiles()
+        if let stream = streams[group] { try writer.delete(from: stream) { _ in true } }
+        for name in unopened[group] ?? [] { try writer.delete(name) }
+        (streams[group], unopened[group]) = (nil, nil)
+        // The names are used again if the node gets another replica of the stream.
+        try writer.syncDirectory()
+    }
+
+    // MARK: Reading
+
+    package func read(_ group: GroupID, from offset: UInt64, byteLimit: Int) throws(DiskFailure) -> [StreamChunk] {
+        let stream = try open(group)
+        var result: [StreamChunk] = []
+        var (next, size) = (offset, 0)
+        while result.isEmpty || size < byteLimit, let extent = stream.extent(holding: next) {
+            guard let span = try reader.spans(of: extent, from: next, limit: 1).first, span.firstOffset <= next,
+                span.endOffset > next, let chunks = try reader.chunks(in: span, of: extent.segment, from: next)
+            else {
+                // Another segment may hold the same offsets.
+                guard stream.isStale else { break }
+                try stream.refresh(using: reader)
+                continue
+            }
+            for chunk in chunks {
+                // A large read ends with a whole block, so that the next read does not decode the block again.
+                let isFull = size >= byteLimit && byteLimit < BlockEncoder.targetSize
+                guard result.isEmpty || chunk.firstOffset == next && !isFull else { return result }
+                result.append(chunk)
+                (next, size) = (chunk.endOffset, size + chunk.footprint)
+            }
+        }
+        return result
+    }
+
+    package func offset(in group: GroupID, atOrAfter time: WallTime) throws(DiskFailure) -> UInt64? {
+        try search(group) { stream throws(DiskFailure) in
+            guard let index = stream.extents.firstIndex(where: { $0.span.lastTime >= time }) else { return nil }
+            let (extent, start) = (stream.extents[index], stream.extents[index].span.firstOffset)
+            if extent.span.firstTime >= time {
+                return index == 0 ? stream.trimOffset : stream.extents[index - 1].span.endOffset
+            }
+            guard let span = try reader.spans(of: extent, from: start).first(where: { $0.lastTime >= time }) else {
+                return nil
+            }
+            return try reader.chunks(in: span, of: extent.segment)?.first { $0.time >= time }?.firstOffset
+        }
+    }
+
+    package func offset(in group: GroupID, keepingBytes limit: UInt64) throws(DiskFailure) -> UInt64? {
+        try search(group) { stream throws(DiskFailure) in
+            var room = limit
+            var lowest: UInt64?
+            func keep(_ bytes: UInt64, from offset: UInt64) -> Bool {
+                guard bytes <= room else { return false }
+                (room, lowest) = (room - bytes, offset)
+                return true
+            }
+            for extent in stream.extents.reversed() where !keep(extent.span.dataBytes, from: extent.span.firstOffset) {
+                let start = extent.span.firstOffset
+                for span in try reader.spans(of: extent, from: start).reversed() {
+                    if span.firstOffset >= start, keep(span.dataBytes, from: span.firstOffset) { continue }
+                    for chunk in try reader.chunks(in: span, of: extent.segment, from: start)?.reversed() ?? [] {
+                        let first = max(start, chunk.firstOffset)
+                        guard keep(UInt64(chunk.data.count), from: first) else { return lowest ?? first }
+                    }
+                }
+            }
+            return lowest
+        }
+    }
+
+    /// Repeats a search until it has found no new damage.
+    private func search(
+        _ group: GroupID, _ body: (StoredStream) throws(DiskFailure) -> UInt64?
+    ) throws(DiskFailure) -> UInt64? {
+        while true {
+            let stream = try open(group)
+            let result = try body(stream)
+            if !stream.isStale { return result }
+        }
+    }
+
+    // MARK: Scrubbing
+
+    package func scrub(byteLimit: Int) throws(DiskFailure) -> [GroupID] {
+        if scrubQueue.isEmpty { scrubQueue = try groups().reversed() }
+        var budget = byteLimit
+        var damaged: [GroupID] = []
+        while budget > 0, let group = scrubQueue.popLast() {
+            // A stream that fails stays out of the queue, so that it cannot keep the others from being scrubbed.
+            var progress = scrubbed
+            scrubbed = (0, 0)
+            guard streams[group] != nil || unopened[group] != nil else { continue }
+            do {
+                let before = try inventory(of: group).ranges
+                if try !scrub(try open(group), from: &progress, budget: &budget) {
+                    scrubQueue.append(group)
+                    scrubbed = progress
+                }
+                let after = try inventory(of: group)
+                if before.contains(where: { after.firstGap(in: $0) != nil }) { damaged.append(group) }
+            } catch {
+                guard !damaged.isEmpty else { throw error }
+                break
+            }
+        }
+        return damaged
+    }
+
+    /// - Returns: whether the end of the stream was reached.
+    private func scrub(
+        _ stream: StoredStream, from progress: inout (sequence: UInt64, position: Int), budget: inout Int
+    ) throws(DiskFailure) -> Bool {
+        for segment in stream.segments where segment.name.sequence >= progress.sequence {
+            if segment.name.sequence > progress.sequence { progress = (segment.name.sequence, 0) }
+            guard budget > 0 else { return false }
+            try reader.checkPresence(of: segment)
+            for whole in try reader.spans(of: segment) where whole.position >= progress.position {
+                guard let span = segment.readablePart(of: whole), span.endOffset > stream.trimOffset else { continue }
+                guard budget > 0 else { return false }
+                // The first eviction makes the read reach the device, and the second one spares the page cache.
+                let file = try reader.files.file(segment.name)
+                disk.evict(file, at: span.position, count: span.size)
+                if try reader.chunks(in: span, of: segment) != nil, !stream.isOpen(segment) {
+                    disk.evict(file, at: span.position, count: span.size)
+                }
+                progress.position = span.endPosition
+                budget -= span.size
+            }
+        }
+        return true
+    }
+}
