@@ -138,7 +138,8 @@ private struct Model {
         try #require(Set(contents(of: store)).isSubset(of: chunks))
         while let gap = try store.inventory(of: group).firstGap(in: trimmed..<end) {
             let (lower, upper) = (gap.lowerBound - min(gap.lowerBound, UInt64(draw(4))), gap.upperBound)
-            try store.insert(chunks.filter { $0.endOffset > lower && $0.firstOffset < upper }, into: group, limits: limits)
+            try store.insert(
+                chunks.filter { $0.endOffset > lower && $0.firstOffset < upper }, into: group, limits: limits)
         }
     }
 

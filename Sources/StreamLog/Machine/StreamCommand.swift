@@ -30,6 +30,10 @@ package enum StreamCommand: Hashable, Sendable {
     case leave(group: String, consumer: UInt64)
     /// The active consumer has stopped reading, as `StreamGroupStatus.isHandingOver` asked it to.
     case release(group: String, consumer: UInt64)
+    /// Checks that a restore from a backup has reached an offset. An empty stream skips ahead to it.
+    case restore(offset: UInt64)
+    /// Raises the highest publishing ID of a reference to the one in a backup.
+    case restoreSequence(reference: String, id: UInt64)
 
     /// The most bytes in the name of a consumer, a group or a publisher.
     package static let nameLimit = 255
@@ -53,6 +57,8 @@ extension StreamCommand {
             writer.writeOptionalVarint(partition.map { UInt64($0) })
         case .leave(let group, let consumer): write(7, group, consumer)
         case .release(let group, let consumer): write(8, group, consumer)
+        case .restore(let offset): write(9, nil, offset)
+        case .restoreSequence(let reference, let id): write(10, reference, id)
         }
     }
 
@@ -69,6 +75,8 @@ extension StreamCommand {
                 partition: try reader.readOptionalVarint().map { UInt32(clamping: $0) })
         case 7: self = .leave(group: try reader.readName(), consumer: try reader.readVarint())
         case 8: self = .release(group: try reader.readName(), consumer: try reader.readVarint())
+        case 9: self = .restore(offset: try reader.readOffset())
+        case 10: self = .restoreSequence(reference: try reader.readName(), id: try reader.readVarint())
         default: throw .invalid("stream command")
         }
     }

@@ -48,6 +48,8 @@ package struct StreamState: Sendable {
     package private(set) var nextOffset: UInt64
     /// The first offset of the newest chunk.
     private var lastChunkOffset: UInt64
+    /// How far a restore has got. It cannot continue once a client has published after this offset.
+    private var restoredOffset: UInt64?
     package private(set) var storedOffsets = NamedNumbers(limit: 65_536)
     /// The highest publishing ID of each reference.
     package private(set) var sequences = NamedNumbers(limit: 4_096)
@@ -90,6 +92,8 @@ package struct StreamState: Sendable {
                 let range = start + ordinal * length..<start + (ordinal + 1) * length
                 if StreamBatch.isBatch(UnsafeRawBufferPointer(rebasing: buffer[range])) {
                     appendBatch(bodies[range], endingAt: range.upperBound, of: entry.index)
+                } else if RestoredChunk.isRestored(UnsafeRawBufferPointer(rebasing: buffer[range])) {
+                    appendRestored(bodies[range], endingAt: range.upperBound, of: entry.index)
                 } else {
                     appendEnvelope(at: range, of: entry.index)
                 }
@@ -101,7 +105,7 @@ package struct StreamState: Sendable {
     private mutating func appendEnvelope(at range: Range<Int>, of index: LogIndex) {
         let last = appended.count - 1
         guard last >= 0, appended[last].chunk.format == .envelopes, case .bodies(let open) = appended[last].source,
-            open.upperBound == range.lowerBound, nextOffset < StreamChunk.offsetLimit
+            open.upperBound == range.lowerBound, nextOffset < StreamChunk.offsetLimit, restoredOffset != nextOffset
         else { return append(StreamChunk(envelopes: Bytes(), lengths: [UInt32(range.count)]), index, .bodies(range)) }
         appended[last].source = .bodies(open.lowerBound..<range.upperBound)
         appended[last].chunk.lengths.append(UInt32(range.count))
@@ -128,6 +132,18 @@ package struct StreamState: Sendable {
         append(chunk, index, .bodies(range))
     }
 
+    /// Ignores a chunk that does not continue the restore, so that a repeated request stores nothing twice.
+    private mutating func appendRestored(_ body: Bytes, endingAt end: Int, of index: LogIndex) {
+        guard var chunk = RestoredChunk.chunk(in: body), chunk.firstOffset == nextOffset, restoredOffset == nextOffset
+        else { return }
+        let range = end - chunk.data.count..<end
+        // A time in the future would be later than that of the next published message.
+        (chunk.data, chunk.filter, chunk.time) = (Bytes(), chunk.filter.compacted(), min(chunk.time, time))
+        chunk.epoch = epoch
+        (lastChunkOffset, nextOffset, restoredOffset) = (nextOffset, chunk.endOffset, chunk.endOffset)
+        appended.append(StreamAppend(chunk: chunk, index: index, source: .bodies(range)))
+    }
+
     /// Appends acknowledged messages of a queue to its history.
     package mutating func archive(_ ordinals: Range<Int>, of index: LogIndex) {
         var chunk = StreamChunk(envelopes: Bytes(), lengths: [])
@@ -145,7 +161,8 @@ package struct StreamState: Sendable {
 
     /// Applies a command of a session, or of the leader if `session` is nil.
     ///
-    /// - Returns: false if a consumer could not join its group because of `ConsumerGroups.memberLimit`.
+    /// - Returns: false if a consumer could not join its group because of `ConsumerGroups.memberLimit`, or if a
+    ///   restore has not reached the offset.
     package mutating func apply(_ command: StreamCommand, from session: StreamSessionID?) -> Bool {
         switch (command, session) {
         case (.keepHistory(let isKept), _) where role != .stream:
@@ -154,6 +171,13 @@ package struct StreamState: Sendable {
         case (.trim(let offset), _): firstOffset = max(firstOffset, min(offset, nextOffset))
         case (.storeOffset(let name, let offset), _): storedOffsets.set(Bytes(name), to: offset)
         case (.deleteOffset(let name), _): storedOffsets.remove(Bytes(name))
+        case (.restore(let offset), _):
+            if role == .stream, firstOffset == nextOffset, offset >= nextOffset {
+                (firstOffset, nextOffset, lastChunkOffset, restoredOffset) = (offset, offset, offset, offset)
+            }
+            return restoredOffset.map { $0 >= offset } ?? false
+        case (.restoreSequence(let reference, let id), _):
+            sequences.set(Bytes(reference), to: max(id, sequences[Bytes(reference)] ?? 0))
         case (.join(let group, let consumer, let partition), let session?):
             return groups.join(Bytes(group), StreamMember(session: session, consumer: consumer), partition: partition)
         case (.leave(let group, let consumer), let session?):
@@ -178,6 +202,7 @@ package struct StreamState: Sendable {
     package func encode(into writer: inout ByteWriter) {
         writer.write(role.rawValue)
         for offset in [firstOffset, nextOffset, lastChunkOffset] { writer.writeVarint(offset) }
+        writer.writeOptionalVarint(restoredOffset)
         storedOffsets.encode(into: &writer)
         sequences.encode(into: &writer)
         groups.encode(into: &writer)
@@ -189,6 +214,7 @@ package struct StreamState: Sendable {
         (firstOffset, nextOffset) = (try reader.readOffset(), try reader.readOffset())
         lastChunkOffset = try reader.readOffset()
         guard max(firstOffset, lastChunkOffset) <= nextOffset else { throw .invalid("stream offsets") }
+        restoredOffset = try reader.readOptionalVarint()
         try storedOffsets.restore(from: &reader)
         try sequences.restore(from: &reader)
         try groups.restore(from: &reader)

@@ -1,0 +1,72 @@
+package import Primitives
+
+/// A piece of a stream in a backup: in the management API's answers and requests, and in the backup file.
+///
+///     u64 first offset, u64 end offset, varint count and chunks,
+///     varint count and stored offsets, varint count and publisher sequences (each a name and a varint)
+///
+/// The command-line tool reads only the two offsets.
+package struct StreamBackupPart: Sendable {
+    /// The offsets of `chunks`. A part without chunks marks where the stream starts.
+    package let offsets: Range<UInt64>
+    package let chunks: [StreamChunk]
+    package var storedOffsets: [NamedNumber] = []
+    package var sequences: [NamedNumber] = []
+
+    /// Creates a part of consecutive chunks, or an empty one at `offset` if there are none.
+    package init(_ chunks: [StreamChunk], orAt offset: UInt64) {
+        self.chunks = chunks
+        offsets = (chunks.first?.firstOffset ?? offset)..<(chunks.last?.endOffset ?? offset)
+    }
+
+    package func encode(into writer: inout ByteWriter) {
+        writer.write(offsets.lowerBound)
+        writer.write(offsets.upperBound)
+        writer.writeVarint(UInt64(chunks.count))
+        for chunk in chunks { chunk.encode(into: &writer) }
+        for list in [storedOffsets, sequences] {
+            // Only a name that was not valid UTF-8 can have grown beyond the limit, and no client can ask for it.
+            let valid = list.filter { $0.name.utf8.count <= StreamCommand.nameLimit }
+            writer.writeVarint(UInt64(valid.count))
+            for item in valid {
+                writer.writeLengthPrefixed(item.name)
+                writer.writeVarint(item.value)
+            }
+        }
+    }
+
+    package init(decoding bytes: Bytes) throws(DecodingFailure) {
+        func named(_ reader: inout ByteReader) throws(DecodingFailure) -> NamedNumber {
+            NamedNumber(name: try reader.readName(), value: try reader.readVarint())
+        }
+        self = try bytes.withUnsafeBytes { buffer throws(DecodingFailure) in
+            var reader = ByteReader(buffer)
+            let (first, end) = (try reader.read(UInt64.self), try reader.read(UInt64.self))
+            let chunks = try reader.readList { reader throws(DecodingFailure) in
+                try StreamChunk(decoding: &reader, of: bytes)
+            }
+            guard end <= StreamChunk.offsetLimit, [first] + chunks.map(\.endOffset) == chunks.map(\.firstOffset) + [end]
+            else { throw .invalid("offsets of the chunks") }
+            guard chunks.allSatisfy(\.hasValidEntries) else { throw .invalid("entries of a chunk") }
+            var part = StreamBackupPart(chunks, orAt: first)
+            (part.storedOffsets, part.sequences) = (try reader.readList(named), try reader.readList(named))
+            guard reader.isAtEnd else { throw .invalid("bytes after the part") }
+            return part
+        }
+    }
+}
+
+extension StreamChunk {
+    /// Whether the data of an `amqp10` chunk agrees with its counts and its checksum.
+    fileprivate var hasValidEntries: Bool {
+        guard format == .amqp10 else { return true }
+        return data.withUnsafeBytes { buffer in
+            var (entries, records, start) = (0, 0, 0)
+            while let entry = StreamEntry(in: buffer, at: start) {
+                (entries, records, start) = (entries + 1, records + entry.recordCount, entry.payload.upperBound)
+            }
+            return (entries, records, start) == (entryCount, recordCount, buffer.count)
+                && CRC32.checksum(buffer) == checksum
+        }
+    }
+}
