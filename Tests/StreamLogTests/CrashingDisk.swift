@@ -88,6 +88,12 @@ final class CrashingDisk: Disk, @unchecked Sendable {
 
     func syncDirectory() { directories = [files] }
 
+    /// Makes everything durable, as the kernel does in time.
+    func writeBack() {
+        for file in files.values { try? sync(file) }
+        syncDirectory()
+    }
+
     /// Keeps a prefix of the directory's changes, and keeps, tears or loses each unsynced write.
     func crash(_ random: inout SeededRandom) {
         files = directories[Int(random.next(below: UInt64(directories.count)))]

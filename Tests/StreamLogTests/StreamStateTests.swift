@@ -1,7 +1,6 @@
 import Primitives
+import StreamLog
 import Testing
-
-@testable import StreamLog
 
 /// Applies entries to a `StreamState`, and collects the complete chunks.
 private struct Replica {
@@ -63,6 +62,23 @@ private func restored(_ state: StreamState) throws -> StreamState {
 }
 
 @Suite struct StreamStateTests {
+    @Test func aRestoreKeepsOffsetsAndStopsAtAPublishedMessage() {
+        func restored(_ offset: UInt64, time: UInt64) -> [UInt8] {
+            var chunk = StreamChunk(envelopes: Bytes([1, 2]), lengths: [2])
+            (chunk.firstOffset, chunk.time) = (offset, WallTime(milliseconds: time))
+            return RestoredChunk.body(of: chunk).toArray()
+        }
+        var replica = Replica()
+        replica.apply(.restore(offset: 50))
+        replica.publish([restored(50, time: 0), restored(50, time: 0), restored(51, time: 99), [3, 4, 5]])
+        replica.publish([restored(53, time: 0)])
+        #expect(replica.chunks.map(\.firstOffset) == [50, 51, 52])
+        #expect(replica.chunks.map(\.time.milliseconds) == [0, 1, 1])
+        #expect(replica.chunks.map { $0.data.toArray() } == [[1, 2], [1, 2], [3, 4, 5]])
+        let accepted = [52, 53].map { replica.state.apply(.restore(offset: $0), from: nil) }
+        #expect(accepted == [true, false])
+    }
+
     @Test func theChecksumIsThatOfZlibAtEveryLength() {
         #expect(CRC32.checksum(Bytes("123456789")) == 0xCBF4_3926)
         var random = SeededRandom(seed: 1)
@@ -141,11 +157,10 @@ private func restored(_ state: StreamState) throws -> StreamState {
         replica.apply(.join(group: "g", consumer: 7, partition: 1), from: 2)
         replica.apply(.release(group: "g", consumer: 7), from: 2)
         replica.state = try restored(replica.state)
-        #expect(
-            replica.state.groups.status(of: "g")
-                == StreamGroupStatus(version: 2, active: member(1), isHandingOver: true)
-        )
+        let before = replica.state.groups.status(of: "g")
+        #expect(before?.version == 2 && before?.active == member(1) && before?.isHandingOver == true)
         replica.apply(.release(group: "g", consumer: 7), from: 1)
-        #expect(replica.state.groups.status(of: "g") == StreamGroupStatus(version: 3, active: member(2)))
+        let after = replica.state.groups.status(of: "g")
+        #expect(after?.version == 3 && after?.active == member(2) && after?.isHandingOver == false)
     }
 }

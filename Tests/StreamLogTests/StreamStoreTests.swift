@@ -28,7 +28,7 @@ private func contents(of store: some StreamStorage) throws -> [StreamChunk] {
     while let range = try store.inventory(of: group).ranges.first(where: { $0.upperBound > next }) {
         next = max(next, range.lowerBound)
         let read = try store.read(group, from: next, byteLimit: 3_000)
-        if read.isEmpty { try #require(store.inventory(of: group).firstGap(in: next..<next + 1) != nil) }
+        if read.isEmpty { try #require(try store.inventory(of: group).firstGap(in: next..<next + 1) != nil) }
         chunks += read
         next = read.last?.endOffset ?? next
     }
@@ -73,7 +73,7 @@ private struct Model {
         case 5:
             disk.crash(&random)
             try restart()
-            try #require(store.inventory(of: group).firstGap(in: trimmed..<max(trimmed, synced)) == nil)
+            try #require(try store.inventory(of: group).firstGap(in: trimmed..<max(trimmed, synced)) == nil)
             try repair()
         case 6: try damage()
         default: try append()
@@ -123,19 +123,21 @@ private struct Model {
         } else {
             try disk.remove(name)
         }
+        disk.writeBack()
         if draw(2) == 0 { try restart() }
         let before = try store.inventory(of: group).ranges
         let reported = try store.scrub(byteLimit: .max)
-        try #require(reported == (store.inventory(of: group).ranges == before ? [] : [group]))
+        try #require(try reported == (store.inventory(of: group).ranges == before ? [] : [group]))
         try repair()
         // A lost index can reveal damage that it had hidden.
         try restart()
         try repair()
         try sync()
+        disk.writeBack()
     }
 
     mutating func repair() throws {
-        try #require(Set(contents(of: store)).isSubset(of: chunks))
+        try #require(try Set(contents(of: store)).isSubset(of: chunks))
         while let gap = try store.inventory(of: group).firstGap(in: trimmed..<end) {
             let (lower, upper) = (gap.lowerBound - min(gap.lowerBound, UInt64(draw(4))), gap.upperBound)
             try store.insert(
@@ -148,10 +150,10 @@ private struct Model {
         try #require(inventory.ranges == (trimmed < end ? [trimmed..<end] : []))
         try #require(inventory.dataBytes == UInt64(kept.reduce(0) { $0 + $1.data.count }))
         try #require(inventory.firstTime == kept.first?.time)
-        try #require(contents(of: store) == kept)
+        try #require(try contents(of: store) == kept)
         let time = WallTime(milliseconds: random.next(below: end * 3 + 1))
         let expected = kept.first { $0.time >= time }.map { max($0.firstOffset, trimmed) }
-        try #require(store.offset(in: group, atOrAfter: time) == expected)
+        try #require(try store.offset(in: group, atOrAfter: time) == expected)
         let limit = draw(Int(inventory.dataBytes) + 100)
         var rest = Int(inventory.dataBytes)
         let oldest = kept.first { chunk in
@@ -159,7 +161,7 @@ private struct Model {
             return rest <= limit
         }
         let lowest = (oldest ?? kept.last).map { max($0.firstOffset, trimmed) }
-        try #require(store.offset(in: group, keepingBytes: UInt64(limit)) == lowest)
+        try #require(try store.offset(in: group, keepingBytes: UInt64(limit)) == lowest)
     }
 }
 

@@ -44,7 +44,8 @@ final class SegmentWriter<D: Disk> {
                     && isWithinDuration(open.runs.first?.firstTime ?? .zero, chunks[end - 1].time)
                 if !fits { try seal(open) } else if start == 0 { try reader.checkPresence(of: open) }
             }
-            let segment = try stream[keyPath: tail] ?? create(in: stream, at: offsets.lowerBound)
+            let segment =
+                if let open = stream[keyPath: tail] { open } else { try create(in: stream, at: offsets.lowerBound) }
             stream[keyPath: tail] = segment
             try write(header, payload, holding: chunks[start..<end], to: segment)
             start = end

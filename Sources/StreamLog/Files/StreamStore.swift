@@ -28,7 +28,7 @@ package final class StreamStore<D: Disk>: StreamStorage {
     /// Returns a stream with a current inventory.
     private func open(_ group: GroupID) throws(DiskFailure) -> StoredStream {
         try listFiles()
-        let stream = try streams[group] ?? recover(group)
+        let stream = if let known = streams[group] { known } else { try recover(group) }
         try stream.refresh(using: reader)
         return stream
     }
