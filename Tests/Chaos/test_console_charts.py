@@ -2,7 +2,7 @@
 import re
 import time
 
-from conftest import NODES, ask, connect, exchange, run
+from conftest import NODES, ask, connect, exchange, run, wait_for
 from selenium.webdriver.common.action_chains import ActionChains
 from selenium.webdriver.common.keys import Keys
 
@@ -25,6 +25,18 @@ return found
 def times_with(ready, queue, node):
     details = ask(f"queues/%2F/{queue}?lengths_age=600&lengths_incr=5", node)["messages_ready_details"]
     return {one["timestamp"] for one in details.get("samples", []) if one["sample"] == ready}
+
+
+def has_policy_mark(name, node):
+    return any(f"policy '{name}' was set" in mark["text"] for mark in ask("warren/marks", node))
+
+
+def test_a_policy_that_is_set_right_after_a_start_is_marked(make):
+    # Nodes take their readings at multiples of five seconds. The policy has to be set before the first one.
+    wait_for(lambda: time.time() % 5 < 2)
+    run("Cluster/up", "--fresh")
+    make("policies/%2F/early", {"pattern": "^early$", "definition": {"max-length": 100}})
+    wait_for(lambda: all(has_policy_mark("early", node) for node in NODES), what="a policy mark on every node")
 
 
 def test_a_chart_survives_the_restart_of_the_node_that_serves_it(queue, make, page):
@@ -52,6 +64,8 @@ def test_a_chart_survives_the_restart_of_the_node_that_serves_it(queue, make, pa
     ActionChains(page.browser, duration=0).move_to_element(page.find("h1")).perform()
     plot.send_keys(Keys.ESCAPE)
 
+    # Each node marks the policy at its own next reading, and node 1 fetches the marks only once, from either peer.
+    page.until(lambda: all(has_policy_mark(queue, node) for node in NODES))
     run("Cluster/node", 1, "kill")
     run("Cluster/node", 1, "start")
     page.reload()

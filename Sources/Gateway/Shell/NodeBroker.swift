@@ -29,6 +29,8 @@ package final class NodeBroker {
     package internal(set) var isDrained = false
     /// Whether clients can be served: the metadata is bootstrapped and this node is part of it.
     package private(set) var isReady = false
+    /// The policies at the moment when the node became ready, so that monitoring can tell every later change.
+    package private(set) var initialPolicies: Set<PolicyRecord>?
     /// Called when clients can be served: at the start, and after `revive`.
     package var onReady: (() -> Void)?
     /// Set before the start of a node that has definitions to load, and taken back when it has: until then it serves no
@@ -87,6 +89,7 @@ package final class NodeBroker {
     private func noteReadiness() {
         guard !isReady, isAnnounced, topology.isBootstrapped, !awaitsDefinitions else { return }
         isReady = true
+        initialPolicies = topology.allPolicies
         onReady?()
     }
 

@@ -22,6 +22,7 @@ struct NodeReading: Sendable {
     var startedAt: Instant
     var topology: Topology
     var isMetadataCurrent: Bool
+    var initialPolicies: Set<PolicyRecord>?
     var events: [EventJournal.Record]
     var resources: ResourceReading?
     var bytesWritten: UInt64
@@ -52,7 +53,8 @@ extension NodeView {
             let shard = broker.replication.shard
             let reading = NodeReading(
                 node: broker.nodeID, at: .now, startedAt: broker.replication.startedAt, topology: broker.topology,
-                isMetadataCurrent: shard.isMetadataCurrent, events: shard.journal.records(after: sequence),
+                isMetadataCurrent: shard.isMetadataCurrent, initialPolicies: broker.initialPolicies,
+                events: shard.journal.records(after: sequence),
                 resources: broker.loop?.resources(of: broker.nodeID)?.reading,
                 bytesWritten: broker.replication.logTotals.bytes, commitTimes: shard.times.commits, loops: loops)
             return (reading, shard.replicaGroups)

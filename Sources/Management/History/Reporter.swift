@@ -18,7 +18,7 @@ struct Reporter: Sendable {
     /// Also of queues that others lead: whoever leads one next goes on where they have ended.
     private var queues: [GroupID: QueueTraffic] = [:]
     private(set) var connections: [String: (received: UInt64, sent: UInt64)] = [:]
-    /// Nil until the metadata are current: what a start replays is no change.
+    /// Nil until the first reading with current metadata, because what a start replays is no change.
     private var policies: Set<PolicyRecord>?
     private var generation: UInt64?
 
@@ -57,6 +57,8 @@ struct Reporter: Sendable {
         }
         if reading.isMetadataCurrent, generation != reading.topology.generation {
             generation = reading.topology.generation
+            // Clients can change policies for up to five seconds before the first reading.
+            policies = policies ?? reading.initialPolicies
             own.marks = policyMarks(reading.topology, at: seconds(reading.at))
             queues = queues.filter { !reading.topology.isDeleted($0.key) }
         }
@@ -136,10 +138,7 @@ struct Reporter: Sendable {
     }
 
     private mutating func policyMarks(_ topology: Topology, at time: Int) -> [Mark] {
-        let now = Set(
-            topology.virtualHosts.flatMap {
-                topology.policies(.user, vhost: $0.name) + topology.policies(.operator, vhost: $0.name)
-            })
+        let now = topology.allPolicies
         defer { policies = now }
         guard let before = policies else { return [] }
         let cleared = before.filter { topology.policy($0.kind, $0.name, vhost: $0.vhost) == nil }

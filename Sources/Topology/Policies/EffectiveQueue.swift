@@ -52,6 +52,9 @@ extension Topology {
         policies(vhost)?.records.filter { $0.kind == kind } ?? []
     }
 
+    /// The policies of both kinds in all virtual hosts.
+    package var allPolicies: Set<PolicyRecord> { Set(virtualHosts.flatMap { policies($0.name)?.records ?? [] }) }
+
     /// The number of policies of both kinds in a virtual host.
     package func policyCount(vhost: String) -> Int { policies(vhost)?.count ?? 0 }
 
