@@ -134,6 +134,7 @@ struct Server: Service {
     private func stop(_ node: NIOLoopBound<RunningNode>, on loop: any EventLoop) async throws {
         try await loop.flatSubmit { node.value.replication.handOver() }.get()
         try await loop.flatSubmit { node.value.broker.stop() }.get()
+        try await loop.flatSubmit { node.value.broker.closeStreamFiles() }.get()
         let close = try await loop.submit { node.value.replication.storeCloser }.get()
         try await loop.flatSubmit { node.value.replication.stop() }.get()
         try await NIOThreadPool.singleton.runIfActive { close() }

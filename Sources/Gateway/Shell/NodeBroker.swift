@@ -17,6 +17,7 @@ package final class NodeBroker {
     /// The replication underneath.
     package let replication: ReplicationNode
     let queues: QueueService
+    private let streamFiles: StreamFileThread
     /// The callbacks that wait for answers about images, by request number.
     var imageRequests: [UInt64: (QueueImageAnswer) -> Void] = [:]
     /// The front adapter on the main event loop; nil only while it is being put together.
@@ -68,6 +69,7 @@ package final class NodeBroker {
     ) {
         self.replication = replication
         queues = replication.shard.queues
+        streamFiles = StreamFileThread(disk: replication.disk, eventLoop: replication.eventLoop)
         self.record = record
         configuredName = configuration.clusterName
         self.defaults = defaults
@@ -85,6 +87,9 @@ package final class NodeBroker {
         self.brokers = brokers
         places = zip([main] + others, brokers.accessors).map { LoopPlace(eventLoop: $0, broker: $1) }
     }
+
+    /// Ends the work on the files of streams, before the node's store is closed.
+    package func closeStreamFiles() -> EventLoopFuture<Void> { streamFiles.stop() }
 
     private func noteReadiness() {
         guard !isReady, isAnnounced, topology.isBootstrapped, !awaitsDefinitions else { return }
@@ -197,6 +202,12 @@ extension NodeBroker: ReplicationNodeDelegate {
     package func deliver(_ output: ShardOutput) {
         let queueOutput = queues.takeOutput()
         for (id, answer) in queueOutput.images { imageRequests.removeValue(forKey: id)?(answer) }
+        if !queueOutput.streamJobs.isEmpty {
+            streamFiles.run(queueOutput.streamJobs) { [weak self] id, result in
+                self?.queues.streams.finished(id, result, now: .now)
+                self?.setNeedsFlush()
+            }
+        }
         output.forEachNews(with: queueOutput) { take($0) }
     }
 

@@ -1,0 +1,50 @@
+import LogStore
+import NIOCore
+import NIOPosix
+import Primitives
+import QueueHost
+import StreamLog
+
+/// Runs the jobs on the files of streams, in order, on a thread that starts with the first job.
+final class StreamFileThread {
+    /// Used by the thread alone.
+    private struct Files: @unchecked Sendable {
+        let store: StreamStore<FileDisk>
+    }
+
+    private let files: Files
+    private let eventLoop: any EventLoop
+    private let thread = NIOThreadPool(numberOfThreads: 1)
+    private var isStarted = false
+    private var isStopped = false
+
+    init(disk: FileDisk, eventLoop: any EventLoop) {
+        files = Files(store: StreamStore(disk: disk))
+        self.eventLoop = eventLoop
+    }
+
+    /// - Parameter finished: called on the event loop for each job.
+    func run(_ jobs: [StreamJob], _ finished: @escaping (UInt64, StreamJob.Result) -> Void) {
+        guard !isStopped else { return }
+        if !isStarted { thread.start() }
+        isStarted = true
+        let (files, loop, finished) = (files, eventLoop, NIOLoopBound(finished, eventLoop: eventLoop))
+        for job in jobs {
+            thread.submit { state in
+                guard state == .active else { return }
+                let result = job.run(on: files.store)
+                loop.execute { finished.value(job.id, result) }
+            }
+        }
+    }
+
+    /// Drops the waiting jobs. Nothing is lost, because the log keeps whatever the files have not synced.
+    ///
+    /// - Returns: completes when the current job has.
+    func stop() -> EventLoopFuture<Void> {
+        isStopped = true
+        let promise = eventLoop.makePromise(of: Void.self)
+        thread.shutdownGracefully { _ in promise.succeed() }
+        return promise.futureResult
+    }
+}
