@@ -203,7 +203,7 @@ let package = Package(
         tests("PeerLinkTests", ["PeerLink", "Primitives", nioCore, nioPosix, nioEmbedded, logging]),
         tests("PrimitivesTests", ["Primitives"]),
         tests("QueueClientTests", ["QueueClient", "QuorumQueue", "Primitives"]),
-        tests("QuorumQueueTests", ["QuorumQueue", "Primitives"], optimized),
+        tests("QuorumQueueTests", ["QuorumQueue", "Primitives", "StreamLog"], optimized),
         tests("RaftTests", ["Raft", "Primitives"], exclude: ["Scripts"], optimized),
         tests(
             "ReplicationTests",

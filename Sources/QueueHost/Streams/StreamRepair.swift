@@ -15,6 +15,8 @@ final class StreamRepair {
     private static let retryDelay = Interval.milliseconds(100)
     /// Records that no replica has are asked for again at this interval.
     private static let lostRetryDelay = Interval.seconds(5)
+    /// How long records that the leader lacks too are awaited from replicas that do not answer.
+    private static let absenceTimeout = Interval.seconds(60)
     /// An installation is given up after this time without progress.
     private static let installTimeout = Interval.seconds(10)
 
@@ -42,7 +44,9 @@ final class StreamRepair {
     private var retryAt = Instant.zero
     /// Fetched records are not synced yet.
     private var isDirty = false
-    private var reported = (damage: false, loss: Range<UInt64>?.none)
+    private var reported = (damage: false, lossEnd: UInt64(0))
+    /// When no peer supplied a gap for the first time; nil while there are no gaps.
+    private var stuckSince: Instant?
 
     init(_ stream: StreamReplica) { self.stream = stream }
 
@@ -132,21 +136,24 @@ final class StreamRepair {
         stream.service.queues.send(.stream(question), group: stream.group, to: peer, now: host.now)
     }
 
-    /// No peer has supplied a gap. If the leader has lost it too, it is skipped, or the replica could never catch up.
+    /// No peer has supplied a gap. It is skipped for now if none has it. It is also skipped if the leader lacks it and
+    /// the others stay away, or this replica could never catch up and the group might stay without a quorum.
     private func giveUp(_ gap: Range<UInt64>, peers: [NodeID]) {
-        let (answers, leader) = (refusals, host.leaderHint(for: stream.group).node)
+        let (answers, leader) = (refusals.compactMapValues { $0 }, host.leaderHint(for: stream.group).node)
         refusals = [:]
-        let isLostOnLeader = leader == host.node || leader.flatMap { answers[$0] ?? nil } != nil
-        guard isLostOnLeader else { return pause(for: StreamRepair.retryDelay) }
-        cursor = answers.values.reduce(gap.upperBound) { min($0, $1 ?? .max) }
-        let lost = gap.lowerBound..<cursor
-        if reported.loss?.lowerBound ?? 0 < lost.lowerBound || reported.loss == nil,
-            peers.allSatisfy({ answers[$0] ?? nil != nil })
-        {
-            reported.loss = lost
+        let since = stuckSince ?? host.now
+        stuckSince = since
+        let isLost = peers.allSatisfy { answers[$0] != nil }
+        let isLostOnLeader = leader == host.node || leader.flatMap { answers[$0] } != nil
+        guard isLost || isLostOnLeader && host.now - since >= StreamRepair.absenceTimeout else {
+            return pause(for: StreamRepair.retryDelay)
+        }
+        cursor = answers.values.reduce(gap.upperBound, min)
+        if isLost && gap.lowerBound >= reported.lossEnd {
+            reported.lossEnd = cursor
             host.report(
-                "no replica has offsets \(lost.lowerBound) to \(lost.upperBound - 1) of the stream; consumers wait "
-                    + "there until `warren stream truncate` removes them", about: stream.group, isFault: true)
+                "no replica has offsets \(gap.lowerBound) to \(cursor - 1) of the stream; consumers wait there until "
+                    + "`warren stream truncate` removes them", about: stream.group, isFault: true)
         }
         stream.wake(at: host.now)
     }
@@ -179,7 +186,7 @@ final class StreamRepair {
         stream.submit(.insert(wanted, stream.settings.segments)) { [unowned self] result in
             enter(.idle)
             guard result.failure == nil else { return pause(for: .seconds(1)) }
-            (refusals, isDirty) = ([:], true)
+            (refusals, isDirty, stuckSince) = ([:], true, nil)
             installation?.deadline = host.now + StreamRepair.installTimeout
         }
     }
@@ -201,8 +208,11 @@ final class StreamRepair {
         if cursor > 0 {
             cursor = 0
             pause(for: StreamRepair.lostRetryDelay)
-        } else if reported.damage {
-            reported = (false, nil)
+            return
+        }
+        stuckSince = nil
+        if reported.damage {
+            reported = (false, 0)
             host.report("the stream's files are complete again", about: stream.group, isFault: false)
         }
     }

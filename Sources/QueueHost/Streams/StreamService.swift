@@ -106,9 +106,4 @@ package final class StreamService {
         isScrubbing = true
         queues.timers.streams.insert(.topology, at: host.now + StreamService.scrubStep.interval)
     }
-
-    // MARK: Inspection
-
-    /// Returns the offsets that the files of a stream's replica lack; nil if there is no such replica.
-    package func missingRecords(of group: GroupID) -> UInt64? { replicas[group]?.repair.missingCount }
 }

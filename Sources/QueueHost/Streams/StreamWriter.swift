@@ -42,6 +42,8 @@ final class StreamWriter {
     private var writeAt = Instant.distantFuture
     private var isFailing = false
     private var persisting: (through: UInt64, done: () -> Void)?
+    /// The log still holds the records from this offset on.
+    private var syncedEnd: UInt64 = 0
     private var sinceSync = (bytes: 0, time: Instant.zero)
     private var source = EntrySource()
 
@@ -62,7 +64,7 @@ final class StreamWriter {
     /// Continues at an offset before which the files are supposed to hold everything.
     func restart(at offset: UInt64) {
         release()
-        (writtenEnd, availableEnd) = (offset, offset)
+        (syncedEnd, writtenEnd, availableEnd) = (offset, offset, offset)
         advance()
     }
 
@@ -105,6 +107,7 @@ final class StreamWriter {
                 guard bytes.unwritten == 0 else { break }
                 evict(keeping: 0)
                 (writtenEnd, availableEnd, source.failures) = (next.chunk.endOffset, next.chunk.endOffset, 0)
+                syncedEnd = writtenEnd
                 stream.refreshInventory()
             }
             waiting.popFirst()
@@ -172,15 +175,15 @@ final class StreamWriter {
         // Records that were fetched for a leader's snapshot must not be discarded.
         let isBehindFetched = writtenEnd < stream.repair.fetchedEnd
         stream.submit(isBehindFetched ? .insert(batch, limits) : .append(batch, limits)) { [unowned self] result in
-            finishJob(result)
+            finishJob(isSuccess: result.failure == nil)
             if generation == self.generation && !isFailing { noteWritten(batch) }
             advance()
             stream.server.stateChanged()
         }
     }
 
-    private func finishJob(_ result: StreamJob.Result) {
-        (isBusy, isFailing) = (false, result.failure != nil)
+    private func finishJob(isSuccess: Bool) {
+        (isBusy, isFailing) = (false, !isSuccess)
         writeAt = isFailing ? now + StreamWriter.batch.delay : min(writeAt, now + StreamWriter.batch.delay)
     }
 
@@ -228,8 +231,14 @@ final class StreamWriter {
     private func sync() {
         isBusy = true
         stream.submit(.sync) { [unowned self] result in
-            finishJob(result)
-            if !isFailing { persisting.take()?.done() }
+            // A failed write-back may have cost records. The log keeps them until they are repaired or a start replays it.
+            let start = max(syncedEnd, stream.firstOffset)
+            let gap = result.inventory?.firstGap(in: start..<max(start, persisting?.through ?? 0))
+            finishJob(isSuccess: result.failure == nil && gap == nil)
+            if !isFailing, let (through, done) = persisting.take() {
+                syncedEnd = max(syncedEnd, through)
+                done()
+            }
             advance()
         }
     }

@@ -24,7 +24,7 @@ package enum StreamBug: Sendable {
     case snapshotsBeforeSync
     /// A leader's snapshot is installed before its records have been fetched.
     case installsWithoutRecords
-    /// Retention by size removes one chunk too many.
+    /// Retention by size removes more than the limit requires.
     case trimsTooMuch
     /// A replica serves the chunks that follow damaged ones in their place.
     case readsPastGaps
