@@ -11,10 +11,13 @@ extension BrokerLoop {
             ?? configuration.defaultQueueType
     }
 
-    /// The type of a queue that is declared with these arguments, if they do not name one. Priorities up to a number of
-    /// one's own are a classic queue's: whoever asks for them means one.
+    /// The type of a queue whose arguments do not name one. `x-max-priority` implies a classic queue, and an argument
+    /// that streams lack implies a queue even where the default is a stream.
     func type(impliedBy arguments: FieldTable, in vhost: String) -> QueueType {
-        arguments["x-max-priority"] == nil ? defaultQueueType(in: vhost) : .classic
+        guard arguments["x-max-priority"] == nil else { return .classic }
+        let type = defaultQueueType(in: vhost)
+        let needsQueue = type == .stream && arguments.fields.contains { ArgumentRule.foreignToStreams.contains($0.name) }
+        return needsQueue ? .quorum : type
     }
 
     /// The declaration of a queue from definitions, checked and placed as a client's is; nobody's rights are looked at.
@@ -30,6 +33,7 @@ extension BrokerLoop {
         let arguments = try QueueArguments(
             request, vhost: vhost, defaultType: isNew ? type ?? self.type(impliedBy: request.arguments, in: vhost) : nil
         )
+        try arguments.checkSupport(in: node.topology)
         return declaration(request, arguments, vhost: vhost, user: user, connection: nil)
     }
 
@@ -41,13 +45,27 @@ extension BrokerLoop {
             arguments.isTransient
             ? QueuePlacement.transient(owner: node.nodeID, incarnation: node.incarnation, connection: connection)
             : placeQuorumQueue(size: arguments.groupSize ?? configuration.groupSize, isBalanced: arguments.isBalanced)
-        return QueueDeclaration(
+        var declaration = QueueDeclaration(
             vhost: vhost, name: request.name, durable: request.durable, autoDelete: request.autoDelete,
             arguments: arguments.arguments, placement: placement, user: user)
+        guard arguments.isStream else { return declaration }
+        // Policies also decide where a stream is placed.
+        let settings = node.topology.effectiveArguments(ofNew: declaration)
+        declaration.placement = placeQuorumQueue(
+            size: streamReplicaCount(settings),
+            isBalanced: settings["queue-leader-locator"].map { $0 != .string("client-local") } ?? false)
+        return declaration
+    }
+
+    /// By default, a stream has a replica on every node.
+    private func streamReplicaCount(_ settings: TopologyArguments) -> Int {
+        if case .int(let size)? = settings["initial-cluster-size"], size > 0 { return Int(clamping: size) }
+        return max(node.members.count, configuration.groupSize)
     }
 
     /// How many copies a queue should have.
     package func intendedCopies(of queue: QueueRecord) -> Int {
+        if queue.type == .stream { return streamReplicaCount(node.topology.effectiveArguments(of: queue)) }
         if case .int(let size)? = queue.arguments["x-quorum-initial-group-size"] { return Int(clamping: size) }
         return configuration.groupSize
     }

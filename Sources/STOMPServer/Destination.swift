@@ -107,12 +107,19 @@ enum Destination {
     }
 
     private static func queueArguments(_ frame: STOMPFrame) throws(STOMPFailure) -> FieldTable {
-        let texts: [StaticString] = [
+        var texts: [StaticString] = [
             "x-queue-type", "x-dead-letter-exchange", "x-dead-letter-routing-key", "x-overflow",
         ]
-        let numbers: [StaticString] = [
+        var numbers: [StaticString] = [
             "x-message-ttl", "x-expires", "x-max-length", "x-max-length-bytes", "x-max-priority",
         ]
+        if frame.string("x-queue-type") == QueueType.stream.rawValue {
+            texts.append("x-max-age")
+            numbers += [
+                "x-stream-max-segment-size-bytes", "x-stream-filter-size-bytes", "x-initial-cluster-size",
+                "x-stream-initial-offset",
+            ]
+        }
         var arguments = FieldTable()
         for name in texts { arguments["\(name)"] = frame.string(name).map { .string($0) } }
         for name in numbers { arguments["\(name)"] = try frame.number(name).map { .int64($0) } }

@@ -145,7 +145,7 @@ extension ServerConfiguration {
         },
         "default_queue_type": { configuration, value in
             guard let type = QueueType.allCases.first(where: { [$0.rawValue, "rabbit_\($0)_queue"].contains(value) })
-            else { return "quorum or classic" }
+            else { return "quorum, classic or stream" }
             configuration.broker.defaultQueueType = type
             return nil
         },

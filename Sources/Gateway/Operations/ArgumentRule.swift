@@ -1,5 +1,6 @@
 import AMQP
 import Primitives
+import Topology
 
 /// What an argument of `queue.declare` may be.
 enum ArgumentRule {
@@ -9,6 +10,8 @@ enum ArgumentRule {
     case name
     case word([String])
     case flag
+    /// A `StreamAge`.
+    case age
 
     /// Those that mean something; others are taken as they are, and ignored.
     static let all: [String: ArgumentRule] = [
@@ -27,7 +30,7 @@ enum ArgumentRule {
         "x-queue-version": .number(1...2),
         "x-dead-letter-routing-key": .name,
         "x-queue-mode": .text,
-        "x-queue-type": .word(["quorum", "classic"]),
+        "x-queue-type": .word(QueueType.allCases.map(\.rawValue)),
         "x-queue-leader-locator": .word(["client-local", "balanced", "random", "least-leaders", "min-masters"]),
         "x-dead-letter-strategy": .word(["at-most-once", "at-least-once"]),
         "x-overflow": .word(["drop-head", "reject-publish", "reject-publish-dlx"]),
@@ -43,6 +46,21 @@ enum ArgumentRule {
         "x-stream-filter-size-bytes", "x-initial-cluster-size",
     ]
 
+    /// The arguments that only streams understand. Queues that are declared without a type ignore them.
+    static let ofStreams: [String: ArgumentRule] = [
+        "x-max-age": .age,
+        "x-stream-max-segment-size-bytes": .number(0...3_000_000_000),
+        "x-stream-filter-size-bytes": .number(16...255),
+        "x-initial-cluster-size": .number(1...Int64.max),
+        // The bound leaves room for more messages than a stream can ever receive.
+        "x-stream-initial-offset": .number(0...(1 << 62)),
+    ]
+
+    /// Arguments of the other queue types, which RabbitMQ refuses for a stream.
+    static let foreignToStreams = Set(all.keys)
+        .subtracting(["x-queue-type", "x-max-length-bytes", "x-queue-leader-locator"])
+        .union(["x-dead-letter-exchange", "x-max-in-memory-length", "x-max-in-memory-bytes"])
+
     /// Why it does not take the value; nil for a good one.
     func problem(_ value: FieldValue) -> String? {
         switch (self, value) {
@@ -57,6 +75,9 @@ enum ArgumentRule {
         case (.name, .illFormedString(let name)):
             return name.count <= 255 ? nil : "the length of \(name.count) bytes exceeds 255"
         case (.word(let words), .string(let word)): return words.contains(word) ? nil : "invalid value '\(word)'"
+        case (.age, .string(let age)):
+            return StreamAge.milliseconds(age) != nil
+                ? nil : "invalid value '\(age)': expected a positive number and one of the units Y, M, D, h, m and s"
         default: break
         }
         return "unacceptable type \(value.typeName)"

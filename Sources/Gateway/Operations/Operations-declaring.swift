@@ -49,11 +49,18 @@ extension Operations {
             var request = asked
             request.name = access.plain(queue: asked.name)
             try Operations.checkNotReserved("queue", request.name)
-            if request.name.isEmpty { request.name = broker.uniqueName("amq.gen-") }
+            let isServerNamed = request.name.isEmpty
+            if isServerNamed { request.name = broker.uniqueName("amq.gen-") }
             try access.check(.configure, queue: request.name)
             try broker.checkText(request.arguments)
+            let implied = broker.type(impliedBy: request.arguments, in: vhost)
             let arguments = try QueueArguments(
-                request, vhost: vhost, defaultType: broker.type(impliedBy: request.arguments, in: vhost))
+                request, vhost: vhost, defaultType: isServerNamed && implied == .stream ? nil : implied)
+            if arguments.isStream {
+                guard !isServerNamed else { throw .invalid("a stream cannot have a name that the server generates") }
+                if !topology.isEnabled(.streams) { try checkCurrent() }
+                try arguments.checkSupport(in: topology)
+            }
             if let exchange = arguments.deadLetterExchange {
                 do throws(Refusal) {
                     try access.check(.read, queue: request.name)

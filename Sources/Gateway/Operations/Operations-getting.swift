@@ -46,6 +46,7 @@ extension Operations {
             return answer(.failure(.unsupported("basic.get not supported by volatile \(queue)")))
         }
         withQueue(name, .read, answer) { record, ifGone throws(Refusal) in
+            try Operations.checkNotStream(record, for: "basic.get")
             guard let channel else { throw .invalid("getting messages requires a channel") }
             guard channel.connection.isOperators || record.declaredType != .quorum || !broker.isOrdered(record) else {
                 throw .locked(

@@ -8,7 +8,8 @@ extension Operations {
     /// Does something with all messages of a kind in a queue, and answers with their number. It does not happen later
     /// than somebody waits for it.
     package func perform(_ action: BulkAction, on name: String, _ answer: @escaping Answer<UInt64>) {
-        withQueue(name, .read, answer) { record, ifGone in
+        withQueue(name, .read, answer) { record, ifGone throws(Refusal) in
+            try Operations.checkNotStream(record, for: "queue.purge")
             let done = { (outcome: Outcome?) in
                 if case .purged(let count)? = outcome { answer(.success(count)) } else { ifGone() }
             }
@@ -33,7 +34,10 @@ extension Operations {
             try checkCurrent()
             guard let record = topology.queue(name, vhost: vhost) else { return answer(.success(nil)) }
             try access.checkExclusive(record)
-            if !conditions.isEmpty, topology.isEnabled(.orderedQueueCommands), !broker.planted(.deletesUnsealed) {
+            if record.type == .stream {
+                // As in RabbitMQ, the conditions do not apply to a stream and no messages are reported.
+                delete(record, ready: 0, answer)
+            } else if !conditions.isEmpty, topology.isEnabled(.orderedQueueCommands), !broker.planted(.deletesUnsealed) {
                 deleteSealed(record, conditions, answer)
             } else if isCounted || !conditions.isEmpty {
                 deleteCounted(record, conditions, answer)

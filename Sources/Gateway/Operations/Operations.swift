@@ -101,6 +101,13 @@ package struct Operations {
         }
     }
 
+    /// Refuses an operation that would take messages out of a stream.
+    static func checkNotStream(_ record: QueueRecord, for operation: String) throws(Refusal) {
+        guard record.type == .stream else { return }
+        throw .unsupported(
+            "\(operation) not supported by stream \(TopologyResource.queue(record.name, vhost: record.vhost))")
+    }
+
     /// Names that begin with `amq.` are the broker's.
     static func checkNotReserved(_ kind: String, _ name: String) throws(Refusal) {
         guard name.utf8.starts(with: "amq.".utf8) else { return }

@@ -13,6 +13,7 @@ struct QueueArguments {
     var isBalanced = false
     /// `x-dead-letter-exchange`.
     var deadLetterExchange: String?
+    let isStream: Bool
 
     /// Checks a declaration.
     ///
@@ -46,15 +47,38 @@ struct QueueArguments {
                     "not an argument of quorum queues" + (isPriority ? ", which have priorities 0 to 31 anyway" : ""))
             }
         }
+        let declaredType = table["x-queue-type"]?.text.flatMap { QueueType(rawValue: $0) }
+        isStream = declaredType.map { $0 == .stream } ?? (defaultType == .stream && request.durable && !isTransient)
+        if isStream { try QueueArguments.checkStream(request, resource) }
         arguments = TopologyArguments(table)
         if let problem = arguments.problem { throw .invalid(problem) }
         // The type then shows in the arguments, as in RabbitMQ, and stays when the default changes.
-        if defaultType == .classic && !isTransient && table["x-queue-type"] == nil {
-            let type = (name: "x-queue-type", value: TopologyValue.string(QueueType.classic.rawValue))
+        if let defaultType, declaredType == nil, isStream || (defaultType == .classic && !isTransient) {
+            let type = (name: "x-queue-type", value: TopologyValue.string(defaultType.rawValue))
             arguments = TopologyArguments(arguments.fields.map { ($0.name, $0.value) } + [type])
         }
         groupSize = table["x-quorum-initial-group-size"]?.integer.map { Int(clamping: $0) }
         if let locator = table["x-queue-leader-locator"]?.text { isBalanced = locator != "client-local" }
+    }
+
+    private static func checkStream(_ request: QueueRequest, _ resource: TopologyResource) throws(Refusal) {
+        if let property = refusedProperty(request) { throw .invalid("invalid property '\(property)' for \(resource)") }
+        for field in request.arguments.fields {
+            if ArgumentRule.foreignToStreams.contains(field.name) {
+                throw .invalid("invalid arg '\(field.name)' for \(resource) of queue type rabbit_stream_queue")
+            }
+            if let problem = ArgumentRule.ofStreams[field.name]?.problem(field.value) {
+                throw .invalid("invalid arg '\(field.name)' for \(resource): \(problem)")
+            }
+        }
+    }
+
+    /// Refuses a stream while some node would create an ordinary queue from the same declaration.
+    func checkSupport(in topology: Topology) throws(Refusal) {
+        guard isStream && !topology.isEnabled(.streams) else { return }
+        throw .invalid(
+            "upgrade all nodes first: '\(ClusterFeature.streams.rawValue)' needs every node, and some have not "
+                + "reported support for it")
     }
 
     private static func refusedProperty(_ request: QueueRequest) -> String? {

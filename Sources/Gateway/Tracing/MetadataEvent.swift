@@ -89,7 +89,7 @@ extension QueueRecord {
     fileprivate var details: FieldTable {
         [
             "name": .string(name), "vhost": .string(vhost),
-            "type": .string(hasClassicRules ? "rabbit_classic_queue" : "rabbit_quorum_queue"),
+            "type": .string("rabbit_\(effectiveType.rawValue)_queue"),
             "durable": .bool(durable),
             "auto_delete": .bool(autoDelete), "exclusive": .bool(isExclusive), "arguments": arguments.terms,
         ]

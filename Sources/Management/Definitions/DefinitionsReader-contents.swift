@@ -99,8 +99,10 @@ extension DefinitionsReader {
         let name = try item.text(of: "name")
         guard !ExchangeRecord.isReserved(name) || name.isEmpty else { return [] }
         var arguments = try arguments(item)
-        // A type that is not there must not become another one.
-        if let type = item["type"]?.string, QueueType(rawValue: type) == nil, arguments["x-queue-type"] == nil {
+        // A stream, or a queue of an unknown type, must not become a queue of another type.
+        if let type = item["type"]?.string, (QueueType(rawValue: type) ?? .stream) == .stream,
+            arguments["x-queue-type"] == nil
+        {
             arguments = FieldTable(arguments.fields + [FieldTable.Field("x-queue-type", .string(type))])
         }
         return [

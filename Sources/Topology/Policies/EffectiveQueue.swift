@@ -6,20 +6,27 @@ extension Topology {
     ///
     /// As in RabbitMQ, an argument wins over the policy; of two numeric limits the smaller one counts; and `overflow`
     /// and `delayed-retry-type` are the policy's. What the operators' policy says limits both in the same way. A value
-    /// may be of a type that its setting does not take: then it says nothing.
+    /// may be of a type that its setting does not take: then it says nothing. For a stream, the policies
+    /// always win over the argument.
     ///
     /// It changes with `TopologyChange.policySet` and `.policyCleared`, and may have with `TopologyChange.replaced`.
     package func effectiveArguments(of queue: QueueRecord) -> TopologyArguments {
         let policy = effectivePolicy(of: queue)
+        let isStream = queue.type == .stream
         let own = queue.arguments.fields.compactMap { field -> (String, TopologyValue)? in
             guard let name = PolicySetting.name(ofArgument: field.name) else { return nil }
             guard let value = policy[name], let setting = PolicySetting.named(name) else { return (name, field.value) }
-            return (name, setting.withArgument.merge(field.value, value))
+            return (name, isStream ? value : setting.withArgument.merge(field.value, value))
         }
         // Policies may have settings of RabbitMQ's plugins, which must not pass for arguments.
         let known = policy.fields.filter { PolicySetting.named($0.name) != nil }
         // The first of a name counts.
         return TopologyArguments(own + known.map { ($0.name, $0.value) })
+    }
+
+    /// The effective arguments that a queue would have once it is declared. Its placement is not considered.
+    package func effectiveArguments(ofNew declaration: QueueDeclaration) -> TopologyArguments {
+        effectiveArguments(of: QueueRecord(id: 0, declaration: declaration, createdAt: .zero))
     }
 
     /// What the policies of a queue say, without its arguments.

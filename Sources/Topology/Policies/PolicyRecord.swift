@@ -16,7 +16,7 @@ package enum PolicyScope: String, Hashable, Sendable, CaseIterable {
     case classicQueues = "classic_queues"
     /// By type.
     case quorumQueues = "quorum_queues"
-    /// By type: there are none.
+    /// By type.
     case streams
     /// Exchanges of all types.
     case exchanges

@@ -4,11 +4,12 @@ import Primitives
 struct PolicySetting: Sendable {
     /// What it takes.
     enum Values: Sendable {
-        case text
         /// An AMQP short string.
         case name
         case integers(ClosedRange<Int64>)
         case words([String])
+        /// A `StreamAge`.
+        case age
     }
 
     /// How two values for the same queue come together.
@@ -38,9 +39,9 @@ struct PolicySetting: Sendable {
     func problem(_ value: TopologyValue) -> String? {
         let isGood =
             switch (values, value) {
-            case (.text, .string): true
             case (.name, .string(let name)): name.utf8.count <= TopologyLimit.name
             case (.integers(let range), .int(let number)): range.contains(number)
+            case (.age, .string(let age)): StreamAge.milliseconds(age) != nil
             case (.words(let words), .string(let word)): words.contains { $0.hasSameBytes(as: word) }
             default: false
             }
@@ -54,6 +55,11 @@ extension PolicySetting.Merging {
         case .first: return first
         case .second: return second
         case .smaller, .larger, .tighter: break
+        }
+        if case .string(let a) = first, case .string(let b) = second, let firstAge = StreamAge.milliseconds(a),
+            let secondAge = StreamAge.milliseconds(b)
+        {
+            return (firstAge <= secondAge) == (self != .larger) ? first : second
         }
         // Arguments of another type are refused when a queue is declared.
         guard case .int(let a) = first, case .int(let b) = second else { return first }
@@ -96,8 +102,14 @@ extension PolicySetting {
             name: "delivery-limit-action", values: .words(["park", "drop"]), noun: "delivery limit action"),
         PolicySetting(
             name: "expires", values: atLeast1, noun: "queue expiry", withArgument: .smaller, withOperators: .smaller),
+        PolicySetting(
+            name: "history-max-age", values: .age, noun: "history age", withArgument: .smaller,
+            withOperators: .smaller),
+        PolicySetting(
+            name: "history-max-bytes", values: atLeast1, noun: "history size in bytes", withArgument: .smaller,
+            withOperators: .smaller),
         PolicySetting(name: "initial-cluster-size", values: atLeast0, noun: "cluster size"),
-        PolicySetting(name: "max-age", values: .text, noun: "max age"),
+        PolicySetting(name: "max-age", values: .age, noun: "max age"),
         PolicySetting(
             name: "max-in-memory-bytes", values: atLeast0, noun: "maximum memory in bytes", withArgument: .smaller,
             withOperators: .smaller),
@@ -150,12 +162,20 @@ extension PolicySetting {
         "dead-letter-strategy", "delivery-limit", "initial-cluster-size", "max-age", "max-in-memory-bytes",
         "max-in-memory-length", "stream-max-segment-size-bytes", "target-group-size",
     ]
-    static let foreignToAllQueues = foreignToQuorumQueues.intersection(foreignToClassicQueues)
+    static let foreignToStreams: Set<String> = [
+        "dead-letter-exchange", "dead-letter-routing-key", "dead-letter-strategy", "delayed-retry-max",
+        "delayed-retry-min", "delayed-retry-type", "delivery-limit", "delivery-limit-action", "expires",
+        "history-max-age", "history-max-bytes", "max-in-memory-bytes", "max-in-memory-length", "max-length",
+        "message-ttl", "nack-mode", "overflow", "queue-mode", "target-group-size",
+    ]
+    /// A policy with one of these applies only to streams.
+    static let onlyForStreams = foreignToQuorumQueues.intersection(foreignToClassicQueues)
+    /// Other queues ignore these, but take the rest of the policy.
+    static let effectiveOnlyForStreams: Set<String> = ["queue-leader-locator", "stream-filter-size-bytes"]
 
     /// Settings that are accepted because RabbitMQ has them, and that change nothing here.
     static let ineffective: Set<String> = [
-        "initial-cluster-size", "max-age", "max-in-memory-bytes", "max-in-memory-length", "queue-leader-locator",
-        "queue-mode", "queue-version", "stream-filter-size-bytes", "stream-max-segment-size-bytes", "target-group-size",
+        "max-in-memory-bytes", "max-in-memory-length", "queue-mode", "queue-version", "target-group-size",
     ]
 }
 

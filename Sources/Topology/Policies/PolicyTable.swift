@@ -74,8 +74,10 @@ struct PolicyTable: Sendable {
 
 extension PolicyRecord {
     fileprivate var appliesToUntypedQueues: Bool {
-        guard scope == .all || scope == .queues else { return QueueType.allCases.contains { $0.isMeant(by: self) } }
-        return !definition.fields.contains { PolicySetting.foreignToAllQueues.contains($0.name) }
+        guard scope == .all || scope == .queues else {
+            return QueueType.quorum.isMeant(by: self) || QueueType.classic.isMeant(by: self)
+        }
+        return !definition.fields.contains { PolicySetting.onlyForStreams.contains($0.name) }
     }
 }
 
@@ -88,6 +90,7 @@ extension QueueType {
             foreign = PolicySetting.foreignToQuorumQueues
         case (.all, .classic), (.queues, .classic), (.classicQueues, .classic):
             foreign = PolicySetting.foreignToClassicQueues
+        case (.all, .stream), (.queues, .stream), (.streams, .stream): foreign = PolicySetting.foreignToStreams
         default: return false
         }
         return !policy.definition.fields.contains { foreign.contains($0.name) }

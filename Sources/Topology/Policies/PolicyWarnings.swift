@@ -5,7 +5,6 @@ extension PolicyRecord {
         if !PermissionPattern.isValid(pattern) {
             warnings.append("the pattern does not compile on this node, so the policy applies to nothing")
         }
-        if scope == .streams { return warnings + ["Warren has no streams, so the policy applies to nothing"] }
         return warnings + definition.fields.compactMap { warning(about: $0.name) }
     }
 
@@ -16,6 +15,9 @@ extension PolicyRecord {
                 + "prevents the whole policy from \(queues)"
         }
         if isUnused { return "\(key) has no effect in Warren" }
+        if PolicySetting.effectiveOnlyForStreams.contains(key) && scope != .streams {
+            return "\(key) has an effect only on streams"
+        }
         let isForExchanges = key == "alternate-exchange"
         guard scope != .all, isForExchanges != (scope == .exchanges) else { return nil }
         return "\(key) has no effect on \(scope == .exchanges ? "exchanges" : "queues")"
@@ -25,7 +27,13 @@ extension PolicyRecord {
     /// quorum queues leaves classic queues out is worth a warning only if the policy is meant for these.
     private func queuesExcluded(by key: String) -> String? {
         guard scope != .exchanges else { return nil }
-        if PolicySetting.foreignToAllQueues.contains(key) { return "applying to any queue" }
+        if scope == .streams { return PolicySetting.foreignToStreams.contains(key) ? "applying to any stream" : nil }
+        if PolicySetting.onlyForStreams.contains(key) {
+            let reachesStreams =
+                (scope == .all || scope == .queues)
+                && !definition.fields.contains { PolicySetting.foreignToStreams.contains($0.name) }
+            return reachesStreams ? "applying to queues other than streams" : "applying to any queue"
+        }
         if scope == .classicQueues {
             return PolicySetting.foreignToClassicQueues.contains(key) ? "applying to any queue" : nil
         }

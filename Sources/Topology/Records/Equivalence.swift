@@ -19,14 +19,22 @@ extension QueueRecord {
     package func difference(from other: QueueDeclaration) -> Inequivalence? {
         let resource = TopologyResource.queue(name, vhost: vhost)
         var names = QueueRecord.meaningfulArguments
-        // Without a type a client takes what the default is; it does not ask for another one than there is.
-        if arguments["x-queue-type"] == nil || other.arguments["x-queue-type"] == nil {
+        if type == .stream { names += QueueRecord.streamArguments }
+        // A declaration without a type accepts the queue's. A queue without a type passes for any type but a stream.
+        let asked = other.arguments["x-queue-type"]
+        if asked == nil || (arguments["x-queue-type"] == nil && asked != .string(QueueType.stream.rawValue)) {
             names.removeAll { $0 == "x-queue-type" }
         }
         return resource.difference("durable", received: "\(other.durable)", current: "\(durable)")
             ?? resource.difference("auto_delete", received: "\(other.autoDelete)", current: "\(autoDelete)")
             ?? resource.difference(names, received: other.arguments, current: arguments)
     }
+
+    /// Other queues ignore these, and accept any value at a redeclaration.
+    private static let streamArguments = [
+        "x-max-age", "x-stream-max-segment-size-bytes", "x-stream-filter-size-bytes", "x-initial-cluster-size",
+        "x-stream-initial-offset",
+    ]
 
     private static let meaningfulArguments = [
         "x-queue-type", "x-expires", "x-message-ttl", "x-max-length", "x-max-length-bytes", "x-max-in-memory-length",

@@ -31,6 +31,9 @@ extension QueueRecord {
     /// Whether clients find what they know of RabbitMQ's classic queues. Durable queues from before
     /// `ClusterFeature.queueTypes` go on as quorum queues, whatever their type.
     package var hasClassicRules: Bool { isTransient || followsType && type == .classic }
+
+    /// The type whose rules the queue follows.
+    package var effectiveType: QueueType { hasClassicRules ? .classic : type == .stream ? .stream : .quorum }
 }
 
 extension TopologyState {
