@@ -85,7 +85,8 @@ let package = Package(
         .target(name: "CRelease"),
         module("Primitives", ["CLZ4", "CPlatform"]),
         module("AMQP", ["Primitives"], exclude: ["Generator"]),
-        module("Messages", ["AMQP", "Primitives"]),
+        module("AMQP10", ["Primitives"]),
+        module("Messages", ["AMQP", "AMQP10", "Primitives"]),
         module("STOMP", ["Primitives"]),
         module("Raft", ["Primitives"]),
         module("StreamLog", ["CLZ4Block", "Primitives"]),
@@ -162,7 +163,8 @@ let package = Package(
         .target(
             name: "FuzzTargets",
             dependencies: [
-                "AMQP", "Gateway", "LogStore", "Messages", "PeerLink", "Primitives", "QueueClient", "QuorumQueue",
+                "AMQP", "AMQP10", "Gateway", "LogStore", "Messages", "PeerLink", "Primitives", "QueueClient",
+                "QuorumQueue",
                 "Raft", "Replication", "STOMP", "Settings", "Topology",
             ], path: "Tests/FuzzTargets", swiftSettings: settings),
 
@@ -179,6 +181,7 @@ let package = Package(
             packageAccess: false, swiftSettings: settings),
 
         tests("AMQPTests", ["AMQP", "Primitives"]),
+        tests("AMQP10Tests", ["AMQP10", "Primitives"]),
         tests("AMQPClientTests", ["AMQPClient", "AMQP", "Primitives", nioCore, nioPosix, nioEmbedded]),
         tests("BenchTests", ["AMQPClient", "Bench", "FaultProbes", "ManagementFormat", "Primitives"]),
         tests(
@@ -199,7 +202,7 @@ let package = Package(
                 "PeerLink", "Primitives", "QueueHost", "Replication", "Topology", nioCore, nioEmbedded, nioHTTP1,
                 nioPosix,
             ]),
-        tests("MessagesTests", ["AMQP", "Messages", "Primitives"]),
+        tests("MessagesTests", ["AMQP", "AMQP10", "Messages", "Primitives"]),
         tests("PeerLinkTests", ["PeerLink", "Primitives", nioCore, nioPosix, nioEmbedded, logging]),
         tests("PrimitivesTests", ["Primitives"]),
         tests("QueueClientTests", ["QueueClient", "QuorumQueue", "Primitives"]),

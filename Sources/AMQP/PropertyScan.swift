@@ -129,6 +129,12 @@ public struct HeaderValue {
         return UnsafeRawBufferPointer(rebasing: raw[5...])
     }
 
+    /// Whether it is a byte array rather than a string.
+    package var isByteArray: Bool { raw.first == FieldLetter.bytes }
+
+    /// Whether it is a table or an array.
+    package var isCompound: Bool { raw.first == FieldLetter.table || raw.first == FieldLetter.array }
+
     /// The value; nil for bytes that are none.
     public var decoded: FieldValue? {
         var reader = ByteReader(raw)

@@ -2,7 +2,8 @@
 enum Arrows {
     /// The targets from the bottom up: one may import those before it.
     static let order = [
-        "CCrypto", "CHeap", "CLZ4", "CPCRE2", "CPlatform", "CRelease", "Primitives", "AMQP", "Messages", "STOMP",
+        "CCrypto", "CHeap", "CLZ4", "CPCRE2", "CPlatform", "CRelease", "Primitives", "AMQP", "AMQP10", "Messages",
+        "STOMP",
         "Raft", "CLZ4Block", "StreamLog", "StreamProtocol",
         "QuorumQueue", "QueueClient", "Topology", "LogStore", "PeerLink", "Replication", "QueueHost", "Gateway",
         "AMQPServer", "STOMPServer", "Settings", "History", "CConsoleFiles", "ManagementFormat", "Management",
@@ -23,7 +24,8 @@ enum Arrows {
 
     /// No clock, no randomness, no I/O, no threads, no event loop: time and entropy come in as arguments.
     static let pure: Set = [
-        "Primitives", "AMQP", "Messages", "STOMP", "Raft", "QuorumQueue", "QueueClient", "Topology", "QueueHost",
+        "Primitives", "AMQP", "AMQP10", "Messages", "STOMP", "Raft", "QuorumQueue", "QueueClient", "Topology",
+        "QueueHost",
         "AMQPServer", "STOMPServer", "Settings", "History", "StreamLog", "StreamProtocol",
     ]
     /// Pure but for the files in their `Shell` folder.

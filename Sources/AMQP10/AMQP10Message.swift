@@ -1,0 +1,150 @@
+package import Primitives
+
+/// The sections of an AMQP 1.0 message, by their numeric descriptors and in their prescribed order.
+package enum MessageSection: UInt8, Sendable, CaseIterable {
+    case header = 0x70
+    case deliveryAnnotations
+    case messageAnnotations
+    case properties
+    case applicationProperties
+    case data
+    case sequence
+    case value
+    case footer
+
+    private var symbol: String {
+        switch self {
+        case .header: "amqp:header:list"
+        case .deliveryAnnotations: "amqp:delivery-annotations:map"
+        case .messageAnnotations: "amqp:message-annotations:map"
+        case .properties: "amqp:properties:list"
+        case .applicationProperties: "amqp:application-properties:map"
+        case .data: "amqp:data:binary"
+        case .sequence: "amqp:amqp-sequence:list"
+        case .value: "amqp:amqp-value:*"
+        case .footer: "amqp:footer:map"
+        }
+    }
+
+    fileprivate init(reading reader: inout ByteReader) throws(DecodingFailure) {
+        guard try reader.readFormatCode() == .described else { throw .invalid("section") }
+        let section: MessageSection? =
+            switch try reader.readAMQP10Value() {
+            case .ulong(let number): UInt8(exactly: number).flatMap { MessageSection(rawValue: $0) }
+            case .symbol(let name): MessageSection.allCases.first { $0.symbol == name }
+            default: nil
+            }
+        guard let section else { throw .invalid("section descriptor") }
+        self = section
+    }
+}
+
+/// The positions in the list of a `header` section.
+package enum HeaderField: Int, Sendable {
+    case durable, priority, ttl, firstAcquirer, deliveryCount
+}
+
+/// The positions in the list of a `properties` section.
+package enum PropertyField: Int, Sendable {
+    case messageID, userID, to, subject, replyTo, correlationID, contentType, contentEncoding, absoluteExpiryTime
+    case creationTime, groupID, groupSequence, replyToGroupID
+}
+
+extension ByteWriter {
+    /// Starts a section. The caller appends its value.
+    package mutating func writeAMQP10Descriptor(_ section: MessageSection) {
+        writeCode(.described)
+        writeCode(.smallUlong)
+        write(section.rawValue)
+    }
+}
+
+/// A decoded AMQP 1.0 message. Its body is read in place, so it must not outlive the buffer that it was made from.
+///
+/// Decoding a message that has only a body allocates nothing.
+package struct AMQP10Message {
+    package enum Body {
+        /// The bytes of a single `data` section; empty if the message has no body.
+        case data(UnsafeRawBufferPointer)
+        /// The bytes of several `data` sections, joined.
+        case joined([UInt8])
+        /// A `value` section, or `sequence` sections, with their descriptors. Their contents are not checked.
+        case encoded(UnsafeRawBufferPointer)
+    }
+
+    private var header: [AMQP10Value] = []
+    private var properties: [AMQP10Value] = []
+    package private(set) var annotations: [AMQP10Value.Pair] = []
+    package private(set) var applicationProperties: [AMQP10Value.Pair] = []
+    package private(set) var body = Body.data(UnsafeRawBufferPointer(start: nil, count: 0))
+
+    /// Decodes the sections that fill `buffer`. Clients differ in the order of the sections, so any order is accepted,
+    /// as long as those of the body are adjacent. Delivery annotations and the footer are skipped.
+    package init(_ buffer: UnsafeRawBufferPointer) throws(DecodingFailure) {
+        var reader = ByteReader(buffer)
+        var bodySoFar: (section: MessageSection, range: Range<Int>)?
+        var laterData: [UInt8] = []
+        repeat {
+            let start = reader.offset
+            let section = try MessageSection(reading: &reader)
+            switch section {
+            case .header: header = try AMQP10Message.list(&reader)
+            case .properties: properties = try AMQP10Message.list(&reader)
+            case .messageAnnotations: annotations = try AMQP10Message.map(&reader)
+            case .applicationProperties: applicationProperties = try AMQP10Message.map(&reader)
+            case .deliveryAnnotations, .footer: try reader.skipAMQP10Value()
+            case .data, .sequence, .value:
+                if let bodySoFar, bodySoFar.section != section || bodySoFar.range.upperBound != start {
+                    throw .invalid("body sections")
+                }
+                let bodyStart = bodySoFar?.range.lowerBound ?? start
+                if section == .data {
+                    let bytes = try AMQP10Message.binary(&reader)
+                    if bodySoFar == nil { body = .data(bytes) } else { laterData += bytes }
+                } else {
+                    try reader.skipAMQP10Value()
+                    body = .encoded(UnsafeRawBufferPointer(rebasing: buffer[bodyStart..<reader.offset]))
+                }
+                bodySoFar = (section, bodyStart..<reader.offset)
+            }
+        } while !reader.isAtEnd
+        if case .data(let first) = body, !laterData.isEmpty { body = .joined(Array(first) + laterData) }
+    }
+
+    /// A field of the header; null if it is absent.
+    package subscript(field: HeaderField) -> AMQP10Value {
+        field.rawValue < header.count ? header[field.rawValue] : .null
+    }
+
+    /// A property; null if it is absent.
+    package subscript(field: PropertyField) -> AMQP10Value {
+        field.rawValue < properties.count ? properties[field.rawValue] : .null
+    }
+
+    /// Whether the message consists of its body alone.
+    package var isBare: Bool {
+        header.isEmpty && properties.isEmpty && annotations.isEmpty && applicationProperties.isEmpty
+    }
+
+    private static func binary(_ reader: inout ByteReader) throws(DecodingFailure) -> UnsafeRawBufferPointer {
+        let code = try reader.readFormatCode()
+        guard code == .binary8 || code == .binary32 else { throw .invalid("section: not binary") }
+        return try reader.readSized(code)
+    }
+
+    private static func list(_ reader: inout ByteReader) throws(DecodingFailure) -> [AMQP10Value] {
+        switch try reader.readAMQP10Value() {
+        case .list(let items): return items
+        case .null: return []
+        default: throw .invalid("section: not a list")
+        }
+    }
+
+    private static func map(_ reader: inout ByteReader) throws(DecodingFailure) -> [AMQP10Value.Pair] {
+        switch try reader.readAMQP10Value() {
+        case .map(let pairs): return pairs
+        case .null: return []
+        default: throw .invalid("section: not a map")
+        }
+    }
+}
