@@ -16,7 +16,8 @@ extension BrokerLoop {
     func type(impliedBy arguments: FieldTable, in vhost: String) -> QueueType {
         guard arguments["x-max-priority"] == nil else { return .classic }
         let type = defaultQueueType(in: vhost)
-        let needsQueue = type == .stream && arguments.fields.contains { ArgumentRule.foreignToStreams.contains($0.name) }
+        let needsQueue =
+            type == .stream && arguments.fields.contains { ArgumentRule.foreignToStreams.contains($0.name) }
         return needsQueue ? .quorum : type
     }
 

@@ -64,6 +64,7 @@ final class STOMPSubscriptions {
         var options = SubscriptionOptions(tag: tag, acknowledgement: mode)
         options.prefetch = UInt32(try frame.number("prefetch-count") as UInt16? ?? 0)
         options.arguments["x-priority"] = try frame.number("x-priority").map { .int32($0) }
+        STOMPSubscriptions.addStreamArguments(of: frame, to: &options.arguments)
         let request = try destination.queueRequest(frame, connection.gateway.broker)
         let (operations, writer) = (session.operations, messageWriter(options, id: frame.string("id")))
         let consume = { [self, options] (queue: String) in
@@ -89,6 +90,24 @@ final class STOMPSubscriptions {
                     arguments: TopologyArguments())
                 operations.bind(binding, then { consume(name) })
             })
+    }
+
+    /// Translates RabbitMQ's headers for streams. A queue ignores them, so invalid values are left to the gateway.
+    private static func addStreamArguments(of frame: STOMPFrame, to arguments: inout FieldTable) {
+        if let offset = frame.string("x-stream-offset") {
+            let parts = offset.split(separator: "=", maxSplits: 1)
+            let number = parts.count == 2 ? Int64(parts[1]) : nil
+            var value = FieldValue.string(offset)
+            if let number, parts[0] == "offset" { value = .int64(number) }
+            if let number, parts[0] == "timestamp" { value = .timestamp(UInt64(clamping: number)) }
+            arguments["x-stream-offset"] = value
+        }
+        if let values = frame.string("x-stream-filter") {
+            arguments["x-stream-filter"] = .array(values.split(separator: ",").map { .string(String($0)) })
+        }
+        if let flag = frame.string("x-stream-match-unfiltered") {
+            arguments["x-stream-match-unfiltered"] = Bool(flag).map { .bool($0) } ?? .string(flag)
+        }
     }
 
     private func messageWriter(_ options: SubscriptionOptions, id: String?) -> MessageWriter {

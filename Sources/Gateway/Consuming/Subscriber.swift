@@ -40,7 +40,7 @@ package struct SubscriptionOptions {
     /// ``Subscription/setCredit(_:)``.
     package var credit: UInt64?
     package var isExclusive = false
-    /// `x-priority` and `x-consumer-timeout` are understood.
+    /// `x-priority` and `x-consumer-timeout` are understood, and so are those of `StreamArguments`.
     package var arguments = FieldTable()
     /// Whether the client can be told that its subscription has ended. If not, a timeout fails the channel.
     package var supportsCancellation = false
@@ -48,6 +48,13 @@ package struct SubscriptionOptions {
     package init(tag: String, acknowledgement: Acknowledgement) {
         self.tag = tag
         self.acknowledgement = acknowledgement
+    }
+
+    /// The value of an integer argument; nil if it is absent.
+    func number<Number: BinaryInteger>(_ name: String) throws(Refusal) -> Number? {
+        guard let value = arguments[name] else { return nil }
+        if let number = value.integer.flatMap({ Number(exactly: $0) }) { return number }
+        throw .invalid("invalid arg '\(name)' for consumer '\(tag)'")
     }
 }
 

@@ -130,6 +130,7 @@ extension Subscription {
     /// Restores the full flow, because the client reads again.
     func unthrottle() {
         guard state == .active || state == .attaching else { return }
+        if let feed { return feed.resume() }
         precondition(throttle.isPaused || throttle.flow == .narrow, "only a throttled consumer waits for its client")
         if throttle.isPaused { session?.setPaused(consumer, false) }
         throttle.isPaused = false

@@ -36,8 +36,10 @@ package final class Subscription: QueueConsumer {
     let nackReason: ReturnReason
     /// Nil once the subscription has ended.
     var subscriber: (any Subscriber)?
-    /// Nil when the queue or the channel is gone.
+    /// Nil when the queue or the channel is gone, and for a consumer with a `feed`.
     var session: QueueSession?
+    /// Set for a consumer of a stream, or of a queue's history.
+    var feed: StreamFeed?
     /// The consumer's number in the session; 0 for a get.
     var consumer: UInt32 = 0
     var state: State
@@ -173,6 +175,7 @@ package final class Subscription: QueueConsumer {
         case .nack: requeue(numbers, nackReason)
         case .discard: session?.discard(consumer, numbers)
         }
+        if let feed { feed.wake() }
         if outstanding == 0 && (state == .cancelled || state == .getting) { table.free(self) }
     }
 
@@ -192,6 +195,7 @@ package final class Subscription: QueueConsumer {
 
     /// Tells the queue the current window, unless the subscription is throttled.
     func updateWindow() {
+        if let feed { return feed.wake() }
         if throttle.flow == .full && state != .cancelled { session?.setPrefetch(consumer, window) {} }
     }
 
@@ -211,7 +215,7 @@ package final class Subscription: QueueConsumer {
         if isAutoAck { own.toAutoAckConsumers = deliveredCount } else { own.toConsumers = deliveredCount }
         own.redelivered = redeliveredCount
         own.acknowledged = acknowledgedCount
-        traffic[isClassic ? .classic : .quorum] += own
+        traffic[feed?.isStream == true ? .stream : isClassic ? .classic : .quorum] += own
     }
 
     var snapshot: ConsumerSnapshot {
@@ -225,7 +229,8 @@ package final class Subscription: QueueConsumer {
         snapshot.unacknowledged = outstanding
         snapshot.pace = pace
         snapshot.isBlocked = isClassic && options.prefetch != 0 && outstanding >= options.prefetch
-        if queueRecord?.arguments["x-single-active-consumer"] == .bool(true) {
+        snapshot.stream = feed?.snapshot(consumed: deliveredCount)
+        if feed == nil && queueRecord?.arguments["x-single-active-consumer"] == .bool(true) {
             snapshot.candidate = session?.name(of: consumer)
         }
         return snapshot

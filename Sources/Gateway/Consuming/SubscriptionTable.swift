@@ -1,7 +1,7 @@
-import AMQP
 import Logging
 import Primitives
 import QuorumQueue
+import StreamLog
 import Topology
 
 /// Settled deliveries of one subscription with consecutive numbers.
@@ -50,30 +50,17 @@ package final class SubscriptionTable {
         to queue: QueueRecord, _ requested: SubscriptionOptions, for subscriber: any Subscriber,
         _ answer: @escaping Operations.Answer<Subscription>, ifGone: @escaping () -> Void
     ) throws(Refusal) {
-        var options = requested
-        if options.tag.isEmpty { options.tag = broker.uniqueName("amq.ctag-") }
-        let tag = options.tag
-        func number<Number: BinaryInteger>(_ name: String) throws(Refusal) -> Number? {
-            guard let value = requested.arguments[name] else { return nil }
-            if let number = value.integer.flatMap({ Number(exactly: $0) }) { return number }
-            throw .invalid("invalid arg '\(name)' for consumer '\(tag)'")
-        }
-        guard byTag[tag] == nil else { throw .notAllowed("attempt to reuse consumer tag '\(tag)'") }
-        let priority: Int32 = try number("x-priority") ?? 0
+        let options = try checked(requested)
+        let priority: Int32 = try options.number("x-priority") ?? 0
         if options.isExclusive, queue.hasClassicRules, queue.declaredType == .classic,
             topology.effectiveArguments(of: queue)["single-active-consumer"] == .bool(true)
         {
             throw exclusiveUse(of: queue.name)
         }
-        if let limit = broker.configuration.consumersPerChannel, byTag.count >= limit {
-            throw .notAllowed("reached maximum (\(limit)) of consumers per channel")
-        }
-        let subscription = add(queue, options, ownTimeout: try number("x-consumer-timeout"), state: .attaching)
-        (subscription.subscriber, subscription.attached) = (subscriber, answer)
-        byTag[tag] = subscription
+        let subscription = try register(queue, options, for: subscriber, answer)
         let consumer = ConsumerOptions(
             prefetch: subscription.outstandingLimit, autoAck: subscription.isAutoAck, exclusive: options.isExclusive,
-            priority: priority, tag: tag)
+            priority: priority, tag: options.tag)
         let session = channel.session(for: queue.group)
         subscription.session = session
         subscription.consumer = session.attach(subscription, consumer) { [self, channel] result in
@@ -91,6 +78,42 @@ package final class SubscriptionTable {
             }
         }
         if subscription.output.isBackedUp { subscription.pause() }
+    }
+
+    /// Subscribes to what a cursor reads. The subscription closes the cursor.
+    func subscribe(
+        to cursor: StreamCursor, _ filter: StreamFilter?, _ options: SubscriptionOptions,
+        for subscriber: any Subscriber, _ answer: @escaping Operations.Answer<Subscription>
+    ) {
+        do throws(Refusal) {
+            let subscription = try register(cursor.queue, try checked(options), for: subscriber, answer)
+            subscription.feed = StreamFeed(cursor, filter: filter, for: subscription)
+            attached(subscription)
+        } catch {
+            cursor.close()
+            answer(.failure(error))
+        }
+    }
+
+    /// Returns the options with a consumer tag that is not in use.
+    private func checked(_ requested: SubscriptionOptions) throws(Refusal) -> SubscriptionOptions {
+        var options = requested
+        if options.tag.isEmpty { options.tag = broker.uniqueName("amq.ctag-") }
+        guard byTag[options.tag] == nil else { throw .notAllowed("attempt to reuse consumer tag '\(options.tag)'") }
+        return options
+    }
+
+    private func register(
+        _ queue: QueueRecord, _ options: SubscriptionOptions, for subscriber: any Subscriber,
+        _ answer: @escaping Operations.Answer<Subscription>
+    ) throws(Refusal) -> Subscription {
+        if let limit = broker.configuration.consumersPerChannel, byTag.count >= limit {
+            throw .notAllowed("reached maximum (\(limit)) of consumers per channel")
+        }
+        let subscription = add(queue, options, ownTimeout: try options.number("x-consumer-timeout"), state: .attaching)
+        (subscription.subscriber, subscription.attached) = (subscriber, answer)
+        byTag[options.tag] = subscription
+        return subscription
     }
 
     private var topology: Topology { broker.node.topology }
@@ -264,6 +287,7 @@ package final class SubscriptionTable {
     private func remove(_ subscription: Subscription) {
         if byTag[subscription.tag] === subscription { byTag[subscription.tag] = nil }
         (subscription.state, subscription.subscriber) = (.cancelled, nil)
+        subscription.feed?.close()
     }
 
     /// Ends a subscription on the broker's behalf, and tells its adapter.
@@ -413,26 +437,5 @@ package final class SubscriptionTable {
 
     func count(into traffic: inout MessageTraffic) {
         for subscription in slots { subscription?.count(into: &traffic) }
-    }
-}
-
-extension BrokerLoop {
-    /// The unit of `deliveryTime`, in milliseconds.
-    fileprivate static let deliveryTimeUnit: UInt64 = 100
-
-    /// The time of the last tick in 32 bits, which every unacknowledged delivery stores. It wraps around after years.
-    var deliveryTime: UInt32 { UInt32(truncatingIfNeeded: now.nanoseconds / (BrokerLoop.deliveryTimeUnit * 1_000_000)) }
-}
-
-extension Operations {
-    /// Starts consuming from a queue, if the user may read it. The answer comes before the first delivery.
-    package func subscribe(
-        to name: String, _ options: SubscriptionOptions, for subscriber: any Subscriber,
-        _ answer: @escaping Answer<Subscription>
-    ) {
-        withQueue(name, .read, answer) { record, ifGone throws(Refusal) in
-            guard let channel else { throw .invalid("consuming requires a channel") }
-            try channel.subscriptions.subscribe(to: record, options, for: subscriber, answer, ifGone: ifGone)
-        }
     }
 }

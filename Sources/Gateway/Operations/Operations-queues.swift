@@ -37,7 +37,8 @@ extension Operations {
             if record.type == .stream {
                 // As in RabbitMQ, the conditions do not apply to a stream and no messages are reported.
                 delete(record, ready: 0, answer)
-            } else if !conditions.isEmpty, topology.isEnabled(.orderedQueueCommands), !broker.planted(.deletesUnsealed) {
+            } else if !conditions.isEmpty, topology.isEnabled(.orderedQueueCommands), !broker.planted(.deletesUnsealed)
+            {
                 deleteSealed(record, conditions, answer)
             } else if isCounted || !conditions.isEmpty {
                 deleteCounted(record, conditions, answer)

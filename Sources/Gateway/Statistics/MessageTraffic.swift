@@ -88,8 +88,8 @@ package struct MessageTraffic: Hashable, Sendable {
 
     /// The deliveries from queues that follow the same rules as this one.
     subscript(queue: QueueRecord) -> DeliveryTraffic {
-        get { self[queue.hasClassicRules ? .classic : .quorum] }
-        set { self[queue.hasClassicRules ? .classic : .quorum] = newValue }
+        get { self[queue.effectiveType] }
+        set { self[queue.effectiveType] = newValue }
     }
 
     /// The deliveries from queues of all types.

@@ -137,7 +137,11 @@ extension ByteWriter {
 extension UnsafeRawBufferPointer {
     fileprivate var isUTF8: Bool { allSatisfy { $0 < 0x80 } || String(validating: self, as: UTF8.self) != nil }
 
-    fileprivate var isAnnotationName: Bool { count >= 2 && self[0] == UInt8(ascii: "x") && self[1] == UInt8(ascii: "-") }
+    fileprivate var isAnnotationName: Bool {
+        count >= 2 && self[0] == UInt8(ascii: "x") && self[1] == UInt8(ascii: "-")
+    }
 
-    fileprivate func equals(_ text: StaticString) -> Bool { count == text.utf8CodeUnitCount && elementsEqual(text.bytes) }
+    fileprivate func equals(_ text: StaticString) -> Bool {
+        count == text.utf8CodeUnitCount && elementsEqual(text.bytes)
+    }
 }

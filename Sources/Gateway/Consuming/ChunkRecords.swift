@@ -1,0 +1,59 @@
+import Primitives
+import StreamLog
+
+/// Iterates over the records of a chunk in either format, and unpacks uncompressed sub-batches.
+struct ChunkRecords {
+    enum Step {
+        /// A record, and where it lies in the chunk's data.
+        case record(offset: UInt64, Range<Int>)
+        /// Records that cannot be unpacked, because they are compressed or malformed.
+        case skipped(offsets: Range<UInt64>)
+    }
+
+    let chunk: StreamChunk
+    /// The offset of the next record.
+    private(set) var offset: UInt64
+    /// Where the next record or entry starts in the chunk's data.
+    private var position = 0
+    /// Where the current sub-batch ends.
+    private var subBatchEnd: (offset: UInt64, position: Int)?
+
+    init(_ chunk: StreamChunk) { (self.chunk, offset) = (chunk, chunk.firstOffset) }
+
+    var isAtEnd: Bool { offset >= chunk.endOffset }
+
+    /// Returns the next step of a chunk that is not at its end.
+    ///
+    /// - Parameter data: the memory of the chunk's data.
+    mutating func next(in data: UnsafeRawBufferPointer) -> Step {
+        if chunk.format == .envelopes {
+            return record(position..<position + Int(chunk.lengths[Int(offset - chunk.firstOffset)]))
+        }
+        if let end = subBatchEnd {
+            if offset < end.offset {
+                let inner = StreamEntry(in: UnsafeRawBufferPointer(rebasing: data[..<end.position]), at: position)
+                guard let inner, inner.subBatch == nil else { return skip(to: end.offset) }
+                return record(inner.payload)
+            }
+            (position, subBatchEnd) = (end.position, nil)
+        }
+        guard let entry = StreamEntry(in: data, at: position), entry.recordCount > 0 else {
+            return skip(to: chunk.endOffset)
+        }
+        guard let subBatch = entry.subBatch else { return record(entry.payload) }
+        let endOffset = min(offset + UInt64(entry.recordCount), chunk.endOffset)
+        (position, subBatchEnd) = (entry.payload.lowerBound, (endOffset, entry.payload.upperBound))
+        return subBatch.compression == 0 ? next(in: data) : skip(to: endOffset)
+    }
+
+    private mutating func record(_ range: Range<Int>) -> Step {
+        position = range.upperBound
+        offset += 1
+        return .record(offset: offset - 1, range)
+    }
+
+    private mutating func skip(to end: UInt64) -> Step {
+        defer { offset = end }
+        return .skipped(offsets: offset..<end)
+    }
+}

@@ -1,0 +1,30 @@
+import AMQP
+import Topology
+
+extension Operations {
+    /// Starts consuming from a queue or a stream, if the user may read it. The answer comes before the first delivery.
+    ///
+    /// With the argument `x-stream-offset`, a consumer of a queue that keeps a history reads that history instead.
+    package func subscribe(
+        to name: String, _ options: SubscriptionOptions, for subscriber: any Subscriber,
+        _ answer: @escaping Answer<Subscription>
+    ) {
+        withQueue(name, .read, answer) { record, ifGone throws(Refusal) in
+            guard let channel else { throw .invalid("consuming requires a channel") }
+            let asksForOffset = options.arguments[StreamArguments.offsetName] != nil
+            guard record.type == .stream || (asksForOffset && hasLog(record)) else {
+                // The policy may be so new that this node lacks it, and the consumer would then take live messages.
+                if asksForOffset && topology.isEnabled(.streams) { try checkCurrent() }
+                return try channel.subscriptions.subscribe(to: record, options, for: subscriber, answer, ifGone: ifGone)
+            }
+            let arguments = try StreamArguments(options, for: record, now: broker.node.wallTime)
+            read(name, from: arguments.position) { result in
+                switch result {
+                case .success(let cursor):
+                    channel.subscriptions.subscribe(to: cursor, arguments.filter, options, for: subscriber, answer)
+                case .failure(let refusal): answer(.failure(refusal))
+                }
+            }
+        }
+    }
+}

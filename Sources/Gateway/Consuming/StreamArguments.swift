@@ -1,0 +1,61 @@
+import AMQP
+import Primitives
+import StreamLog
+import Topology
+
+/// What a consumer's arguments ask of a stream, or of a queue's history.
+struct StreamArguments {
+    static let offsetName = "x-stream-offset"
+
+    let position: StreamPosition
+    /// Nil if the consumer wants every message.
+    let filter: StreamFilter?
+
+    /// Checks a subscription in the order in which RabbitMQ does.
+    ///
+    /// - Parameter now: the time from which an age such as `1h` counts back.
+    init(_ options: SubscriptionOptions, for queue: QueueRecord, now: WallTime) throws(Refusal) {
+        let resource = TopologyResource.queue(queue.name, vhost: queue.vhost)
+        let log = queue.type == .stream ? "stream \(resource)" : "the history of \(resource)"
+        guard options.prefetch > 0 || options.credit != nil else {
+            throw .invalid("consumer prefetch count is not set for \(log)")
+        }
+        guard options.acknowledgement != .automatic else {
+            throw .unsupported("automatic acknowledgement not supported by \(log)")
+        }
+        func invalid(_ argument: String, _ reason: String) -> Refusal {
+            .invalid("invalid arg '\(argument)' for \(log): \(reason)")
+        }
+        let arguments = options.arguments
+        guard arguments["x-priority"] == nil else { throw invalid("x-priority", "every consumer gets every message") }
+        guard let position = StreamArguments.position(arguments[StreamArguments.offsetName] ?? "next", now: now) else {
+            throw invalid(
+                StreamArguments.offsetName,
+                "expected 'first', 'last', 'next', an integer, a timestamp, or an age such as '1h'")
+        }
+        self.position = position
+        guard let matchesUnfiltered = (arguments["x-stream-match-unfiltered"] ?? false).boolean else {
+            throw invalid("x-stream-match-unfiltered", "expected a boolean")
+        }
+        var wanted = arguments["x-stream-filter"].map { [$0] } ?? []
+        if case .array(let items)? = wanted.first { wanted = items }
+        let values = wanted.compactMap(\.longString)
+        guard values.count == wanted.count else {
+            throw invalid("x-stream-filter", "expected a string or an array of strings")
+        }
+        filter = values.isEmpty ? nil : StreamFilter(values: values, matchesUnfiltered: matchesUnfiltered)
+    }
+
+    private static func position(_ value: FieldValue, now: WallTime) -> StreamPosition? {
+        switch value {
+        case .string("first"): return .first
+        case .string("last"): return .last
+        case .string("next"): return .next
+        case .string(let age):
+            guard let milliseconds = StreamAge.milliseconds(age) else { return nil }
+            return .time(WallTime(milliseconds: now.milliseconds - min(milliseconds, now.milliseconds)))
+        case .timestamp(let seconds): return .time(WallTime(milliseconds: min(seconds, 1 << 50) * 1_000))
+        default: return value.integer.map { $0 < 0 ? .first : .offset(UInt64($0)) }
+        }
+    }
+}

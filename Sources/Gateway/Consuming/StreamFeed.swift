@@ -1,0 +1,194 @@
+import AMQP
+import Logging
+import Messages
+import Primitives
+import QueueClient
+import QuorumQueue
+import StreamLog
+import Topology
+
+/// Supplies a subscription with the records of a stream, or of a queue's history, as far as its prefetch count allows.
+///
+/// The feed turns records into envelopes and delivers them as a queue would, so adapters treat both alike. The
+/// subscription has no session with the stream, and settling a delivery only makes room for the next one.
+final class StreamFeed {
+    /// The size at which a run of envelopes is delivered, so that a backed-up connection is noticed in time.
+    private static let runSize = 64 << 10
+    /// The bytes that one turn reads before other connections are served. A record counts for at least `recordCost`.
+    private static let turnBudget = 1 << 20
+    private static let recordCost = 256
+    /// An event loop may run a task without a delay before it looks at its sockets again.
+    private static let yieldTime = Interval.microseconds(100)
+
+    /// False for the history of a queue.
+    let isStream: Bool
+    private let cursor: StreamCursor
+    private let filter: StreamFilter?
+    /// The routing key of messages from stream protocol clients.
+    private let name: Bytes
+    /// Nil once the feed is closed, which breaks the reference cycle.
+    private var subscription: Subscription?
+    /// The chunk that is partly delivered.
+    private var records: ChunkRecords?
+    /// The envelopes of the run that is being collected.
+    private var run = ByteWriter()
+    private var lengths: [Int] = []
+    /// What the current turn may still read.
+    private var budget = 0
+    /// Whether the next turn is scheduled, or waits for the client to read.
+    private var isTurnPending = false
+    private var hasReportedSkip = false
+
+    /// Starts to deliver in a later turn.
+    init(_ cursor: StreamCursor, filter: StreamFilter?, for subscription: Subscription) {
+        (self.cursor, self.filter, self.subscription) = (cursor, filter, subscription)
+        isStream = cursor.queue.type == .stream
+        name = Bytes(cursor.queue.name)
+        cursor.onChunks = { [self] in wake() }
+        cursor.onEnd = { subscription.endedByQueue() }
+        wake()
+    }
+
+    func close() {
+        cursor.close()
+        (subscription, records, lengths) = (nil, nil, [])
+    }
+
+    func snapshot(consumed: UInt64) -> StreamConsumerSnapshot {
+        let next = max(records?.offset ?? cursor.position, cursor.startOffset)
+        var snapshot = StreamConsumerSnapshot(nextOffset: next, endOffset: cursor.endOffset)
+        snapshot.consumed = consumed
+        return snapshot
+    }
+
+    // MARK: Turns
+
+    /// Schedules a turn, because there may be new records or new credit. All acknowledgements that were read from the
+    /// socket together share that turn.
+    func wake(after delay: Interval = .zero) {
+        guard !isTurnPending, let subscription else { return }
+        isTurnPending = true
+        subscription.channel.broker.node.schedule(after: delay) { [self] in takeTurn() }
+    }
+
+    /// Continues after the client has read its backlog.
+    func resume() {
+        isTurnPending = false
+        wake()
+    }
+
+    private func takeTurn() {
+        isTurnPending = false
+        budget = StreamFeed.turnBudget
+        while let subscription, subscription.state == .active, budget > 0 {
+            guard !subscription.output.isBackedUp else {
+                isTurnPending = true
+                return subscription.output.throttled.append(subscription)
+            }
+            let allowance = subscription.streamAllowance
+            guard allowance > 0 else { return }
+            collect(atMost: allowance, for: subscription)
+            guard !lengths.isEmpty else { break }
+            let bodies = MessageBodies(run.take(), lengths: lengths)
+            lengths.removeAll(keepingCapacity: true)
+            subscription.deliver(firstNumber: subscription.deliveredCount + 1, MessageHistory(), bodies)
+        }
+        if budget <= 0 { wake(after: StreamFeed.yieldTime) }
+    }
+
+    // MARK: Collecting a run
+
+    private func collect(atMost limit: Int, for subscription: Subscription) {
+        var hasRoom: Bool { lengths.count < limit && run.count < StreamFeed.runSize && budget > 0 }
+        while hasRoom, var current = records.take() ?? nextChunk() {
+            let data = current.chunk.data
+            data.withUnsafeBytes { bytes in
+                while hasRoom && !current.isAtEnd {
+                    budget -= StreamFeed.recordCost
+                    switch current.next(in: bytes) {
+                    case .record(let offset, let range) where offset >= cursor.startOffset:
+                        budget -= range.count
+                        append(
+                            UnsafeRawBufferPointer(rebasing: bytes[range]), current.chunk.format, offset: offset,
+                            room: subscription.channel.connection.propertiesRoom)
+                    case .record: break
+                    case .skipped(let offsets): reportSkip(of: offsets, subscription)
+                    }
+                }
+            }
+            if !current.isAtEnd { records = current }
+        }
+    }
+
+    /// Returns the next chunk that may have a wanted record. Only chunks of stream protocol clients have a filter.
+    private func nextChunk() -> ChunkRecords? {
+        while budget > 0, let chunk = cursor.next() {
+            if chunk.format == .envelopes || filter?.mayMatch(chunk.filter) ?? true { return ChunkRecords(chunk) }
+            budget -= StreamFeed.recordCost
+        }
+        return nil
+    }
+
+    /// Adds a record to the run, unless the filter excludes it.
+    ///
+    /// - Parameter room: the size of the largest properties that the client can receive.
+    private func append(_ record: UnsafeRawBufferPointer, _ format: StreamChunk.Format, offset: UInt64, room: Int) {
+        let start = run.count
+        if format == .amqp10 {
+            MessageConversion.appendEnvelope(ofAMQP10: record, stream: name, offset: offset, to: &run)
+        } else if let envelope = try? MessageView(record) {
+            if let filter, !filter.matches(envelope.header("x-stream-filter-value")?.stringBytes) { return }
+            MessageConversion.appendEnvelope(envelope, offset: offset, to: &run)
+        } else {
+            MessageConversion.appendBareEnvelope(body: record, stream: name, offset: offset, to: &run)
+        }
+        if run.count - start > room && !propertiesFit(room, ofEnvelopeAt: start) {
+            wrap(record, format, offset: offset, replacingEnvelopeAt: start)
+        }
+        lengths.append(run.count - start)
+    }
+
+    private func propertiesFit(_ room: Int, ofEnvelopeAt start: Int) -> Bool {
+        run.withUnsafeBytes { bytes in
+            let envelope = try? MessageView(UnsafeRawBufferPointer(rebasing: bytes[start...]))
+            return (envelope?.properties.count ?? 0) <= room
+        }
+    }
+
+    /// Delivers a whole message as a body in AMQP 1.0's encoding. A queue would keep such a message for another
+    /// consumer, but here that would leave a gap.
+    private func wrap(
+        _ record: UnsafeRawBufferPointer, _ format: StreamChunk.Format, offset: UInt64, replacingEnvelopeAt start: Int
+    ) {
+        var message = ByteWriter()
+        if format == .envelopes, let envelope = try? MessageView(record) {
+            MessageConversion.appendAMQP10(of: envelope, to: &message)
+        } else {
+            message.write(record)
+        }
+        let earlier = run.take()
+        run.write(earlier[0..<start])
+        message.take().withUnsafeBytes {
+            MessageConversion.appendEnvelope(wrapping: $0, stream: name, offset: offset, to: &run)
+        }
+    }
+
+    private func reportSkip(of offsets: Range<UInt64>, _ subscription: Subscription) {
+        guard !hasReportedSkip else { return }
+        hasReportedSkip = true
+        subscription.channel.broker.logger.warning(
+            "a consumer skips compressed or malformed sub-batches, which only stream protocol clients can receive",
+            metadata: [
+                "connection": "\(subscription.channel.connection.endpoints.name)", "queue": "\(subscription.queue)",
+                "consumer": "\(subscription.tag)", "offset": "\(offsets.lowerBound)",
+            ])
+    }
+}
+
+extension Subscription {
+    /// How many more deliveries the client accepts now. Only a global `basic.qos` can remove the prefetch count.
+    fileprivate var streamAllowance: Int {
+        if let remainingCredit { return Int(clamping: remainingCredit) }
+        return options.prefetch == 0 ? .max : Int(options.prefetch) - outstanding
+    }
+}
