@@ -116,6 +116,8 @@ let package = Package(
             "AMQPServer",
             ["AMQP", "Gateway", "Messages", "Primitives", "QueueClient", "QuorumQueue", "Topology", logging]),
         module("STOMPServer", ["AMQP", "CCrypto", "Gateway", "Messages", "Primitives", "STOMP", "Topology", logging]),
+        module(
+            "StreamServer", ["AMQP", "Gateway", "Primitives", "StreamLog", "StreamProtocol", "Topology", logging]),
         module("AMQPClient", ["AMQP", "Primitives", nioCore, nioPosix, nioSSL]),
         module(
             "Bench", ["AMQP", "AMQPClient", "ManagementFormat", "Primitives", "STOMP", nioCore, nioPosix, histogram]),
@@ -144,9 +146,8 @@ let package = Package(
             dependencies: [
                 "AMQPClient", "AMQPServer", "Bench", "CPlatform", "FaultProbes", "Gateway", "LogStore", "Management",
                 "ManagementClient", "ManagementFormat", "PeerLink", "Primitives", "QueueHost", "QuorumQueue",
-                "Replication", "STOMPServer", "Settings", "SimulatorArguments", "Topology", argumentParser, nioCore,
-                nioPosix, logging, lifecycle,
-                signals,
+                "Replication", "STOMPServer", "Settings", "SimulatorArguments", "StreamServer", "Topology",
+                argumentParser, nioCore, nioPosix, logging, lifecycle, signals,
             ], swiftSettings: settings + offMessagePath),
 
         module(

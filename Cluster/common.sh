@@ -30,6 +30,8 @@ amqps_port() { echo $((5660 + $1 + PORT_OFFSET)); }
 client_port() { echo $(($1 + $2 + PORT_OFFSET - ($1 + $2 + PORT_OFFSET > 65535 ? 30000 : 0))); }
 stomp_port() { client_port 61612 "$1"; }
 stomp_tls_port() { client_port 61600 "$1"; }
+stream_port() { client_port 5551 "$1"; }
+stream_tls_port() { client_port 5540 "$1"; }
 web_stomp_port() { client_port 15710 "$1"; }
 web_amqp_port() { client_port 15720 "$1"; }
 http_port() { echo $((15671 + $1 + PORT_OFFSET)); }

@@ -60,6 +60,8 @@ package struct BrokerConfiguration: Sendable {
 
     /// The settings of the STOMP adapter.
     package var stomp = STOMPOptions()
+    /// The settings of the stream protocol.
+    package var stream = StreamProtocolOptions()
 
     /// Where the exchange is that news of the cluster go to.
     package var eventVirtualHost = "/"

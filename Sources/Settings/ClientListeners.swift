@@ -18,7 +18,7 @@ package struct ConfiguredListener: Hashable, Sendable {
     package var isRequired: Bool { clientProtocol == .amqp091 && webSocket == nil }
 }
 
-/// The listeners of one protocol over TCP: `listeners.*` or `stomp.listeners.*`.
+/// The listeners of one protocol over TCP: `listeners.*`, `stomp.listeners.*` or `stream.listeners.*`.
 package struct TCPListeners: Hashable, Sendable {
     package var plain = NamedListeners()
     package var encrypted = NamedListeners()
@@ -50,6 +50,7 @@ struct WebListeners: Hashable, Sendable {
 package struct ClientListeners: Hashable, Sendable {
     package var amqp = TCPListeners(plain: NamedListeners(ListenAddress(host: ListenAddress.everywhere, port: 5_672)))
     var stomp = TCPListeners()
+    var stream = TCPListeners()
     var webSTOMP = WebListeners(
         tls: TLSOptions(section: "web_stomp.ssl"),
         options: WebSocketOptions(subprotocols: ["v12.stomp", "v11.stomp", "v10.stomp"], prefersText: true))
@@ -79,6 +80,15 @@ package struct ClientListeners: Hashable, Sendable {
         }
         if !disabledSections.contains("web_amqp") {
             listeners += webAMQP.listeners(.amqp091, defaultPort: plugins.contains("rabbitmq_web_amqp") ? 15_678 : nil)
+        }
+        if !disabledSections.contains("stream") {
+            var stream = stream
+            // RabbitMQ's stream management plugin depends on its stream plugin, and enables it.
+            if !stream.plain.isConfigured, !plugins.isDisjoint(with: ["rabbitmq_stream", "rabbitmq_stream_management"])
+            {
+                stream.plain = NamedListeners(ListenAddress(host: ListenAddress.everywhere, port: 5_552))
+            }
+            listeners += stream.listeners(.stream, tls: tls)
         }
         return listeners.filter { !closed.contains($0) }
     }

@@ -3,12 +3,11 @@ package enum EnabledPlugins {
     package static let fileName = "enabled_plugins"
 
     private static let served = [
-        "rabbitmq_stomp", "rabbitmq_web_stomp", "rabbitmq_web_stomp_examples", "rabbitmq_web_amqp",
+        "rabbitmq_stomp", "rabbitmq_web_stomp", "rabbitmq_web_stomp_examples", "rabbitmq_web_amqp", "rabbitmq_stream",
+        "rabbitmq_stream_management",
     ]
     /// The plugins whose clients or links would fail. Most others are built in, or do not affect clients.
-    private static let missing = ["amqp1_0", "federation", "mqtt", "shovel", "stream", "web_mqtt"].map {
-        "rabbitmq_" + $0
-    }
+    private static let missing = ["amqp1_0", "federation", "mqtt", "shovel", "web_mqtt"].map { "rabbitmq_" + $0 }
 
     /// Returns a warning for a plugin that Warren lacks, or for a misspelt name.
     static func warning(for name: String) -> String? {

@@ -93,10 +93,9 @@ extension RabbitMQKeys {
                 "trust_store.*",
             ]),
         passedOver(
-            "Warren supports only AMQP 0-9-1 and STOMP",
-            keys: [
-                "amqp1_0.*", "link_max_per_session", "mqtt.*", "session_max_per_connection", "stream.*", "web_mqtt.*",
-            ]),
+            "Warren supports only AMQP 0-9-1, STOMP and the stream protocol",
+            keys: ["amqp1_0.*", "link_max_per_session", "mqtt.*", "session_max_per_connection", "web_mqtt.*"]),
+        passedOver("Warren's streams have no such setting", keys: ["stream.*"]),
         passedOver(
             "Warren's STOMP and WebSocket listeners have no such setting",
             keys: ["stomp.*", "web_amqp.*", "web_stomp.*"]),

@@ -114,6 +114,8 @@ extension ServerConfiguration {
         ("listeners.tcp", "none", "listeners.tcp.*"), ("listeners.ssl", "none", "listeners.ssl.*"),
         ("stomp.listeners.tcp", "none", "stomp.listeners.tcp.*"),
         ("stomp.listeners.ssl", "none", "stomp.listeners.ssl.*"),
+        ("stream.listeners.tcp", "none", "stream.listeners.tcp.*"),
+        ("stream.listeners.ssl", "none", "stream.listeners.ssl.*"),
         ("loopback_users", "none", "loopback_users.*"),
         ("vm_memory_high_watermark.absolute", nil, "vm_memory_high_watermark.relative"),
         ("vm_memory_high_watermark.absolute", nil, "vm_memory_high_watermark"),

@@ -1,14 +1,16 @@
 import Gateway
 import Primitives
 
-// The keys of STOMP and of the WebSocket listeners.
+// The keys of STOMP, of the stream protocol and of the WebSocket listeners.
 extension ServerConfiguration {
     /// The listeners to open, AMQP's first.
     package var clientListeners: [ConfiguredListener] { listeners.all(tls: tls) }
 
     /// The sections of optional protocols. Earlier releases ignored their keys, so an invalid value must not stop the
     /// node. It keeps the protocol's ports closed instead.
-    private static let optionalSections = ["stomp": "STOMP", "web_stomp": "Web STOMP", "web_amqp": "Web AMQP"]
+    private static let optionalSections = [
+        "stomp": "STOMP", "web_stomp": "Web STOMP", "web_amqp": "Web AMQP", "stream": "the stream protocol",
+    ]
 
     /// Returns the section of a key that belongs to an optional protocol.
     static func optionalSection(of key: String) -> String? {
@@ -23,7 +25,7 @@ extension ServerConfiguration {
     }
 
     static let protocolKeys: [String: Parser] = [
-        stompKeys, webKeys("web_stomp", \.listeners.webSTOMP), webKeys("web_amqp", \.listeners.webAMQP),
+        stompKeys, streamKeys, webKeys("web_stomp", \.listeners.webSTOMP), webKeys("web_amqp", \.listeners.webAMQP),
     ].reduce([:]) { $0.merging($1) { $1 } }
 
     private static let stompKeys: [String: Parser] = [
@@ -57,6 +59,42 @@ extension ServerConfiguration {
             return ["text", "binary"].contains(value) ? nil : "text or binary"
         },
     ]
+
+    private static let streamKeys: [String: Parser] = [
+        "stream.listeners.tcp": noListeners(\.listeners.stream.plain, "stream.listeners.tcp"),
+        "stream.listeners.ssl": noListeners(\.listeners.stream.encrypted, "stream.listeners.ssl"),
+        "stream.proxy_protocol": flag(\.listeners.stream.expectsProxyHeader),
+        "stream.advertised_host": advertisedHost(\.broker.stream.advertised.host),
+        "stream.advertised_port": advertisedPort(\.broker.stream.advertised.port),
+        "stream.advertised_tls_host": advertisedHost(\.broker.stream.advertisedTLS.host),
+        "stream.advertised_tls_port": advertisedPort(\.broker.stream.advertisedTLS.port),
+        "stream.frame_max": { configuration, value in
+            guard let size = UInt32(value), size == 0 || 8_192...(1 << 30) ~= size else {
+                return "0, or a number from 8192 to \(1 << 30)"
+            }
+            configuration.broker.stream.frameMax = size
+            return nil
+        },
+        "stream.initial_frame_max": number(\.broker.stream.initialFrameMax, 1_024...(1 << 20)),
+        "stream.heartbeat": number(\.broker.stream.heartbeatSeconds, 0...65_535),
+        "stream.max_super_stream_partitions": number(\.broker.stream.maxSuperStreamPartitions, 1...65_536),
+        "stream.ssl_cert_login": flag(\.broker.stream.logsInByCertificate),
+    ]
+
+    private static func advertisedHost(_ path: Path<String?>) -> Parser {
+        { configuration, value in
+            configuration[keyPath: path] = value
+            return 1...255 ~= value.utf8.count ? nil : "a host name or an IP address"
+        }
+    }
+
+    private static func advertisedPort(_ path: Path<Int?>) -> Parser {
+        { configuration, value in
+            guard let port = UInt16(value), port > 0 else { return "a number from 1 to 65535" }
+            configuration[keyPath: path] = Int(port)
+            return nil
+        }
+    }
 
     private typealias EndpointPath = any WritableKeyPath<WebListeners, WebListeners.Endpoint> & Sendable
 
@@ -100,6 +138,8 @@ extension ServerConfiguration {
     static let protocolLists: [String: @Sendable (_ key: String) -> Parser] = [
         "stomp.listeners.tcp.": { listener(\.listeners.stomp.plain, $0) },
         "stomp.listeners.ssl.": { listener(\.listeners.stomp.encrypted, $0) },
+        "stream.listeners.tcp.": { listener(\.listeners.stream.plain, $0) },
+        "stream.listeners.ssl.": { listener(\.listeners.stream.encrypted, $0) },
         "web_stomp.allow_origins.": { _ in origin(\.listeners.webSTOMP) },
         "web_amqp.allow_origins.": { _ in origin(\.listeners.webAMQP) },
     ]
@@ -150,9 +190,12 @@ extension ServerConfiguration {
             if hasOrigins[key] == nil { settled[keyPath: web].tls.requiresCertificate = false }
         }
         var problems: [String] = []
-        if let key = settled.stomp.encrypted.names.first, let problem = problem(&shared, key) {
+        for tcp in [\ClientListeners.stomp, \.stream] {
+            guard let key = settled[keyPath: tcp].encrypted.names.first, let problem = problem(&shared, key) else {
+                continue
+            }
             problems.append(problem)
-            settled.stomp.encrypted.close()
+            settled[keyPath: tcp].encrypted.close()
         }
         for web in [\ClientListeners.webSTOMP, \.webAMQP] where settled[keyPath: web].encrypted.address() != nil {
             let key = settled[keyPath: web].tls.section + ".port"

@@ -6,7 +6,8 @@ enum Arrows {
         "STOMP",
         "Raft", "CLZ4Block", "StreamLog", "StreamProtocol",
         "QuorumQueue", "QueueClient", "Topology", "LogStore", "PeerLink", "Replication", "QueueHost", "Gateway",
-        "AMQPServer", "STOMPServer", "Settings", "History", "CConsoleFiles", "ManagementFormat", "Management",
+        "AMQPServer", "STOMPServer", "StreamServer",
+        "Settings", "History", "CConsoleFiles", "ManagementFormat", "Management",
         "ManagementClient", "AMQPClient", "Bench", "FaultProbes", "SimulatorArguments", "warren", "Simulation",
         "Simulator",
     ]
@@ -26,7 +27,7 @@ enum Arrows {
     static let pure: Set = [
         "Primitives", "AMQP", "AMQP10", "Messages", "STOMP", "Raft", "QuorumQueue", "QueueClient", "Topology",
         "QueueHost",
-        "AMQPServer", "STOMPServer", "Settings", "History", "StreamLog", "StreamProtocol",
+        "AMQPServer", "STOMPServer", "Settings", "History", "StreamLog", "StreamProtocol", "StreamServer",
     ]
     /// Pure but for the files in their `Shell` folder.
     static let pureCore: Set = ["LogStore", "PeerLink", "Replication", "Gateway"]
@@ -39,6 +40,7 @@ enum Arrows {
         "Gateway": ["Logging"],
         "AMQPServer": ["Logging"],
         "STOMPServer": ["Logging"],
+        "StreamServer": ["Logging"],
         "Management": [
             "Foundation", "HTTPTypes", "Hummingbird", "HummingbirdCore", "NIOCore", "NIOFoundationCompat", "NIOHTTP1",
             "NIOPosix",

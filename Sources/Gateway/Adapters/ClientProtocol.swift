@@ -2,6 +2,8 @@
 package enum ClientProtocol: String, CaseIterable, Sendable {
     case amqp091
     case stomp
+    /// RabbitMQ's stream protocol.
+    case stream
     /// The management API's requests that publish, get or declare.
     case http
 
@@ -10,6 +12,7 @@ package enum ClientProtocol: String, CaseIterable, Sendable {
         switch self {
         case .amqp091: "AMQP"
         case .stomp: "STOMP"
+        case .stream: "Stream"
         case .http: "HTTP"
         }
     }
@@ -27,6 +30,8 @@ enum ForeignProtocol {
 
     /// Returns nil if the bytes look like no known protocol.
     static func name(of firstBytes: some Collection<UInt8>) -> String? {
-        signatures.first { firstBytes.starts(with: $0.prefix) }?.name
+        // The size of the first frame is followed by the key and the version of PeerProperties.
+        if firstBytes.dropFirst(4).starts(with: [0, 17, 0, 1]) { return "the stream protocol" }
+        return signatures.first { firstBytes.starts(with: $0.prefix) }?.name
     }
 }

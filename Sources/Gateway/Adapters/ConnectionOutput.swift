@@ -6,6 +6,8 @@ package import Primitives
 package final class ConnectionOutput {
     /// Output of this size is written without waiting for the end of the tick, while it is still in the cache.
     static let spillSize = 128 << 10
+    /// Data of this size is worth a system call of its own, which saves a copy.
+    private static let directSize = 32 << 10
     /// The largest buffer that is kept from one flush to the next.
     private static let keptSize = 512 << 10
     /// The time without output after which the buffer is released.
@@ -31,6 +33,8 @@ package final class ConnectionOutput {
     private let broker: BrokerLoop
     private var holdsMemory = false
     private var waitsForClientToClose = false
+    /// The connection is to be flushed when the socket accepts output again.
+    private var waitsForRoom = false
     private var partEnds: [Int] = []
     private var replies = UnreadReplies()
 
@@ -59,6 +63,25 @@ package final class ConnectionOutput {
     package func didWrite() {
         if bytes.count >= ConnectionOutput.spillSize { spill() }
         connection.markDirty()
+    }
+
+    /// Appends data during the adapter's `flush`. Large data goes to the transport without passing through `bytes`.
+    package func writeWhileFlushing(_ data: Bytes) {
+        guard data.count >= ConnectionOutput.directSize, partEnds.isEmpty, !hasLostSocket else {
+            bytes.write(data)
+            if bytes.count >= ConnectionOutput.spillSize { spill() }
+            return
+        }
+        bytes.withUnsafeBytes { head in data.withUnsafeBytes { transport.write(head, followedBy: $0) } }
+        sentBytes &+= UInt64(bytes.count + data.count)
+        bytes.removeAll()
+        (holdsMemory, lastSent) = (true, broker.now)
+    }
+
+    /// Returns whether the socket keeps up. If it does not, the connection is flushed as soon as it does.
+    func hasRoomOrWaits() -> Bool {
+        waitsForRoom = hasLostSocket || !transport.isWritable
+        return !waitsForRoom
     }
 
     /// Closes the socket once the output is written.
@@ -102,7 +125,7 @@ package final class ConnectionOutput {
     }
 
     func becameWritable() {
-        if !autoAcks.isEmpty || isBackedUp || isBehindOnReplies { connection.markDirty() }
+        if !autoAcks.isEmpty || isBackedUp || isBehindOnReplies || waitsForRoom { connection.markDirty() }
     }
 
     private func checkBacklog() {

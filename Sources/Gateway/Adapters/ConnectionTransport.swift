@@ -8,6 +8,8 @@ package protocol ConnectionTransport: AnyObject {
     ///
     /// - Parameter ends: the ascending offsets at which parts end. Bytes after the last one are a part too.
     func write(_ bytes: UnsafeRawBufferPointer, partsEndingAt ends: [Int])
+    /// Copies two buffers to the socket as one write.
+    func write(_ head: UnsafeRawBufferPointer, followedBy body: UnsafeRawBufferPointer)
     /// False while more than `BrokerConfiguration.outputHighWater` bytes wait for the socket.
     var isWritable: Bool { get }
     /// The bytes that were written and that the socket has not accepted yet.
@@ -25,6 +27,10 @@ package protocol ConnectionTransport: AnyObject {
 
 extension ConnectionTransport {
     package func write(_ bytes: UnsafeRawBufferPointer, partsEndingAt ends: [Int]) { write(bytes) }
+    package func write(_ head: UnsafeRawBufferPointer, followedBy body: UnsafeRawBufferPointer) {
+        write(head)
+        write(body)
+    }
     package func closeAfterClient() { close() }
     package var certificateSubject: CertificateSubject? { nil }
     package var waitingBytes: Int { 0 }

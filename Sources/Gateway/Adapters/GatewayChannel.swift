@@ -33,6 +33,8 @@ package final class GatewayChannel {
     package internal(set) lazy var namedTransactions = NamedTransactions(self)
 
     var sessions: [GroupID: QueueSession] = [:]
+    /// Set if the client uses the stream protocol.
+    var streams: StreamChannel?
     var streamSessions: [GroupID: StreamSession] = [:]
     /// The messages that `Operations.take` has taken, oldest first.
     private var held: [(queue: QueueRecord, session: QueueSession, number: UInt64)] = []
@@ -117,12 +119,13 @@ package final class GatewayChannel {
         // The client was working on these.
         settleHeld(.requeue(.failed))
         hasEnded = true
+        streams?.end()
         let traffic = traffic
         broker.statistics.endedTraffic[connection.clientProtocol] += traffic
         broker.noteEnded(in: access.vhost) { $0.messages += traffic }
         subscriptions.end()
         namedTransactions.end()
-        (adapter, replyName, transaction) = (nil, nil, nil)
+        (adapter, replyName, transaction, streams) = (nil, nil, nil, nil)
         publisher.end()
         let open = sessions.values.sorted { $0.id < $1.id }
         sessions.removeAll()
@@ -141,6 +144,7 @@ package final class GatewayChannel {
             traffic.confirmed = publisher.ledger.confirmedCount
         }
         subscriptions.count(into: &traffic)
+        if let streams { traffic += streams.traffic }
         return traffic
     }
 }

@@ -175,9 +175,12 @@ package final class GatewayConnection {
         releaseReading()
     }
 
-    /// Ends the subscriptions to queues that the user may no longer read.
+    /// Ends the subscriptions and stream publishers for which the user has lost the permission.
     func permissionsChanged() {
-        for channel in channelsInOrder { channel.subscriptions.cancelForbidden() }
+        for channel in channelsInOrder {
+            channel.subscriptions.cancelForbidden()
+            channel.streams?.endForbidden()
+        }
     }
 
     // MARK: Ending

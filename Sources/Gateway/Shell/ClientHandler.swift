@@ -164,6 +164,15 @@ final class ClientHandler: ChannelDuplexHandler, ConnectionTransport {
         if bytes.count > ClientHandler.keptBuffer { outgoing.bytes = ByteBuffer() }
     }
 
+    func write(_ head: UnsafeRawBufferPointer, followedBy body: UnsafeRawBufferPointer) {
+        guard let context, !isClosing else { return }
+        outgoing.bytes.clear(minimumCapacity: head.count + body.count)
+        outgoing.bytes.writeBytes(head)
+        outgoing.bytes.writeBytes(body)
+        context.writeAndFlush(wrapOutboundOut(outgoing.bytes), promise: nil)
+        if head.count + body.count > ClientHandler.keptBuffer { outgoing.bytes = ByteBuffer() }
+    }
+
     var isWritable: Bool { !isClosing && context?.channel.isWritable == true }
 
     var waitingBytes: Int { (try? context?.channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0 }

@@ -125,7 +125,8 @@ extension BrokerLoop {
         for channel in channels.values {
             let clientProtocol = channel.connection.clientProtocol
             totals[clientProtocol].channels += 1
-            totals[clientProtocol].consumers += channel.subscriptions.consumerCount
+            totals[clientProtocol].consumers += channel.consumerCount
+            totals[clientProtocol].publishers += channel.streams?.publishers.count ?? 0
             if channel.publisher.publishedCount > 0 { totals[clientProtocol].publishers += 1 }
         }
         return totals
@@ -147,7 +148,7 @@ extension BrokerLoop {
         }
     }
 
-    private func channelsInOrder(_ filter: ClientFilter) -> [GatewayChannel] {
+    func channelsInOrder(_ filter: ClientFilter) -> [GatewayChannel] {
         channels.values.filter { filter.matches($0.connection) }.sorted { $0.serial < $1.serial }
     }
 
@@ -158,7 +159,10 @@ extension BrokerLoop {
 
     /// The consumers of the matching connections.
     package func consumerSnapshots(_ filter: ClientFilter = ClientFilter()) -> [ConsumerSnapshot] {
-        channelsInOrder(filter).flatMap { $0.subscriptions.consumers.map(\.snapshot) }
+        channelsInOrder(filter).flatMap { channel in
+            channel.subscriptions.consumers.map(\.snapshot)
+                + (channel.streams?.subscriptionsInOrder.map(\.snapshot) ?? [])
+        }
     }
 }
 
@@ -178,12 +182,14 @@ extension GatewayConnection {
 }
 
 extension GatewayChannel {
+    fileprivate var consumerCount: Int { subscriptions.consumerCount + (streams?.subscriptions.count ?? 0) }
+
     fileprivate var snapshot: ChannelSnapshot {
         var snapshot = ChannelSnapshot(client: connection.identity, number: number)
-        snapshot.isConfirming = publisher.mode == .confirming
-        snapshot.consumers = subscriptions.consumerCount
+        snapshot.isConfirming = publisher.mode == .confirming || streams != nil
+        snapshot.consumers = consumerCount
         snapshot.unacknowledged = subscriptions.unacked.count
-        snapshot.unconfirmed = publisher.unconfirmed
+        snapshot.unconfirmed = publisher.unconfirmed + (streams?.unconfirmed ?? 0)
         snapshot.traffic = traffic
         if let transaction {
             let settlements = transaction.settlements.reduce(0) { $0 + $1.run.numbers.count }

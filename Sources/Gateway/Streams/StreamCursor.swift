@@ -15,6 +15,8 @@ package final class StreamCursor {
     package private(set) var position: UInt64
     /// The end of the stream, at most about two seconds ago.
     package private(set) var endOffset: UInt64
+    /// The first offset of the newest chunk at that time.
+    private(set) var lastChunkOffset: UInt64 = 0
     /// Records that retention removed before this cursor reached them.
     package private(set) var skippedCount: UInt64 = 0
     /// Called when chunks have arrived.
@@ -67,7 +69,10 @@ package final class StreamCursor {
         notify?()
     }
 
-    func note(_ status: StreamStatus) { endOffset = max(endOffset, status.nextOffset) }
+    func note(_ status: StreamStatus) {
+        endOffset = max(endOffset, status.nextOffset)
+        lastChunkOffset = max(lastChunkOffset, status.lastChunkOffset)
+    }
 
     private func readAhead() {
         guard request == nil, registration != nil else { return }

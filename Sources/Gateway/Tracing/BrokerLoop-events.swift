@@ -95,7 +95,8 @@ extension GatewayChannel {
 
 extension GatewayConnection {
     fileprivate var details: FieldTable {
-        let name = clientProtocol == .stomp ? adapter?.protocolName ?? clientProtocol.displayName : "{0,9,1}"
+        let hasName = clientProtocol == .stomp || clientProtocol == .stream
+        let name = hasName ? adapter?.protocolName ?? clientProtocol.displayName : "{0,9,1}"
         return [
             "peer_host": .string(endpoints.peerHost), "peer_port": .int32(Int32(clamping: endpoints.peerPort)),
             "host": .string(endpoints.host), "port": .int32(Int32(clamping: endpoints.port)),

@@ -291,6 +291,8 @@ package struct HealthVerdict: Encodable, ResponseGenerator, Sendable {
         case "amqps", "amqp+tls", "amqp+ssl": "amqp/ssl"
         case "stomp10", "stomp11", "stomp12", "stomp1.0", "stomp1.1", "stomp1.2": "stomp"
         case "stomps", "stomp+tls", "stomp+ssl": "stomp/ssl"
+        case "streams": "stream"
+        case "stream+tls", "stream+ssl", "streams/ssl": "stream/ssl"
         case "web-stomp", "web_stomp", "webstomp": "http/web-stomp"
         case "web-stomp+tls", "web-stomp/ssl", "web_stomp/ssl": "https/web-stomp"
         case "http1", "http1.1", "http_api", "management", "management_ui", "ui": "http"

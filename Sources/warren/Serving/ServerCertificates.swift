@@ -5,6 +5,7 @@ import Management
 import NIOCore
 import STOMPServer
 import Settings
+import StreamServer
 import UnixSignals
 
 /// The certificates of a server, read before anything listens and again whenever they may have changed.
@@ -41,7 +42,11 @@ struct ServerCertificates {
     {
         configuration.clientListeners.compactMap { listener in
             let adapter: any ProtocolAdapter.Type =
-                listener.clientProtocol == .stomp ? STOMPConnection.self : ClientConnection.self
+                switch listener.clientProtocol {
+                case .stomp: STOMPConnection.self
+                case .stream: StreamConnection.self
+                case .amqp091, .http: ClientConnection.self
+                }
             var description = ListenerDescription(listener.address, adapter)
             description.expectsProxyHeader = listener.expectsProxyHeader
             description.webSocket = listener.webSocket

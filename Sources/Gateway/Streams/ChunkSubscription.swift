@@ -1,0 +1,196 @@
+import AMQP
+import Primitives
+package import StreamLog
+import Topology
+
+/// A subscription of the stream protocol. It delivers one chunk for each credit.
+///
+/// A member of a single active consumer group reads only between two exchanges with its client: it asks where to start
+/// when the group activates it, and lets the next member start only after its client has acknowledged the stop.
+package final class ChunkSubscription {
+    package struct Request {
+        package var id: UInt8
+        package var stream: String
+        package var position: StreamPosition
+        package var credit: Int
+        package var filter: StreamFilter?
+        /// The name of its single active consumer group.
+        package var group: String?
+        /// The super stream over whose partitions the group's members are spread.
+        package var superStream: String?
+        /// As the client sent them, for management.
+        package var properties: [(name: String, value: String)] = []
+
+        package init(id: UInt8, stream: String, position: StreamPosition, credit: Int) {
+            (self.id, self.stream, self.position, self.credit) = (id, stream, position, credit)
+        }
+    }
+
+    private enum State {
+        /// Another member of the group is active.
+        case waiting
+        /// The client has been told that it is active, or that it is no longer, and has not answered.
+        case asking(isActive: Bool, since: Instant)
+        /// The stream's leader is resolving the position. The number identifies the attempt.
+        case opening(UInt64)
+        case reading(StreamCursor)
+        case ended
+    }
+
+    private struct Membership {
+        let group: String
+        let session: StreamSession
+        let consumer: UInt64
+        var watch: UInt64?
+        var status: StreamGroupStatus?
+        /// The version of the last status that was answered with a `release`.
+        var releasedVersion: UInt64 = 0
+    }
+
+    let stream: QueueRecord
+    private let request: Request
+    private let owner: StreamChannel
+    private var state = State.waiting
+    private var membership: Membership?
+    private var credit: Int
+    private var consumed: UInt64 = 0
+    /// Whether the subscription is in its channel's list of those that may deliver.
+    private var isListed = false
+
+    init(_ request: Request, to stream: QueueRecord, on owner: StreamChannel) {
+        (self.request, self.stream, self.owner, credit) = (request, stream, owner, request.credit)
+    }
+
+    package var id: UInt8 { request.id }
+
+    // MARK: Delivering
+
+    func start(_ cursor: StreamCursor) {
+        state = .reading(cursor)
+        cursor.onChunks = { [self] in wake() }
+        cursor.onEnd = { [self] in owner.end(stream, reason: "it was deleted") }
+        wake()
+    }
+
+    /// Allows more chunks. Credit that is granted while the subscription is inactive counts later.
+    package func addCredit(_ chunks: UInt16) {
+        credit += Int(chunks)
+        wake()
+    }
+
+    private func wake() {
+        guard !isListed, credit > 0, case .reading(let cursor) = state, cursor.peek != nil else { return }
+        isListed = true
+        owner.becameReady(self)
+    }
+
+    /// Delivers the next chunk, or skips it if the filter rules it out.
+    ///
+    /// - Returns: whether the subscription may have more to deliver. Otherwise it calls `becameReady` when it has.
+    func deliverNext(budget: inout Int) -> Bool {
+        guard credit > 0, case .reading(let cursor) = state, let first = cursor.next() else {
+            isListed = false
+            return false
+        }
+        budget -= first.footprint
+        guard request.filter?.mayMatch(first) ?? true else { return true }
+        let chunk = DeliveredChunk.make(first, joining: request.filter == nil ? cursor : nil)
+        budget -= max(0, chunk.data.count - first.data.count)
+        credit -= 1
+        consumed += UInt64(chunk.recordCount)
+        owner.traffic[.stream].toAutoAckConsumers += UInt64(chunk.recordCount)
+        owner.adapter?.deliver(chunk, to: id, newestChunk: max(chunk.firstOffset, cursor.lastChunkOffset))
+        return true
+    }
+
+    // MARK: Single active consumer
+
+    /// When the client was asked the question that it has not answered yet.
+    var askedAt: Instant? { if case .asking(_, let since) = state { since } else { nil } }
+
+    /// Joins a group. The client is asked nothing before the answer.
+    func join(_ group: String, partition: UInt32?, _ answer: @escaping Operations.Answer<Void>) {
+        let (writer, consumer) = (owner.writer(for: stream), owner.channel.broker.nextNumber())
+        writer.join(group, consumer: consumer, partition: partition) { [self] hasJoined in
+            guard hasJoined else {
+                return answer(.failure(.unavailable("the stream is not available, or has too many group members")))
+            }
+            membership = Membership(group: group, session: writer.session, consumer: consumer)
+            membership?.watch = writer.session.watch(group: group) { [self] status in
+                membership?.status = status
+                followGroup()
+            }
+            answer(.success(()))
+        }
+    }
+
+    /// Takes the client's answer to `StreamAdapter.activityChanged`.
+    ///
+    /// - Parameter position: where an activated consumer starts; nil for the position that it subscribed with.
+    package func activityAcknowledged(from position: StreamPosition?) {
+        guard case .asking(let isActive, _) = state else { return }
+        if isActive { open(at: position ?? request.position) } else { state = .waiting }
+        followGroup()
+    }
+
+    private func open(at position: StreamPosition) {
+        let attempt = owner.channel.broker.nextNumber()
+        state = .opening(attempt)
+        let operations = Operations(on: owner.channel) { [self] in
+            if case .opening(attempt) = state { true } else { false }
+        }
+        operations.read(stream.name, from: position) { [self] result in
+            switch result {
+            case .success(let cursor): start(cursor)
+            case .failure(let refusal): owner.end(stream, reason: refusal.text)
+            }
+        }
+    }
+
+    /// Takes the next step towards what the group's latest status requires.
+    private func followGroup() {
+        guard let member = membership, let status = member.status else { return }
+        let isChosen = status.active == member.session.member(member.consumer)
+        let mayRead = isChosen && !status.isHandingOver
+        switch state {
+        case .waiting where mayRead: ask(isActive: true)
+        case .waiting where isChosen && member.releasedVersion < status.version:
+            membership?.releasedVersion = status.version
+            member.session.perform(.release(group: member.group, consumer: member.consumer))
+        case .opening where !mayRead, .reading where !mayRead: ask(isActive: false)
+        default: break
+        }
+    }
+
+    private func ask(isActive: Bool) {
+        if case .reading(let cursor) = state { cursor.close() }
+        state = .asking(isActive: isActive, since: owner.channel.broker.now)
+        owner.adapter?.activityChanged(of: id, isActive: isActive)
+    }
+
+    func end() {
+        if case .reading(let cursor) = state { cursor.close() }
+        state = .ended
+        guard let member = membership.take() else { return }
+        if let watch = member.watch { member.session.unwatch(watch) }
+        member.session.perform(.leave(group: member.group, consumer: member.consumer))
+    }
+
+    // MARK: Management
+
+    var snapshot: ConsumerSnapshot {
+        var details = StreamConsumerSnapshot(nextOffset: 0, endOffset: 0)
+        details.activity = .waiting
+        if case .reading(let cursor) = state {
+            details = StreamConsumerSnapshot(nextOffset: cursor.position, endOffset: cursor.endOffset)
+            details.activity = membership == nil ? .up : .singleActive
+        }
+        (details.consumed, details.subscription, details.properties) = (consumed, (id, credit), request.properties)
+        var snapshot = ConsumerSnapshot(
+            client: owner.channel.connection.identity, channel: owner.channel.number, tag: "stream.subid-\(id)",
+            queue: stream.name)
+        snapshot.arguments = FieldTable(request.properties.map { FieldTable.Field($0.name, .string($0.value)) })
+        (snapshot.ackRequired, snapshot.stream) = (false, details)
+        return snapshot
+    }
+}

@@ -1,0 +1,58 @@
+package import AMQP
+import Primitives
+package import Topology
+
+// Creating, finding and deleting streams for clients that know no other queues. To them, a queue does not exist, except
+// that its history can be read.
+extension Operations {
+    /// - Parameter answer: gets false if the stream existed already, with equivalent arguments.
+    package func declareStream(_ name: String, arguments: FieldTable, _ answer: @escaping Answer<Bool>) {
+        do throws(Refusal) { try QueueRequest.check(name: name, vhost: vhost) } catch { return answer(.failure(error)) }
+        var arguments = arguments
+        arguments["x-queue-type"] = .string(QueueType.stream.rawValue)
+        declare(QueueRequest(name, durable: true, arguments: arguments)) { answer($0.map(\.isNew)) }
+    }
+
+    package func deleteStream(_ name: String, _ answer: @escaping Answer<Void>) {
+        attempt(answer) { () throws(Refusal) in
+            try access.check(.configure, queue: name)
+            try checkCurrent()
+            let stream = try stream(named: name, .configure)
+            propose(.deleteQueue(vhost: vhost, name: stream.name, expected: stream.id), answer) { answer(.success(())) }
+        }
+    }
+
+    /// Finds out which streams exist and can be read or written by the user.
+    ///
+    /// - Parameter answer: gets nil for each such stream, and a refusal for each other name.
+    package func findStreams(_ names: [String], _ answer: @escaping Answer<[Refusal?]>) {
+        attempt(answer) { () throws(Refusal) in
+            let found = names.map { name -> Refusal? in
+                do throws(Refusal) {
+                    _ = try stream(named: name, access.allows(.read, name) ? .read : .write)
+                    return nil
+                } catch {
+                    return error
+                }
+            }
+            for case .notFound? in found { try checkCurrent() }
+            answer(.success(found))
+        }
+    }
+
+    /// Finds a stream for which the user has a permission, and has `use` answer.
+    package func withStream<Value>(
+        _ name: String, _ kind: PermissionKind, _ answer: @escaping Answer<Value>,
+        _ use: @escaping (QueueRecord) throws(Refusal) -> Void
+    ) {
+        attempt(answer) { () throws(Refusal) in try use(try stream(named: name, kind)) }
+    }
+
+    private func stream(named name: String, _ kind: PermissionKind) throws(Refusal) -> QueueRecord {
+        let name = access.plain(queue: name)
+        try access.check(kind, queue: name)
+        guard let record = topology.queue(name, vhost: vhost), record.type == .stream || kind == .read && hasLog(record)
+        else { throw .notFound("no stream '\(name)' in vhost '\(vhost)'") }
+        return record
+    }
+}

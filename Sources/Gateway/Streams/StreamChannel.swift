@@ -1,0 +1,253 @@
+package import Primitives
+package import StreamLog
+import Topology
+
+/// The calls that a `StreamChannel` makes to its adapter. No call is made per message.
+package protocol StreamAdapter: AnyObject {
+    /// The entries with these publishing IDs are on disk at a majority, or were duplicates of entries that are.
+    func confirm(_ ids: [ClosedRange<UInt64>], of publisher: UInt8)
+    /// Writes a chunk in the format `amqp10`. It is called only from `StreamChannel.flush`.
+    ///
+    /// - Parameter newestChunk: the first offset of the stream's newest chunk, as far as it is known.
+    func deliver(_ chunk: StreamChunk, to subscription: UInt8, newestChunk: UInt64)
+    /// Tells a member of a group to start or stop reading. The adapter passes the client's answer to
+    /// `ChunkSubscription.activityAcknowledged`.
+    func activityChanged(of subscription: UInt8, isActive: Bool)
+    /// The channel's publishers and subscriptions of a stream have been removed. Their unconfirmed messages may or may
+    /// not have been stored.
+    func streamEnded(_ name: String, reason: String)
+}
+
+/// The publishers and subscriptions of one stream protocol client.
+///
+/// The adapter runs one operation at a time, and calls `sendBatches` before each so that it follows earlier publishes.
+package final class StreamChannel {
+    /// The bytes of chunks that one connection may read in one tick of its event loop.
+    private static let deliveryBudget = 2 << 20
+
+    let channel: GatewayChannel
+    /// Nil once the channel has ended.
+    private(set) var adapter: (any StreamAdapter)?
+    package private(set) var publishers: [UInt8: StreamPublisher] = [:]
+    package private(set) var subscriptions: [UInt8: ChunkSubscription] = [:]
+    var traffic = MessageTraffic()
+
+    private var writers: [GroupID: StreamWriter] = [:]
+    /// Publishers whose batch may have entries.
+    private var collecting: [StreamPublisher] = []
+    /// Subscriptions that may have both credit and chunks, in the order of their turns.
+    private var ready = Ring<ChunkSubscription>()
+    private var holdsReading = false
+
+    package init(_ channel: GatewayChannel, adapter: any StreamAdapter) {
+        (self.channel, self.adapter) = (channel, adapter)
+        channel.streams = self
+    }
+
+    package var operations: Operations { Operations(on: channel) { [channel] in !channel.hasEnded } }
+
+    /// Returns the channel's writer for a stream, and opens it on first use.
+    func writer(for stream: QueueRecord) -> StreamWriter {
+        if let known = writers[stream.group] { return known }
+        let writer = StreamWriter(stream, on: self)
+        writers[stream.group] = writer
+        return writer
+    }
+
+    // MARK: Publishing
+
+    /// Adds a publisher, if the user may write to the stream. An empty reference turns deduplication off.
+    package func declarePublisher(
+        _ id: UInt8, reference: String, stream name: String, _ answer: @escaping Operations.Answer<Void>
+    ) {
+        operations.withStream(name, .write, answer) { [self] stream throws(Refusal) in
+            guard reference.utf8.count <= StreamCommand.nameLimit else {
+                throw .invalid("a publisher's reference must not be longer than \(StreamCommand.nameLimit) bytes")
+            }
+            guard publishers[id] == nil else { throw .conflict("publisher \(id) already exists") }
+            let isTaken = publishers.values.contains {
+                $0.stream.group == stream.group && $0.reference.hasSameBytes(as: reference)
+            }
+            guard reference.isEmpty || !isTaken else { throw .conflict("the reference '\(reference)' is in use") }
+            publishers[id] = StreamPublisher(id, reference: reference, to: stream, on: self)
+            answer(.success(()))
+        }
+    }
+
+    /// Removes a publisher after its last confirm, so that the client can use its ID again.
+    package func delete(_ publisher: StreamPublisher, _ done: @escaping () -> Void) {
+        publisher.sendBatch()
+        writer(for: publisher.stream).session.whenCommitted { [self] in
+            publishers[publisher.id] = nil
+            done()
+        }
+    }
+
+    func beganBatch(_ publisher: StreamPublisher) {
+        if let alarm = channel.broker.alarms.reason { channel.connection.blockForAlarm(alarm) }
+        if collecting.last !== publisher { collecting.append(publisher) }
+        channel.connection.markDirty()
+    }
+
+    /// Sends the entries that the publishers have collected.
+    package func sendBatches() {
+        for publisher in collecting { publisher.sendBatch() }
+        collecting.removeAll(keepingCapacity: true)
+    }
+
+    /// While the event loop has too many unanswered bytes, a connection that has a share in them is not read.
+    func checkMemory() {
+        let isOverdrawn =
+            channel.broker.largeBodies.isFull && writers.values.reduce(0) { $0 + $1.pendingBytes } >= LargeBodies.least
+        guard isOverdrawn != holdsReading else { return }
+        holdsReading = isOverdrawn
+        if isOverdrawn { channel.connection.holdReading() } else { channel.connection.releaseReading() }
+    }
+
+    // MARK: Reading
+
+    /// Adds a subscription whose ID is not in use, if the user may read the stream.
+    package func subscribe(_ request: ChunkSubscription.Request, _ answer: @escaping Operations.Answer<Void>) {
+        let operations = operations
+        operations.withStream(request.stream, .read, answer) { [self] stream throws(Refusal) in
+            if let limit = channel.broker.configuration.consumersPerChannel, subscriptions.count >= limit {
+                throw .notAllowed("reached maximum (\(limit)) of consumers per channel")
+            }
+            guard let group = request.group else {
+                return operations.read(stream.name, from: request.position) { [self] result in
+                    answer(
+                        result.map { cursor in
+                            let subscription = ChunkSubscription(request, to: cursor.queue, on: self)
+                            subscription.start(cursor)
+                            add(subscription)
+                        })
+                }
+            }
+            guard (1...StreamCommand.nameLimit).contains(group.utf8.count) else {
+                throw .invalid("a single active consumer needs a name of 1 to \(StreamCommand.nameLimit) bytes")
+            }
+            if request.superStream != nil { try operations.checkCurrent() }
+            let partition = request.superStream.flatMap { name in
+                operations.streams(boundTo: name).firstIndex { $0.stream.hasSameBytes(as: stream.name) }
+            }
+            let subscription = ChunkSubscription(request, to: stream, on: self)
+            subscription.join(group, partition: partition.map { UInt32($0) }) { [self] result in
+                answer(result.map { add(subscription) })
+            }
+        }
+    }
+
+    private func add(_ subscription: ChunkSubscription) {
+        subscriptions[subscription.id] = subscription
+        channel.announce("consumer.created", subscription.snapshot)
+        // The permission may have been revoked while the stream was asked.
+        if !channel.access.allows(.read, subscription.stream.name) {
+            channel.broker.node.schedule(after: .zero) { [self] in endForbidden() }
+        }
+    }
+
+    package func unsubscribe(_ subscription: ChunkSubscription) {
+        subscriptions[subscription.id] = nil
+        channel.announce("consumer.deleted", subscription.snapshot)
+        subscription.end()
+    }
+
+    /// Stores a consumer's offset. The answer does not wait for the commit, but later queries of this channel do.
+    package func storeOffset(
+        _ offset: UInt64, of consumer: String, in name: String, _ answer: @escaping Operations.Answer<Void>
+    ) {
+        operations.withStream(name, .read, answer) { [self] stream throws(Refusal) in
+            guard (1...StreamCommand.nameLimit).contains(consumer.utf8.count) else {
+                throw .invalid("a consumer's name must be 1 to \(StreamCommand.nameLimit) bytes long")
+            }
+            writer(for: stream).session.perform(.storeOffset(name: consumer, offset: offset))
+            answer(.success(()))
+        }
+    }
+
+    func becameReady(_ subscription: ChunkSubscription) {
+        ready.append(subscription)
+        channel.connection.markDirty()
+    }
+
+    /// Sends the collected entries, and delivers chunks while the socket keeps up. The adapter calls it from its own
+    /// `flush`.
+    package func flush() {
+        sendBatches()
+        var budget = StreamChannel.deliveryBudget
+        while !ready.isEmpty && channel.connection.output.hasRoomOrWaits() {
+            guard budget > 0 else { return channel.connection.markDirty() }
+            guard let subscription = ready.popFirst() else { return }
+            if subscription.deliverNext(budget: &budget) { ready.append(subscription) }
+        }
+    }
+
+    // MARK: Time limits
+
+    /// Releases the buffers of idle publishers, and fails the channel if a consumer does not answer.
+    ///
+    /// - Returns: whether the next tick is needed.
+    package func tick(now: Instant) -> Bool {
+        checkMemory()
+        var isActive = holdsReading
+        for publisher in publishers.values where publisher.releaseIdleMemory() { isActive = true }
+        guard let asked = subscriptions.values.compactMap(\.askedAt).min() else { return isActive }
+        if now - asked > channel.broker.configuration.operationTimeout {
+            channel.adapter?.fail(.notAllowed("a single active consumer did not answer its ConsumerUpdate in time"))
+        }
+        return true
+    }
+
+    // MARK: Ending
+
+    /// Removes the publishers and subscriptions of streams that the user may no longer use.
+    func endForbidden() {
+        let access = channel.access
+        let forbidden =
+            publishers.values.map(\.stream).filter { !access.allows(.write, $0.name) }
+            + subscriptions.values.map(\.stream).filter { !access.allows(.read, $0.name) }
+        for stream in forbidden.sorted(by: { $0.group < $1.group }) {
+            end(stream, reason: "the user's permission was revoked")
+        }
+    }
+
+    /// Removes the publishers and subscriptions of a stream, and tells the client if there were any.
+    func end(_ stream: QueueRecord, reason: String) {
+        let count = publishers.count + subscriptions.count
+        for publisher in publishers.values where publisher.stream.group == stream.group {
+            publisher.end()
+            publishers[publisher.id] = nil
+        }
+        for subscription in subscriptionsInOrder where subscription.stream.group == stream.group {
+            unsubscribe(subscription)
+        }
+        writers.removeValue(forKey: stream.group)?.close()
+        checkMemory()
+        if publishers.count + subscriptions.count < count { adapter?.streamEnded(stream.name, reason: reason) }
+    }
+
+    /// Sends the collected entries and releases everything. The gateway channel closes the sessions afterwards.
+    func end() {
+        adapter = nil
+        sendBatches()
+        for publisher in publishers.values { publisher.end() }
+        for subscription in subscriptionsInOrder { unsubscribe(subscription) }
+        (publishers, writers, ready) = ([:], [:], Ring())
+        checkMemory()
+    }
+
+    // MARK: Management
+
+    var subscriptionsInOrder: [ChunkSubscription] { subscriptions.values.sorted { $0.id < $1.id } }
+
+    var unconfirmed: Int { publishers.values.reduce(0) { $0 + $1.unconfirmed } }
+}
+
+extension BrokerLoop {
+    /// The stream protocol publishers of the matching connections.
+    package func streamPublisherSnapshots(_ filter: ClientFilter = ClientFilter()) -> [StreamPublisherSnapshot] {
+        channelsInOrder(filter).flatMap { channel in
+            channel.streams?.publishers.values.sorted { $0.id < $1.id }.map(\.snapshot) ?? []
+        }
+    }
+}

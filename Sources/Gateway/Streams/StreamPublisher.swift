@@ -1,0 +1,104 @@
+import Primitives
+import StreamLog
+import Topology
+
+/// A publisher of the stream protocol. It collects the entries of one tick into batches, each of which becomes one
+/// chunk. An entry allocates nothing while the publishing IDs are consecutive.
+package final class StreamPublisher {
+    package let id: UInt8
+    let stream: QueueRecord
+    let reference: String
+
+    private let owner: StreamChannel
+    private let writer: StreamWriter
+    private let sizeLimit: Int
+    private var batch: StreamBatch
+    private var filter: StreamFilter.Builder
+    /// The batch's publishing IDs: the complete runs of consecutive ones, and the last run.
+    private var runs: [ClosedRange<UInt64>] = []
+    private var run: (first: UInt64, last: UInt64) = (0, 0)
+    private var counts: (sent: UInt64, confirmed: UInt64, errored: UInt64) = (0, 0, 0)
+    /// Whether a batch has been sent since the last call of `releaseIdleMemory`.
+    private var wasBusy = false
+
+    init(_ id: UInt8, reference: String, to stream: QueueRecord, on owner: StreamChannel) {
+        (self.id, self.reference, self.stream, self.owner) = (id, reference, stream, owner)
+        writer = owner.writer(for: stream)
+        sizeLimit = owner.channel.broker.configuration.maxMessageSize
+        batch = StreamBatch(reference: Bytes(reference))
+        if case .int(let size)? = owner.channel.access.topology.effectiveArguments(of: stream)[
+            "stream-filter-size-bytes"]
+        {
+            filter = StreamFilter.Builder(size: Int(clamping: size))
+        } else {
+            filter = StreamFilter.Builder()
+        }
+    }
+
+    /// Takes a well-formed `StreamEntry`.
+    ///
+    /// - Parameter size: the size of the message or sub-batch without the entry's header.
+    /// - Returns: false if the entry is refused because it is larger than the largest message.
+    package func publish(
+        _ entry: UnsafeRawBufferPointer, id: UInt64, size: Int, records: Int, filterValue: UnsafeRawBufferPointer?
+    ) -> Bool {
+        guard size <= sizeLimit else { return false }
+        if !batch.accepts(id: id, size: entry.count) { sendBatch() }
+        if batch.isEmpty {
+            owner.beganBatch(self)
+            run = (id, id)
+        } else if id == run.last &+ 1 && id != 0 {
+            run.last = id
+        } else {
+            runs.append(run.first...run.last)
+            run = (id, id)
+        }
+        if let filterValue { filter.add(filterValue) } else { filter.addUnfiltered() }
+        batch.append(entry, id: id, records: records)
+        return true
+    }
+
+    /// Counts entries that the adapter has answered with an error.
+    package func noteErrors(_ count: Int) { counts.errored += UInt64(count) }
+
+    func sendBatch() {
+        guard !batch.isEmpty else { return }
+        batch.filter = filter.take()
+        let records = UInt64(batch.recordCount)
+        counts.sent += records
+        owner.traffic.received += records
+        owner.traffic.receivedToConfirm += records
+        writer.append(batch, ids: runs + [run.first...run.last], of: self)
+        batch.removeAll(keepingCapacity: true)
+        (runs, wasBusy) = ([], true)
+    }
+
+    func confirm(_ ids: [ClosedRange<UInt64>], records: Int) {
+        counts.confirmed += UInt64(records)
+        owner.traffic.confirmed += UInt64(records)
+        owner.adapter?.confirm(ids, of: id)
+    }
+
+    var unconfirmed: Int { Int(counts.sent - counts.confirmed) }
+
+    /// Releases the buffer if no batch has been sent since the last call.
+    ///
+    /// - Returns: whether the publisher still holds a buffer.
+    func releaseIdleMemory() -> Bool {
+        defer { wasBusy = false }
+        guard !wasBusy && batch.isEmpty else { return true }
+        batch.removeAll(keepingCapacity: false)
+        return false
+    }
+
+    /// Discards the entries that have not been sent.
+    func end() { batch.removeAll(keepingCapacity: false) }
+
+    var snapshot: StreamPublisherSnapshot {
+        var snapshot = StreamPublisherSnapshot(
+            client: owner.channel.connection.identity, id: id, stream: stream.name, reference: reference)
+        snapshot.published = counts.sent + counts.errored
+        (snapshot.confirmed, snapshot.errored) = (counts.confirmed, counts.errored)
+        return snapshot
+    }
+}

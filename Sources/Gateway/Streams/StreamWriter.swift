@@ -1,0 +1,70 @@
+import Primitives
+import StreamLog
+import Topology
+
+/// A `StreamChannel`'s session with one stream, and the batches in it that are not confirmed yet.
+final class StreamWriter {
+    private struct PendingBatch {
+        let sequence: UInt64
+        let publisher: StreamPublisher
+        let ids: [ClosedRange<UInt64>]
+        let records: Int
+        let bytes: Int
+        let sentAt: Instant
+    }
+
+    let session: StreamSession
+    private(set) var pendingBytes = 0
+    private let owner: StreamChannel
+    private var pending = Ring<PendingBatch>()
+    /// Group members whose `join` is not committed yet.
+    private var joining: [UInt64: (Bool) -> Void] = [:]
+
+    /// The session's callbacks hold the writer until the session ends.
+    init(_ stream: QueueRecord, on owner: StreamChannel) {
+        self.owner = owner
+        session = owner.channel.streamSession(for: stream)
+        session.onApplied = { [self] in applied(through: $0) }
+        session.onRefused = { [self] in joining.removeValue(forKey: $0)?(false) }
+        session.onEnd = { end in
+            owner.end(stream, reason: end == .streamDeleted ? "it was deleted" : "its leader ended the session")
+        }
+    }
+
+    func append(_ batch: borrowing StreamBatch, ids: [ClosedRange<UInt64>], of publisher: StreamPublisher) {
+        let (sequence, bytes) = (session.append(batch), batch.encodedLength)
+        pending.append(
+            PendingBatch(
+                sequence: sequence == 0 ? .max : sequence, publisher: publisher, ids: ids, records: batch.recordCount,
+                bytes: bytes, sentAt: owner.channel.broker.node.instant))
+        pendingBytes += bytes
+        owner.checkMemory()
+    }
+
+    /// Adds a consumer to a group.
+    ///
+    /// - Parameter done: gets false if the stream has too many group members, or if the writer is closed first.
+    func join(_ group: String, consumer: UInt64, partition: UInt32?, _ done: @escaping (Bool) -> Void) {
+        let sequence = session.perform(.join(group: group, consumer: consumer, partition: partition))
+        if sequence == 0 { done(false) } else { joining[sequence] = done }
+    }
+
+    private func applied(through: UInt64) {
+        let broker = owner.channel.broker
+        while let batch = pending.first, batch.sequence <= through {
+            pending.popFirst()
+            pendingBytes -= batch.bytes
+            broker.statistics.confirmTimes.note(broker.node.instant - batch.sentAt)
+            batch.publisher.confirm(batch.ids, records: batch.records)
+        }
+        owner.checkMemory()
+        for sequence in joining.keys.sorted() where sequence <= through {
+            joining.removeValue(forKey: sequence)?(true)
+        }
+    }
+
+    func close() {
+        session.close()
+        for sequence in joining.keys.sorted() { joining.removeValue(forKey: sequence)?(false) }
+    }
+}

@@ -1,0 +1,194 @@
+package import Gateway
+import Logging
+package import Primitives
+import StreamProtocol
+
+/// The stream protocol adapter of one client connection. It parses frames and ends the connection. A `StreamHandshake`
+/// executes the frames that log the client in, and a `StreamClientSession` executes the rest.
+package final class StreamConnection: ProtocolAdapter {
+    package static let clientProtocol = ClientProtocol.stream
+
+    package let gateway: GatewayConnection
+    let output: ConnectionOutput
+    private let input: SerialInput
+    /// Nil once the connection is closed.
+    private var handshake: StreamHandshake?
+    private var session: StreamClientSession?
+    /// The most bytes after a frame's size field.
+    private var frameLimit: Int
+    /// The bytes that the incomplete frame in `input` lacks, if that is known.
+    private var missingBytes = 0
+    private var hasSeenFrame = false
+
+    package init(_ gateway: GatewayConnection) {
+        self.gateway = gateway
+        output = gateway.output
+        input = SerialInput(gateway)
+        frameLimit = Int(gateway.broker.configuration.stream.initialFrameMax)
+        handshake = StreamHandshake(self)
+    }
+
+    package var protocolName: String { "stream" }
+
+    /// The address under which this node serves the client's streams.
+    var advertised: (host: String, port: Int) {
+        let (options, ends) = (gateway.broker.configuration.stream, gateway.endpoints)
+        let address = ends.isEncrypted ? options.advertisedTLS : options.advertised
+        // Local clients dial this name, and certificates contain it.
+        let dialled = ends.host == "127.0.0.1" ? "localhost" : ends.host
+        return (address.host ?? options.advertised.host ?? dialled, address.port ?? ends.port)
+    }
+
+    func opened(_ channel: GatewayChannel, frameLimit: Int) {
+        (input.channel, self.frameLimit) = (channel, frameLimit)
+        session = StreamClientSession(channel, connection: self)
+    }
+
+    // MARK: Input
+
+    package static func recognizes(_ firstBytes: UnsafeRawBufferPointer) -> Bool? {
+        firstBytes.count < 8
+            ? nil : firstBytes[4..<8].elementsEqual([0, UInt8(StreamKey.peerProperties.rawValue), 0, 1])
+    }
+
+    package func consume(_ buffer: UnsafeRawBufferPointer) -> Int {
+        // The incomplete frame is finished by itself, so that the frames after it are parsed without a copy.
+        let split = missingBytes < buffer.count ? missingBytes : 0
+        if split > 0 { input.take(UnsafeRawBufferPointer(rebasing: buffer[..<split]), parse) }
+        input.take(UnsafeRawBufferPointer(rebasing: buffer[split...]), parse)
+        return buffer.count
+    }
+
+    package func wanted(after rest: UnsafeRawBufferPointer) -> Int { 1 }
+
+    package func resume() {
+        input.take(UnsafeRawBufferPointer(start: nil, count: 0), parse)
+        if output.hasLostSocket && input.isDrained { close() }
+    }
+
+    private func parse(_ bytes: UnsafeRawBufferPointer) -> (consumed: Int, nextSize: Int) {
+        var offset = 0
+        missingBytes = 0
+        while input.isReady, let size = StreamFrame.size(in: bytes, at: offset) {
+            guard size - 4 <= frameLimit else {
+                reject(bytes[offset...], .frameTooLarge, "frame too large", "\(size - 4) bytes, limit \(frameLimit)")
+                break
+            }
+            do throws(DecodingFailure) {
+                guard let frame = try StreamFrame(in: bytes, at: offset) else {
+                    missingBytes = size - (bytes.count - offset)
+                    return (offset, size)
+                }
+                input.frameIsComplete()
+                try execute(frame)
+                hasSeenFrame = true
+                offset += size
+            } catch {
+                let detail = if case .invalid(let field) = error { "invalid \(field)" } else { "a field is missing" }
+                reject(bytes[offset...], .unknownFrame, "unknown frame", detail)
+            }
+        }
+        return (offset, 0)
+    }
+
+    private func execute(_ frame: StreamFrame) throws(DecodingFailure) {
+        if frame.key == .publish, !frame.isResponse, let session { return try session.publish(frame) }
+        switch try StreamClientFrame(frame) {
+        case .heartbeat, .closed: break
+        case .request(let correlation, .close):
+            gateway.log("connection closed by its client")
+            send(.response(StreamResponse(.close, correlation: correlation)))
+            close(isOrderly: true)
+        case let decoded:
+            guard handshake?.execute(decoded) == true || session?.execute(decoded) == true else {
+                throw .invalid("command at this point")
+            }
+        }
+    }
+
+    private func reject(_ bytes: Slice<UnsafeRawBufferPointer>, _ code: StreamCode, _ reason: String, _ detail: String)
+    {
+        guard !hasSeenFrame else { return fail(code, reason, detail: detail) }
+        gateway.logForeignProtocol(expected: "a stream protocol frame", bytes)
+        send(.close(correlation: 1, code, reason: reason))
+        close()
+    }
+
+    // MARK: Operations that wait
+
+    /// Holds the following frames back until `finish` is called.
+    func begin() { input.pause() }
+
+    /// Ends the pending operation with its response, and continues with the next frame.
+    func finish(_ responses: StreamServerFrame...) {
+        guard input.isPaused else { return }
+        for response in responses { send(response) }
+        input.unpause()
+        resume()
+    }
+
+    // MARK: Output
+
+    func send(_ frame: StreamServerFrame) { reply { frame.encode(into: &$0) } }
+
+    /// Writes a frame other than Deliver.
+    func reply(_ frame: (inout ByteWriter) -> Void) {
+        guard !output.isFinished else { return }
+        let start = output.bytes.count
+        frame(&output.bytes)
+        output.noteReply(from: start)
+        gateway.markDirty()
+    }
+
+    package func writeHeartbeat() { StreamServerFrame.heartbeat.encode(into: &output.bytes) }
+
+    package func flush() { session?.streams.flush() }
+
+    /// The protocol has no frame for this. The client notices only that it is not read.
+    package func alarmChanged(to reason: String?) {}
+
+    package func describe(_ snapshot: inout ConnectionSnapshot) {
+        snapshot.frameMax = UInt32(clamping: frameLimit)
+        snapshot.heartbeat = UInt16(clamping: handshake?.heartbeatSeconds ?? 0)
+    }
+
+    // MARK: Ending
+
+    /// Logs an error, sends it to the client and closes the connection.
+    func fail(_ code: StreamCode, _ reason: String, detail: String? = nil) {
+        guard handshake != nil else { return }
+        gateway.log("connection closed: \(reason)\(detail.map { ": " + $0 } ?? "")", level: .warning)
+        send(.close(correlation: 1, code, reason: reason))
+        close()
+    }
+
+    func close(isOrderly: Bool = false) {
+        let wasOpen = handshake.take() != nil
+        input.close()
+        session.take()?.channel.end(isOrderly: isOrderly)
+        guard !output.hasLostSocket else { return gateway.disconnected() }
+        guard wasOpen else { return }
+        gateway.close()
+        output.finish(afterClient: true)
+    }
+
+    /// No Close frame is sent, because client libraries reconnect only when a socket closes unexpectedly.
+    package func shutDown(_ reason: String) {
+        if handshake != nil { gateway.log("connection closed: \(reason)", level: .warning) }
+        close(isOrderly: true)
+    }
+
+    package func timedOut(_ timeout: ConnectionTimeout) { close() }
+
+    package func tick(now: Instant) -> Bool {
+        if let refusal = input.stall(now: now) { shutDown(refusal.text) }
+        return session?.streams.tick(now: now) == true || input.isPaused
+    }
+
+    /// The frames that were read are still executed, such as a last StoreOffset.
+    package func socketClosed() {
+        guard session != nil else { return close() }
+        if !input.isPaused { gateway.log("client unexpectedly closed its socket", level: .warning) }
+        resume()
+    }
+}

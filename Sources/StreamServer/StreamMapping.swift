@@ -1,0 +1,82 @@
+import AMQP
+import Gateway
+import Primitives
+import StreamLog
+import StreamProtocol
+
+// Conversions between the protocol's values and the gateway's.
+
+extension StreamCode {
+    init(_ refusal: Refusal) {
+        switch refusal {
+        case .forbidden: self = .accessRefused
+        case .notFound: self = .streamDoesNotExist
+        case .unavailable: self = .streamNotAvailable
+        case .reserved, .locked, .invalid, .conflict, .needed, .notAllowed, .unsupported, .malformed:
+            self = .preconditionFailed
+        }
+    }
+}
+
+extension StreamPosition {
+    init(_ specification: StreamOffsetSpecification) {
+        switch specification {
+        case .first: self = .first
+        case .last: self = .last
+        case .next: self = .next
+        case .offset(let offset): self = .offsetOrNext(min(offset, StreamChunk.offsetLimit))
+        case .timestamp(let time): self = .time(WallTime(milliseconds: UInt64(clamping: time)))
+        }
+    }
+}
+
+extension StreamChunkHeader {
+    init(_ chunk: StreamChunk) {
+        self.init()
+        (entryCount, recordCount) = (UInt16(clamping: chunk.entryCount), UInt32(clamping: chunk.recordCount))
+        (timestamp, epoch, firstOffset) = (Int64(clamping: chunk.time.milliseconds), chunk.epoch, chunk.firstOffset)
+        (checksum, dataLength) = (chunk.checksum, UInt32(chunk.data.count))
+        // RabbitMQ's trailer holds a type byte, a length byte, the publisher's reference and its sequence.
+        trailerLength = chunk.referenceLength == 0 ? 0 : 10 + UInt32(chunk.referenceLength)
+    }
+}
+
+extension StreamStatus {
+    /// The values of a StreamStats response, which are -1 for an empty stream.
+    var statistics: [StreamResponse.Statistic] {
+        [
+            ("first_chunk_id", firstOffset), ("last_chunk_id", lastChunkOffset),
+            ("committed_chunk_id", lastChunkOffset),
+            ("committed_offset", nextOffset &- 1),
+        ].map { StreamResponse.Statistic($0.0, recordCount == 0 ? -1 : Int64(clamping: $0.1)) }
+    }
+}
+
+extension ChunkSubscription.Request {
+    /// Takes the filter and the consumer group from the properties of a Subscribe frame.
+    mutating func apply(_ given: [StreamProperty]) {
+        properties = given.map { ($0.key, $0.value) }
+        let values = given.filter { $0.key.hasPrefix("filter.") }.map { Bytes($0.value) }
+        if !values.isEmpty {
+            filter = StreamFilter(values: values, matchesUnfiltered: given["match-unfiltered"]?.lowercased() == "true")
+        }
+        guard given["single-active-consumer"]?.lowercased() == "true" else { return }
+        (group, superStream) = (given["name"] ?? "", given["super-stream"])
+    }
+}
+
+/// Converts the arguments of Create to queue arguments. As in RabbitMQ, unknown keys are ignored.
+func queueArguments(_ given: [StreamProperty]) -> FieldTable {
+    var arguments = FieldTable()
+    for key in ["max-age", "queue-leader-locator"] {
+        if let text = given[key] { arguments["x-" + key] = .string(text) }
+    }
+    for key in [
+        "max-length-bytes", "stream-max-segment-size-bytes", "stream-filter-size-bytes", "initial-cluster-size",
+        "stream-initial-offset",
+    ] {
+        // Text that is not a number is passed on, for the gateway to refuse.
+        if let text = given[key] { arguments["x-" + key] = Int64(text).map(FieldValue.int64) ?? .string(text) }
+    }
+    return arguments
+}
