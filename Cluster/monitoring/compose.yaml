@@ -13,6 +13,8 @@ x-settings: &settings
   WARREN_CLUSTER_ALLOW_UNENCRYPTED: "true"
   WARREN_DEFAULT_USER: ${WARREN_DEFAULT_USER:-guest}
   WARREN_DEFAULT_PASS: ${WARREN_DEFAULT_PASS:-guest}
+  WARREN_STREAM_LISTENERS_TCP_1: "5552"
+  WARREN_STREAM_ADVERTISED_HOST: 127.0.0.1
   WARREN_STOMP_LISTENERS_TCP_1: "61613"
   WARREN_WEB_STOMP_TCP_PORT: "15674"
   WARREN_WEB_AMQP_TCP_PORT: "15678"
@@ -38,9 +40,11 @@ services:
     environment:
       <<: *settings
       WARREN_NODE_NAME: warren-1
+      WARREN_STREAM_ADVERTISED_PORT: "5552"
     ports:
       - "127.0.0.1:5672:5672"
       - "127.0.0.1:15672:15672"
+      - "127.0.0.1:5552:5552"
       - "127.0.0.1:61613:61613"
       - "127.0.0.1:15711:15674"
       - "127.0.0.1:15721:15678"
@@ -52,9 +56,11 @@ services:
     environment:
       <<: *settings
       WARREN_NODE_NAME: warren-2
+      WARREN_STREAM_ADVERTISED_PORT: "5553"
     ports:
       - "127.0.0.1:5673:5672"
       - "127.0.0.1:15673:15672"
+      - "127.0.0.1:5553:5552"
       - "127.0.0.1:61614:61613"
       - "127.0.0.1:15712:15674"
       - "127.0.0.1:15722:15678"
@@ -66,9 +72,11 @@ services:
     environment:
       <<: *settings
       WARREN_NODE_NAME: warren-3
+      WARREN_STREAM_ADVERTISED_PORT: "5554"
     ports:
       - "127.0.0.1:5674:5672"
       - "127.0.0.1:15674:15672"
+      - "127.0.0.1:5554:5552"
       - "127.0.0.1:61615:61613"
       - "127.0.0.1:15713:15674"
       - "127.0.0.1:15723:15678"

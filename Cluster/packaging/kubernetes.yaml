@@ -15,7 +15,8 @@ data:
     cluster_name = warren
     disk_free_limit.absolute = 1GB
     log.console.formatter = json
-    # Remove the comment signs to turn on STOMP and WebSockets. The service and the network policy have their ports.
+    # Remove the comment signs to turn on more protocols. The service and the network policy have their ports.
+    #stream.listeners.tcp.1 = 5552
     #stomp.listeners.tcp.1 = 61613
     #web_stomp.tcp.port = 15674
     #web_stomp.allow_origins.1 = https://app.example.com
@@ -46,6 +47,7 @@ spec:
   ports:
     - {name: amqp, port: 5672}
     - {name: http, port: 15672}
+    - {name: stream, port: 5552}
     - {name: stomp, port: 61613}
     - {name: web-stomp, port: 15674}
     - {name: web-amqp, port: 15678}
@@ -64,6 +66,7 @@ spec:
     - ports:
         - {port: 5672}
         - {port: 15672}
+        - {port: 5552}
         - {port: 61613}
         - {port: 15674}
         - {port: 15678}
@@ -150,6 +153,7 @@ spec:
           ports:
             - {name: amqp, containerPort: 5672}
             - {name: http, containerPort: 15672}
+            - {name: stream, containerPort: 5552}
             - {name: stomp, containerPort: 61613}
             - {name: web-stomp, containerPort: 15674}
             - {name: web-amqp, containerPort: 15678}
