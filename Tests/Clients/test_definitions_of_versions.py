@@ -1,4 +1,4 @@
-"""Definitions as the versions of RabbitMQ write them, with what is not there: federation, shovels, streams."""
+"""Definitions as the versions of RabbitMQ write them, with what is not there: federation and shovels."""
 import json
 import pathlib
 import subprocess
@@ -14,7 +14,6 @@ REFUSED = [
     "user 'audit': password_hash is not a base64-encoded salt and digest for our_bcrypt",
     "exchange 'selected' in vhost 'shop': unknown exchange type 'x-jms-topic'",
     "invalid arg 'x-max-priority' for queue 'invoices' in vhost 'shop'",
-    "invalid arg 'x-queue-type' for queue 'log' in vhost 'shop'",
 ]
 
 
@@ -83,19 +82,20 @@ def test_what_is_kept_can_be_seen_and_deleted(api):
 def test_all_that_cannot_be_taken_is_named_and_left_out_on_request(api):
     document = read("3.13")
     status, refusal = api.ask("POST", "definitions", document)
-    assert status == 400 and refusal["reason"].startswith("4 items cannot be imported: ")
+    assert status == 400 and refusal["reason"].startswith("3 items cannot be imported: ")
     assert all(line in refusal["reason"] for line in REFUSED)
     assert refusal["reason"].endswith(". Use ?skip-unsupported=true to import everything else")
     assert api.ask("GET", "vhosts/shop")[0] == 404
 
     status, report = api.ask("POST", "definitions?skip-unsupported=true", document)
-    assert status == 200 and [line.partition(":")[0] for line in report["kept"]] == ["policy 'week' in vhost 'shop'"]
+    assert status == 200 and not report.get("kept")
     assert all(line.startswith(start) for line, start in zip(report["skipped"], REFUSED, strict=False))
-    assert [line.partition(": ")[2] for line in report["skipped"][4:]] == [
-        "there is no queue 'log' in vhost 'shop'", "there is no exchange 'selected' in vhost 'shop'"]
+    assert [line.partition(": ")[2] for line in report["skipped"][3:]] == [
+        "there is no exchange 'selected' in vhost 'shop'"]
     written = api.get("definitions")
     queues = by_name(items(written, "queues"))
-    assert set(queues) == {"orders", "invoices"}
+    assert set(queues) == {"orders", "invoices", "log"}
+    assert queues["log"]["arguments"] == {"x-queue-type": "stream", "x-max-age": "7D"}
     assert queues["invoices"]["arguments"] == {"x-queue-type": "quorum", "x-delivery-limit": 7}
     assert [item["name"] for item in items(written, "exchanges")] == ["later"]
     assert by_name(written["users"])["audit"]["password_hash"] == ""
@@ -120,8 +120,8 @@ def test_the_command_line_names_what_has_no_effect_and_what_is_left_out(api):
     assert api.delete("vhosts/shop") == 204
     assert warren(str(FILES / "3.13.json")).returncode == 1
     done = warren(str(FILES / "3.13.json"), "--skip-unsupported")
-    warning, *lines = done.stderr.decode().splitlines()
-    assert done.returncode == 0 and "has no streams" in warning and len(lines) == 6
+    lines = done.stderr.decode().splitlines()
+    assert done.returncode == 0 and len(lines) == 4
     assert all(line.startswith("warren: skipped: ") for line in lines)
 
 
@@ -169,7 +169,7 @@ def test_a_node_that_starts_leaves_out_what_cannot_be_taken(node, tmp_path):
     with pytest.raises(pika.exceptions.AMQPError):
         node(f"load_definitions={path}")
     log = (tmp_path / "log").read_text()
-    assert f"load_definitions = {path}: 4 items cannot be imported: " in log and all(line in log for line in REFUSED)
+    assert f"load_definitions = {path}: 3 items cannot be imported: " in log and all(line in log for line in REFUSED)
     started = node(f"load_definitions={path}", "definitions.skip_unsupported=true")
     assert "skipped: " + REFUSED[0] in started.text()
-    assert {queue["name"] for queue in Management(started.http).get("queues/shop")} == {"orders", "invoices"}
+    assert {queue["name"] for queue in Management(started.http).get("queues/shop")} == {"orders", "invoices", "log"}

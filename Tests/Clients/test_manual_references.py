@@ -56,7 +56,7 @@ def test_the_examples_of_the_queue_guide_run():
 def test_every_queue_argument_is_listed():
     rules = (ROOT / "Sources/Gateway/Operations/ArgumentRule.swift").read_text()
     known = {*re.findall(r'"(x-[a-z-]+)": \.', rules), "x-dead-letter-exchange"}
-    cells = re.findall(r"(?m)^\| (`x-[^|]*)\|", page("queues"))
+    cells = re.findall(r"(?m)^\| (`x-[^|]*)\|", page("queues") + page("streams").partition("## Consuming")[0])
     assert set(re.findall(r"x-[a-z-]+", " ".join(cells))) == known
 
 

@@ -121,11 +121,6 @@ def test_an_unknown_queue_type_is_406(channel, name):
         channel.queue_declare(name, durable=True, arguments=x(queue_type="no-such-type"))
 
 
-@differs("streams are refused", rabbitmq="ok", warren=406)
-def test_a_stream(channel, name, expected):
-    assert outcome(channel.queue_declare, name, durable=True, arguments=x(queue_type="stream")) == expected
-
-
 def test_names_with_the_reserved_prefix_are_403(channel):
     with refused(403, "ACCESS_REFUSED - queue name 'amq.mine' contains reserved prefix 'amq.*'"):
         channel.queue_declare("amq.mine", durable=True, arguments=QUORUM)

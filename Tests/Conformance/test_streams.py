@@ -1,0 +1,349 @@
+"""Streams over AMQP 0-9-1 and STOMP, and the history of a quorum queue."""
+import datetime
+import decimal
+import time
+
+import pika
+import pytest
+
+from broker import Consumer, differs, get, outcome, path, refused, take, wait_for, x
+
+
+@pytest.fixture
+def stream(broker, fresh):
+    """Declares a stream through the first node, which leads it."""
+    def declare(**arguments):
+        name = fresh("queue")
+        broker.stage.queue_declare(name, durable=True, arguments=x(queue_type="stream", **arguments))
+        return name
+
+    return declare
+
+
+@pytest.fixture
+def read(connect):
+    """Starts a consumer on a connection of its own."""
+    def consume(name, offset="first", node=0, prefetch=1_000, **arguments):
+        channel = connect(node).channel()
+        channel.basic_qos(prefetch_count=prefetch)
+        if offset is not None:
+            arguments["stream_offset"] = offset
+        return Consumer(channel, name, arguments=x(**arguments))
+
+    return consume
+
+
+@pytest.fixture
+def policy(http):
+    made = []
+
+    def apply(queue, definition, scope="queues"):
+        made.append(path("policies", "/", queue))
+        http.put(made[-1], {"pattern": f"^{queue}$", "definition": definition, "apply-to": scope})
+
+    yield apply
+    for policy_path in made:
+        http.request("DELETE", policy_path)
+
+
+@pytest.fixture
+def warren(broker):
+    if not broker.is_warren:
+        pytest.skip("only Warren does this")
+
+
+def offsets(messages):
+    return [message.headers["x-stream-offset"] for message in messages]
+
+
+def numbers(start, end):
+    return [b"%d" % number for number in range(start, end)]
+
+
+# Declaring
+
+@pytest.mark.parametrize("properties", [{"durable": False}, {"exclusive": True}, {"auto_delete": True}, {"queue": ""}])
+def test_a_stream_is_durable_and_has_a_name(channel, name, properties):
+    declaration = {"queue": name, "durable": True, **properties}
+    assert outcome(channel.queue_declare, **declaration, arguments=x(queue_type="stream")) == 406
+
+
+@pytest.mark.parametrize("argument, value", [
+    ("overflow", "drop-head"), ("message-ttl", 1), ("expires", 1_000), ("max-length", 1), ("dead-letter-exchange", "e"),
+    ("max-priority", 1), ("single-active-consumer", True), ("delivery-limit", 1)])
+def test_arguments_of_other_types_are_refused(channel, name, argument, value):
+    with refused(406, f"invalid arg 'x-{argument}' for queue '{name}' in vhost '/' of queue type rabbit_stream_queue"):
+        channel.queue_declare(name, durable=True, arguments={"x-queue-type": "stream", f"x-{argument}": value})
+
+
+@pytest.mark.parametrize("argument, value", [
+    ("max-age", "7"), ("max-age", "0s"), ("max-age", "1w"), ("max-age", 7), ("max-length-bytes", -1),
+    ("stream-max-segment-size-bytes", 3_000_000_001), ("stream-filter-size-bytes", 15),
+    ("stream-filter-size-bytes", 256), ("initial-cluster-size", 0), ("queue-leader-locator", "nearest")])
+def test_invalid_values_are_refused(channel, name, argument, value):
+    with refused(406):
+        channel.queue_declare(name, durable=True, arguments={"x-queue-type": "stream", f"x-{argument}": value})
+
+
+@pytest.mark.parametrize("argument, value", [
+    ("max_age", "7D"), ("max_length_bytes", 10**9), ("stream_max_segment_size_bytes", 10**6),
+    ("stream_filter_size_bytes", 32), ("initial_cluster_size", 1), ("queue_leader_locator", "balanced")])
+def test_a_redeclaration_compares_the_arguments(channel, stream, argument, value):
+    name = stream(**{argument: value})
+    channel.queue_declare(name, durable=True, arguments=x(queue_type="stream", unheard_of=1, **{argument: value}))
+    with refused(406, "inequivalent arg"):
+        channel.queue_declare(name, durable=True, arguments=x(queue_type="stream"))
+
+
+def test_a_queue_without_a_type_does_not_pass_for_a_stream(channel, name):
+    channel.queue_declare(name, durable=True)
+    with refused(406, "inequivalent arg 'x-queue-type'"):
+        channel.queue_declare(name, durable=True, arguments=x(queue_type="stream"))
+
+
+def test_a_virtual_host_can_make_streams_its_default(http, connect, fresh):
+    vhost = fresh("exchange")
+    http.put(path("vhosts", vhost), {"default_queue_type": "stream"})
+    try:
+        http.put(path("permissions", vhost, "guest"), {"configure": ".*", "write": ".*", "read": ".*"})
+        channel = connect(virtual_host=vhost).channel()
+        channel.queue_declare("log", durable=True)
+        assert channel.basic_get(channel.queue_declare("", exclusive=True).method.queue)[0] is None
+        assert outcome(channel.basic_get, "log") == 540
+    finally:
+        http.do("DELETE", path("vhosts", vhost))
+
+
+def test_a_policy_can_place_a_stream(warren, http, channel, name, policy):
+    policy(name, {"initial-cluster-size": 2}, "streams")
+    channel.queue_declare(name, durable=True, arguments=x(queue_type="stream", initial_cluster_size=1))
+    assert len(wait_for(lambda: http.get(path("queues", "/", name)).get("members"))) == 2
+
+
+@pytest.mark.parametrize("method", ["basic_get", "queue_purge"])
+def test_nothing_is_taken_out_of_a_stream(channel, stream, method):
+    with refused(540, "not supported by stream"):
+        getattr(channel, method)(stream())
+    assert not channel.connection.is_open
+
+
+def test_deleting_ignores_the_conditions_and_cancels_consumers(channel, stream, publish, read):
+    name = stream()
+    publish(name, b"0")
+    consumer = read(name, node=1)
+    consumer.wait(1)
+    assert channel.queue_delete(name, if_unused=True, if_empty=True).method.message_count == 0
+    wait_for(lambda: consumer.cancelled, connection=consumer.channel.connection)
+
+
+# Consuming
+
+def test_a_consumer_needs_a_prefetch_count_and_acknowledgements(connect, stream):
+    name = stream()
+    with refused(406, "consumer prefetch count is not set for stream"):
+        Consumer(connect().channel(), name, auto_ack=True)
+    channel = connect().channel()
+    channel.basic_qos(prefetch_count=1)
+    with refused(540):
+        Consumer(channel, name, auto_ack=True)
+
+
+@pytest.mark.parametrize("arguments", [{"offset": "5"}, {"offset": "soon"}, {"priority": 1}])
+def test_invalid_consumer_arguments_are_refused(stream, read, arguments):
+    with refused(406):
+        read(stream(), **arguments)
+
+
+@pytest.mark.parametrize("offset, first", [
+    ("first", 0), ("last", 2), ("next", 3), (None, 3), (1, 1), (-1, 0), (4, 4), ("1h", 0),
+    (datetime.datetime(2001, 1, 1), 0)])
+def test_a_consumer_starts_at_its_offset(stream, publish, read, offset, first):
+    name = stream()
+    publish(name, *numbers(0, 3))
+    consumer = read(name, offset)
+    publish(name, *numbers(3, 5))
+    assert offsets(consumer.wait(5 - first)) == list(range(first, 5)) and consumer.bodies == numbers(first, 5)
+
+
+def test_a_timestamp_skips_older_messages(stream, publish, read):
+    name = stream()
+    publish(name, b"old")
+    # A timestamp has whole seconds.
+    second = int(time.time()) + 1
+    wait_for(lambda: time.time() > second + 0.05)
+    publish(name, b"new")
+    assert read(name, datetime.datetime.fromtimestamp(second, datetime.UTC)).wait(1)[0].body == b"new"
+
+
+def test_a_delivery_has_the_address_and_the_properties(stream, exchange, publish, read):
+    name = stream()
+    source = exchange("fanout", (name, ""))
+    publish("key", b"body", exchange=source, message_id="m", headers={"colour": "red", "x-stream-offset": 99})
+    message, = read(name).wait(1)
+    assert (message.exchange, message.key, message.redelivered, message.body) == (source, "key", False, b"body")
+    assert message.properties.message_id == "m" and message.headers["colour"] == "red" and offsets([message]) == [0]
+
+
+def test_headers_of_every_type_come_back(warren, stream, publish, read):
+    name = stream()
+    headers = {"price": decimal.Decimal("1.5"), "table": {"list": [1, 2]}}
+    publish(name, b"", headers=headers)
+    assert read(name).wait(1)[0].headers == {**headers, "x-stream-offset": 0}
+
+
+def test_properties_beyond_the_frame_size_come_in_the_body(warren, connect, stream, publish):
+    name = stream()
+    publish(name, b"before")
+    publish(name, b"large", headers={"padding": "p" * 20_000})
+    publish(name, b"after")
+    channel = connect(frame_max=8_192).channel()
+    channel.basic_qos(prefetch_count=10)
+    before, large, after = Consumer(channel, name, arguments=x(stream_offset="first")).wait(3)
+    assert (before.body, after.body) == (b"before", b"after") and offsets([before, large, after]) == [0, 1, 2]
+    assert large.properties.type == "amqp-1.0" and large.body.endswith(b"large") and b"p" * 20_000 in large.body
+
+
+def test_every_settlement_is_credit_and_nothing_comes_again(stream, publish, read):
+    name = stream()
+    publish(name, *numbers(0, 6))
+    consumer = read(name, prefetch=2)
+    first, second = consumer.wait(2)
+    assert len(consumer.rest()) == 2
+    consumer.channel.basic_nack(first.tag, requeue=True)
+    consumer.channel.basic_reject(second.tag, requeue=False)
+    consumer.ack(consumer.wait(4)[3], multiple=True)
+    assert offsets(consumer.wait(6)) == list(range(6)) == offsets(read(name).wait(6))
+
+
+def test_a_cancelled_consumer_gets_nothing_more(stream, publish, read):
+    name = stream()
+    publish(name, *numbers(0, 2))
+    consumer = read(name, prefetch=1)
+    message, = consumer.wait(1)
+    consumer.channel.basic_cancel(consumer.tag)
+    consumer.ack(message)
+    assert len(consumer.rest()) == 1 and consumer.channel.is_open
+
+
+def test_a_revoked_permission_cancels_the_consumer(warren, http, connect, fresh, stream):
+    name, user = stream(), fresh("exchange")
+    http.put(path("users", user), {"password": "secret", "tags": ""})
+    try:
+        http.put(path("permissions", "/", user), {"configure": "", "write": "", "read": ".*"})
+        channel = connect(credentials=pika.PlainCredentials(user, "secret")).channel()
+        channel.basic_qos(prefetch_count=1)
+        consumer = Consumer(channel, name)
+        http.put(path("permissions", "/", user), {"configure": "", "write": "", "read": ""})
+        wait_for(lambda: consumer.cancelled, connection=channel.connection)
+        channel.connection.close()
+    finally:
+        http.do("DELETE", path("users", user))
+
+
+@pytest.mark.parametrize("arguments, wanted", [
+    ({"stream_filter": "red"}, [0, 3]), ({"stream_filter": ["red", "blue"]}, [0, 1, 3]),
+    ({"stream_filter": "red", "stream_match_unfiltered": True}, [0, 2, 3])])
+def test_a_filter_selects_messages(stream, publish, read, arguments, wanted):
+    name = stream()
+    for value in ["red", "blue", None, "red"]:
+        publish(name, b"", headers=value and x(stream_filter_value=value))
+    assert offsets(read(name, **arguments).wait(len(wanted))) == wanted
+
+
+def test_a_slow_reader_and_a_narrow_filter_miss_nothing(warren, channel, stream, publish, read):
+    name = stream()
+    slow = read(name, prefetch=65_535)
+    for _ in range(6_000):
+        channel.basic_publish("", name, bytes(4_000))
+    channel.confirm_delivery()
+    channel.basic_publish("", name, b"end", pika.BasicProperties(headers=x(stream_filter_value="end")))
+    assert offsets(read(name, stream_filter="end").wait(1)) == [6_000]
+    assert offsets(slow.wait(6_001, seconds=60)) == list(range(6_001))
+
+
+def test_a_follower_serves_consumers(stream, publish, read):
+    name = stream()
+    publish(name, *numbers(0, 2))
+    consumer = read(name, node=1)
+    publish(name, *numbers(2, 4))
+    assert offsets(consumer.wait(4)) == list(range(4))
+
+
+@differs("a node without a replica serves a stream's consumers", rabbitmq=406, warren="ok")
+def test_a_node_without_a_replica_serves_consumers(stream, publish, read, expected):
+    name = stream(initial_cluster_size=1)
+    publish(name, b"0")
+    assert outcome(read, name, node=1) == expected
+    if expected == "ok":
+        consumer = read(name, node=1)
+        publish(name, b"1")
+        assert offsets(consumer.wait(2)) == [0, 1]
+
+
+def test_the_initial_offset_numbers_the_first_message(warren, channel, stream, publish, read):
+    name = stream(stream_initial_offset=1_000)
+    waiting = read(name, "next")
+    publish(name, b"")
+    assert offsets(waiting.wait(1)) == [1_000] == offsets(read(name).wait(1))
+    with refused(406, "inequivalent arg 'x-stream-initial-offset'"):
+        channel.queue_declare(name, durable=True, arguments=x(queue_type="stream", stream_initial_offset=5))
+
+
+@pytest.mark.parametrize("headers, wanted", [
+    ({"x-stream-offset": "first"}, ["0", "1", "2"]), ({"x-stream-offset": "offset=1"}, ["1", "2"]),
+    ({"x-stream-offset": "timestamp=1", "x-stream-filter": "a,c"}, ["0", "2"])])
+def test_stomp_declares_and_reads_a_stream(stomp, fresh, headers, wanted):
+    destination, declaration = f"/queue/{fresh('queue')}", x(queue_type="stream", max_age="1h")
+    client = stomp()
+    for value in "abc":
+        client.publish(destination, b"", **declaration, **x(stream_filter_value=value))
+    client.subscribe(destination, ack="client", **{"prefetch-count": "10"}, **declaration, **headers)
+    assert [message["x-stream-offset"] for message in client.messages(len(wanted))] == wanted
+
+
+# Retention
+
+def test_old_messages_are_removed_within_seconds(warren, broker, stream, publish, read, policy):
+    name = stream(max_age="1Y")
+    publish(name, *numbers(0, 3))
+    assert broker.count(name) == 3
+    policy(name, {"max-age": "1s"}, "streams")
+    wait_for(lambda: broker.count(name) == 0)
+    consumer = read(name, node=1)
+    publish(name, b"3")
+    assert offsets(consumer.wait(1)) == [3]
+
+
+def test_a_stream_is_cut_to_its_size_within_seconds(warren, broker, stream, publish, read):
+    name = stream(max_length_bytes=50_000)
+    publish(name, *[bytes(10_000)] * 20)
+    wait_for(lambda: broker.count(name) <= 5)
+    kept = broker.count(name)
+    assert kept >= 4 and offsets(read(name).wait(kept)) == list(range(20 - kept, 20))
+
+
+# The history of a quorum queue
+
+@differs("a quorum queue can keep a history", rabbitmq=False, warren=True)
+def test_a_history_has_the_acknowledged_messages(broker, channel, fresh, publish, read, policy, expected):
+    if not expected:
+        pytest.skip("RabbitMQ refuses the policy")
+    name = fresh("queue")
+    policy(name, {"history-max-age": "1h"})
+    channel.queue_declare(name, durable=True, arguments=x(queue_type="quorum"))
+    publish(name, b"first", b"rejected", b"second", b"waiting")
+    first, rejected, second = (get(channel, name) for _ in range(3))
+    history = read(name, node=1)
+    channel.basic_ack(second.tag)
+    history.wait(1)
+    channel.basic_reject(rejected.tag, requeue=False)
+    channel.basic_ack(first.tag)
+    assert offsets(history.wait(2)) == [0, 1] and history.bodies == [b"second", b"first"]
+    assert broker.count(name) == 1 and take(channel, name, 1)[0].body == b"waiting"
+
+
+def test_a_queue_without_a_history_ignores_the_offset(queue, publish, read):
+    name = queue()
+    publish(name, b"live")
+    message, = read(name).wait(1)
+    assert message.body == b"live" and "x-stream-offset" not in message.headers
