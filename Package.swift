@@ -137,7 +137,8 @@ let package = Package(
             "Management",
             [
                 "AMQP", "CHeap", "CConsoleFiles", "CPlatform", "Gateway", "History", "LogStore", "ManagementFormat",
-                "Messages", "PeerLink", "Primitives", "QueueHost", "QuorumQueue", "Replication", "Topology",
+                "Messages", "PeerLink", "Primitives", "QueueHost", "QuorumQueue", "Replication", "StreamLog",
+                "Topology",
                 hummingbird, hummingbirdCore, nioCore, nioHTTP1, nioPosix, nioSSL, logging,
             ], offMessagePath),
         module("SimulatorArguments", ["Primitives", argumentParser], offMessagePath),

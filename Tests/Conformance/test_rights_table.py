@@ -32,6 +32,8 @@ class Stage:
         """To make a thing again changes nothing."""
         if "queue" in kind:
             self.channel.queue_declare(self.new(kind), durable=True, arguments=x(queue_type="quorum"))
+        elif kind == "stream":
+            self.channel.queue_declare(self.new(kind), durable=True, arguments=x(queue_type="stream"))
         else:
             self.channel.exchange_declare(self.new(kind), "topic" if "topic" in kind else "fanout", durable=True)
         return self.new(kind)
@@ -115,6 +117,12 @@ ALTERNATE = declare_exchange(alternate_exchange="alternate exchange")
 LOOK = {"count": 1, "ackmode": "ack_requeue_true", "encoding": "auto"}
 KEPT = differs(
     "a message over the delivery limit is parked if there is no dead letter exchange", rabbitmq=405, warren=None)
+OWN_ROUTES = differs("the HTTP API can read, truncate and replay streams", rabbitmq=405, warren=None)
+
+
+def of_stream(method, *parts, body=None):
+    return lambda s: (method, "warren/" + s.at("streams", s.there("stream"), *parts), body)
+
 
 OPERATIONS = [
     Operation("declare a queue", {"configure": "queue"}, *declare_queue()),
@@ -167,6 +175,17 @@ OPERATIONS = [
               http=lambda s: (
                   "POST", s.at("queues", s.there("queue"), "move"), {"destination": s.there("other queue")}),
               differs=differs("there are no shovels and no federation", rabbitmq=405, warren=None)),
+    Operation("read a stream or its stored offsets", {"read": "stream"}, http=of_stream("GET", "messages"),
+              differs=OWN_ROUTES),
+    Operation("list the offsets and publishing IDs of a stream", {"read": "stream"},
+              http=lambda s: ("GET", s.at("stream", s.there("stream"), "tracking")), differs=OWN_ROUTES),
+    Operation("change a stored offset", {"read": "stream"}, http=of_stream("PUT", "offsets", "a", body={"offset": 0}),
+              differs=OWN_ROUTES),
+    Operation("truncate a stream", {"configure": "stream"}, http=of_stream("POST", "truncate", body={"offset": "next"}),
+              differs=OWN_ROUTES),
+    Operation("replay messages", {"write": "other queue", "read": "stream"},
+              http=lambda s: ("POST", s.at("queues", s.there("stream"), "replay"),
+                              {"since": 0, "destination": s.there("other queue")}), differs=OWN_ROUTES),
 ]
 
 

@@ -72,7 +72,7 @@ tests:
             exp_annotations: {summary: "Node a is low on disk space, and publishers are blocked."}
       - {alertname: WarrenDiskAlarm, eval_time: 5m}
 
-  - name: A long, growing queue is reported across a failover, but short, steady and shrinking queues are not
+  - name: A long, growing queue is reported across a failover, but streams and other queues are not
     interval: 15s
     input_series:
       - series: 'rabbitmq_detailed_queue_messages_ready{job="warren-queues", instance="a", vhost="/", queue="grows"}'
@@ -85,6 +85,10 @@ tests:
         values: 50000x100
       - series: 'rabbitmq_detailed_queue_messages_ready{job="warren-queues", instance="a", vhost="/", queue="shrinks"}'
         values: 90000-100x100
+      - series: 'rabbitmq_detailed_queue_messages_ready{job="warren-queues", instance="a", vhost="/", queue="stream"}'
+        values: 20000+100x100
+      - series: 'rabbitmq_detailed_stream_segments{job="warren-queues", instance="a", vhost="/", queue="stream"}'
+        values: 1x100
     alert_rule_test:
       - {alertname: WarrenBacklogGrowing, eval_time: 19m}
       - alertname: WarrenBacklogGrowing

@@ -46,12 +46,14 @@ groups:
           summary: "Node {{ $labels.instance }} is low on disk space, and publishers are blocked."
 
       # Only a queue's leader reports its length. max_over_time bridges the scrapes that miss it during a failover.
+      # Streams are left out, because reading does not shorten them.
       - alert: WarrenBacklogGrowing
         expr: |
           max without (instance) (max_over_time(rabbitmq_detailed_queue_messages_ready{job="warren-queues"}[1m]))
             > 10000
             > max without (instance) (
                 max_over_time(rabbitmq_detailed_queue_messages_ready{job="warren-queues"}[1m] offset 5m))
+            unless max without (instance) (max_over_time(rabbitmq_detailed_stream_segments{job="warren-queues"}[1m]))
         for: 15m
         labels:
           severity: warning

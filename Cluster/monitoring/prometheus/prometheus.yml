@@ -15,5 +15,5 @@ scrape_configs:
   - job_name: warren-queues
     metrics_path: /metrics/detailed
     params:
-      family: [queue_coarse_metrics]
+      family: [queue_coarse_metrics, stream_metrics]
     static_configs: *nodes

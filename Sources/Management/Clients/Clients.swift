@@ -31,7 +31,7 @@ struct Clients {
                 throw Refusals.accessRefused
             }
             for connection in try await connections(context.principal, ClientFilter(user: user)) {
-                try await close(connection, request)
+                try await close(connection, request, for: context.principal)
             }
             return Response(status: .noContent)
         }
@@ -43,10 +43,7 @@ struct Clients {
             return try await channels(context.principal, ClientFilter(connection: connection.name))
         }
         group.delete("connections/:name") { request, context in
-            let connection = try await connection(context)
-            let principal = context.principal
-            guard principal.isAdministrator || principal.isNamed(connection.user) else { throw Refusals.accessRefused }
-            try await close(connection, request)
+            try await close(try await connection(context), request, for: context.principal)
             return Response(status: .noContent)
         }
         group.get("channels") { _, context in try await channels(context.principal) }
@@ -76,7 +73,9 @@ struct Clients {
         }
     }
 
-    private func close(_ connection: ConnectionView, _ request: Request) async throws {
+    /// - Throws: 401 for another user's connection, unless the principal is an administrator.
+    func close(_ connection: ConnectionView, _ request: Request, for principal: Principal) async throws {
+        guard principal.isAdministrator || principal.isNamed(connection.user) else { throw Refusals.accessRefused }
         let reason = request.headers.first { $0.name.canonicalName == "x-reason" }?.value
         _ = try await view.askAll(
             ClosingQuestion(
@@ -128,7 +127,7 @@ struct Clients {
 
 extension Principal {
     /// Restricts a filter to the clients that this user may see; nil if it matches none of them.
-    fileprivate func restricting(_ filter: ClientFilter) -> ClientFilter? {
+    func restricting(_ filter: ClientFilter) -> ClientFilter? {
         if seesEverything { return filter }
         guard filter.user.map(isNamed) ?? true else { return nil }
         return ClientFilter(connection: filter.connection, vhost: filter.vhost, user: name)

@@ -28,6 +28,17 @@ package struct ConsumerView: ResponseCodable, Sendable {
         package var user_provided_name: String?
     }
 
+    /// How far a consumer has read a stream.
+    package struct Stream: Codable, Sendable {
+        package var next_offset: UInt64
+        package var offset_lag: UInt64
+        package var consumed: UInt64
+        /// These three are set only for the stream protocol.
+        package var subscription_id: UInt8?
+        package var credits: Int?
+        package var properties: [String: String]?
+    }
+
     package var consumer_tag: String
     package var queue: Queue
     package var channel_details: Channel
@@ -52,6 +63,8 @@ package struct ConsumerView: ResponseCodable, Sendable {
     package var ack_rate: Double?
     /// Since when it holds messages and has answered none, in milliseconds since 1970.
     package var quiet_since: UInt64?
+    /// Set if it reads a stream, or the history of a queue.
+    package var stream: Stream?
 
     package init(_ snapshot: ConsumerSnapshot, node: String) {
         let client = snapshot.client
@@ -72,6 +85,14 @@ package struct ConsumerView: ResponseCodable, Sendable {
         consumer_id = snapshot.candidate?.text
         active = consumer_id == nil
         activity_status = consumer_id != nil ? "waiting" : snapshot.isBlocked ? "blocked" : "up"
+        guard let reading = snapshot.stream else { return }
+        (active, activity_status) = (reading.activity != .waiting, reading.activity.rawValue)
+        stream = Stream(
+            next_offset: reading.nextOffset, offset_lag: reading.lag, consumed: reading.consumed,
+            subscription_id: reading.subscription?.id, credits: reading.subscription?.credits,
+            properties: reading.subscription.map { _ in
+                Dictionary(reading.properties.map { ($0.name, $0.value) }) { $1 }
+            })
     }
 
     /// - Parameter id: the single active consumer of its queue.

@@ -31,7 +31,7 @@ private struct QuestionName: Decodable {
         ConnectionsQuestion.self, ChannelsQuestion.self, ConsumersQuestion.self, ClosingQuestion.self,
         NodeQuestion.self, QueuesQuestion.self, EventsQuestion.self, MembersQuestion.self, TotalsQuestion.self,
         TracesQuestion.self, HeldMessagesQuestion.self, ReportQuestion.self, HistoryPartQuestion.self,
-        ConnectionHistoryQuestion.self, HeapQuestion.self,
+        ConnectionHistoryQuestion.self, HeapQuestion.self, StreamsQuestion.self, StreamPublishersQuestion.self,
     ]
 
     /// The kind of question that this is; nil for one of another release.

@@ -13,6 +13,8 @@ package struct Finding: Hashable, Sendable {
         case notAcknowledging = "not_acknowledging"
         case prefetchOne = "prefetch_one"
         case slowConsumer = "slow_consumer"
+        case consumerLag = "consumer_lag"
+        case incompleteReplica = "incomplete_replica"
         case unroutable, draining, delayed
         case nothing = "none"
     }

@@ -86,7 +86,9 @@ struct QueueDiagnoses {
     /// Fetches consumers only for the queues that hold messages, because they explain nothing about the others.
     private func withConsumers(_ queues: [QueueView]) async throws -> [QueueView] {
         let names = queues.map { ConsumerView.Queue(name: $0.name, vhost: $0.vhost) }
-        let wanted = queues.indices.filter { queues[$0].consumers > 0 && queues[$0].messages > 0 }
+        let wanted = queues.indices.filter {
+            queues[$0].consumers > 0 && queues[$0].messages > 0 && queues[$0].type != "stream"
+        }
         var (queues, all) = (queues, [ConsumerView]?.none)
         if wanted.count > QueueDiagnoses.separateRequests {
             all = try await view.askAll(ConsumersQuestion(queue: nil)).flatMap { $0 }
@@ -164,7 +166,10 @@ extension QueueFacts {
         (delayed, deadLetters, consumerCount) = (queue.messages_delayed, queue.messages_dlx, queue.consumers)
         bytes = queue.message_bytes
         deliveryLimit = queue.delivery_limit.integer.map { Limit(Int($0)) }
-        consumers = (queue.consumer_details ?? []).map {
+        consumerLags = queue.type == "stream" ? queue.consumerLags : nil
+        incompleteReplicas = queue.stream.missing_messages ?? [:]
+        // A consumer that reads a queue's history holds none of its messages.
+        consumers = (queue.consumer_details ?? []).filter { $0.stream == nil }.map {
             Consumer(
                 held: $0.messages_unacknowledged ?? 0, prefetch: $0.ack_required ? $0.prefetch_count : 0,
                 quietSince: $0.quiet_since.map { Int(clamping: $0 / 1_000) }, acknowledges: $0.ack_required)

@@ -5,8 +5,12 @@ extension QueueFacts {
     /// The most serious first, and ongoing conditions before past ones. Never empty.
     package var findings: [Finding] {
         if let outage { return [outage] + alarmFindings }
+        if let lags = consumerLags {
+            let all = alarmFindings + repairs + laggards(among: lags) + misroutings
+            return all.isEmpty ? [Finding(.nothing, calmStream(lags: lags))] : all
+        }
         let (current, past) = vanishings
-        let all = alarmFindings + current + backlog + misroutings + past + waiting
+        let all = alarmFindings + current + backlog + repairs + misroutings + past + waiting
         return all.isEmpty ? [Finding(.nothing, calm)] : all
     }
 

@@ -75,6 +75,11 @@ package struct QueueFacts: Sendable {
     package var consumerCount = 0
     package var consumers: [Consumer] = []
 
+    /// For a stream, the lag of each active consumer in messages; nil for a queue.
+    package var consumerLags: [UInt64]?
+    /// The number of messages that a replica of the stream or history lacks, by its node.
+    package var incompleteReplicas: [String: UInt64] = [:]
+
     package var maxLength: Limit?
     package var maxLengthBytes: Limit?
     package var messageTTL: Limit?

@@ -2,13 +2,15 @@ import Gateway
 import Hummingbird
 import ManagementFormat
 import Primitives
+import QueueHost
 import Replication
+import StreamLog
 import Topology
 
 /// `/api/warren/health`: what this node knows about the cluster's health and its remaining fault tolerance. The queue
 /// figures cover the virtual hosts that the user can see.
 struct ClusterHealth {
-    /// The number of leaderless queues that are named.
+    /// The number of leaderless queues, and of incomplete replicas, that are named.
     private static let namedQueues = 10
     /// How long peers may take to report their readiness.
     private static let timeout = Interval.milliseconds(500)
@@ -36,6 +38,15 @@ struct ClusterHealth {
         var least_tolerant_queues: Int
         var leaderless_count: Int
         var leaderless: [Name]
+        /// The first few replicas of streams and histories that lack messages.
+        var incomplete_replicas: [IncompleteReplica]
+    }
+
+    private struct IncompleteReplica: Encodable {
+        var name: String
+        var vhost: String
+        var node: String
+        var missing_messages: UInt64
     }
 
     private struct Alarm: Encodable {
@@ -52,6 +63,8 @@ struct ClusterHealth {
         var name: Name
         var hasLeader: Bool
         var tolerance: Int
+        /// Set for a stream, and for a queue that keeps a history.
+        var streamGroup: GroupID?
     }
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
@@ -65,11 +78,20 @@ struct ClusterHealth {
         let tolerance = FaultTolerance(nodes: try nodes.map { try JSON(of: $0) })
         let queues = try await view.lookAtQueues { queue, broker -> QueueHealth? in
             guard !queue.isTransient, principal.sees(vhost: queue.vhost, in: broker.topology) else { return nil }
+            let hasLog = StreamSettings(of: queue, in: broker.topology).role != .formerHistory
             return QueueHealth(
                 name: Name(name: queue.name, vhost: queue.vhost),
                 hasLeader: broker.leader(of: queue.group).node.map { broker.isOnline($0, for: queue) } ?? false,
                 tolerance: tolerance.failures(
-                    amongMembers: queue.members.map { Nodes.name(of: $0, in: broker.topology) }))
+                    amongMembers: queue.members.map { Nodes.name(of: $0, in: broker.topology) }),
+                streamGroup: hasLog ? queue.group : nil)
+        }
+        let parts = try await view.streamParts(of: queues.compactMap(\.streamGroup), within: ClusterHealth.timeout)
+        let incomplete = queues.flatMap { queue in
+            (queue.streamGroup.flatMap { parts[$0] } ?? []).filter { $0.missing > 0 }.map {
+                IncompleteReplica(
+                    name: queue.name.name, vhost: queue.name.vhost, node: $0.node, missing_messages: $0.missing)
+            }
         }
         let (least, leaderless) = (queues.map(\.tolerance).min(), queues.filter { !$0.hasLeader })
         let alarms = running.flatMap { node in
@@ -84,6 +106,7 @@ struct ClusterHealth {
             alarms: alarms, fault_tolerance: tolerance.failures(amongMembers: nodes.map(\.name)),
             queue_fault_tolerance: least,
             least_tolerant_queues: queues.count { $0.tolerance == least }, leaderless_count: leaderless.count,
-            leaderless: leaderless.prefix(ClusterHealth.namedQueues).map(\.name))
+            leaderless: leaderless.prefix(ClusterHealth.namedQueues).map(\.name),
+            incomplete_replicas: Array(incomplete.prefix(ClusterHealth.namedQueues)))
     }
 }

@@ -196,7 +196,7 @@ package struct HealthVerdict: Encodable, ResponseGenerator, Sendable {
             readable_name = "\(TopologyResource.queue(queue.name, vhost: queue.vhost))"
             name = queue.name
             virtual_host = queue.vhost
-            type = "rabbit_quorum_queue"
+            type = queue.type == .stream ? "rabbit_stream_queue" : "rabbit_quorum_queue"
         }
 
         private init(_ name: String) {

@@ -53,6 +53,7 @@ struct Metrics {
         let queues = try await view.queueFigures()
         var metrics = Metrics.general(try await node(), queues, endpoint: "aggregated")
         metrics.totals(QueueMetric.depths + QueueMetric.consumers + QueueMetric.details, of: queues)
+        try await StreamMetrics(view, queues).addTotals(to: &metrics)
         let replicated = queues.filter { !$0.isTransient }
         metrics.totals(QueueMetric.raft, of: replicated)
         let slowest = replicated.filter(\.isLeader).map { QueueMetric.commitLatency.value($0) }.max() ?? 0
@@ -71,6 +72,7 @@ struct Metrics {
         metrics.queues(
             QueueMetric.raft + [QueueMetric.commitLatency], of: queues.filter { !$0.isTransient },
             prefix: "rabbitmq_")
+        try await StreamMetrics(view, queues).addAll(to: &metrics)
         return Metrics.answer(metrics)
     }
 
@@ -84,9 +86,20 @@ struct Metrics {
             ("queue_coarse_metrics", QueueMetric.depths), ("queue_consumer_count", QueueMetric.consumers),
             ("queue_metrics", QueueMetric.details), ("ra_metrics", QueueMetric.raft + [QueueMetric.commitLatency]),
         ].filter { families.contains($0.0) }
-        if !asked.isEmpty {
+        func isWanted(vhost: String, name: String) -> Bool {
+            (vhosts.isEmpty || vhosts.contains(vhost)) && (queues.isEmpty || queues.contains(name))
+        }
+        if families.contains("stream_consumer_metrics") {
+            try await StreamMetrics(view, [], isWanted: isWanted).addLags(to: &metrics, prefix: "rabbitmq_detailed_")
+        }
+        // RabbitMQ has the segments in `queue_metrics`. Their own family is a cheap way to tell streams from queues.
+        let hasSegments = !families.isDisjoint(with: ["queue_metrics", "stream_metrics"])
+        if !asked.isEmpty || hasSegments {
             let found = try await view.queueFigures(families.contains("queue_metrics") ? .summed : .leftOut).filter {
-                (vhosts.isEmpty || vhosts.contains($0.vhost)) && (queues.isEmpty || queues.contains($0.name))
+                isWanted(vhost: $0.vhost, name: $0.name)
+            }
+            if hasSegments {
+                try await StreamMetrics(view, found).addSegments(to: &metrics, prefix: "rabbitmq_detailed_")
             }
             for (family, wanted) in asked {
                 metrics.queues(

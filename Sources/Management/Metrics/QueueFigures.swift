@@ -14,8 +14,13 @@ struct QueueFigures: Sendable {
     let status: GroupStatus
     /// Only the leader looks, and only if asked.
     let details: QueueDetails?
+    /// This replica of a stream or history; nil for other queues.
+    let stream: StreamSummary?
     /// It has several members, and would lose its majority if one more failed.
     let isCritical: Bool
+
+    /// The bytes of a stream's messages; nil for a queue.
+    var streamBytes: Int? { stream.flatMap { $0.isHistory ? nil : Int(clamping: $0.dataBytes) } }
 
     /// Whether the bytes of messages are summed up, which takes a look at what each consumer holds.
     enum MessageSizes { case summed, leftOut }
@@ -32,6 +37,7 @@ extension NodeView {
                 name: queue.name, vhost: queue.vhost, isTransient: queue.isTransient,
                 isLeader: isLeader, status: status,
                 details: isLeader && sizes == .summed ? shard.queues.details(of: queue.group, readsHead: false) : nil,
+                stream: shard.queues.streamSummary(of: queue.group),
                 isCritical: status.members.count > 1
                     && status.members.count(where: broker.isUp) <= status.members.count / 2 + 1)
         }

@@ -42,10 +42,10 @@ struct QueueMetric {
     /// RabbitMQ's families `queue_metrics` and `queue_delivery_metrics`, as far as there is such a thing here.
     static let details = [
         leaders(.gauge, "queue_messages_bytes", "Size in bytes of the messages of a queue") {
-            $0.details?.messageBytes ?? 0
+            $0.streamBytes ?? $0.details?.messageBytes ?? 0
         },
         leaders(.gauge, "queue_messages_ready_bytes", "Size in bytes of ready messages") {
-            $0.details?.contents.readyBytes ?? 0
+            $0.streamBytes ?? $0.details?.contents.readyBytes ?? 0
         },
         leaders(.gauge, "queue_messages_unacked_bytes", "Size in bytes of unacknowledged messages") {
             $0.details?.contents.unacknowledgedBytes ?? 0

@@ -185,7 +185,14 @@ package struct ShownMessage: ResponseEncodable, Sendable {
 
     /// Nil for a message that cannot be read.
     init?(_ seen: SeenMessage, _ wish: MessageRequest) {
-        let parts = seen.message.withUnsafeBytes { buffer in
+        self.init(envelope: seen.message, wish)
+        redelivered = seen.history.redelivered
+        message_count = Int(clamping: seen.remaining)
+    }
+
+    /// Nil for a stored message that cannot be read.
+    init?(envelope message: Bytes, _ wish: MessageRequest) {
+        let parts = message.withUnsafeBytes { buffer in
             (try? MessageView(buffer)).map { envelope in
                 (
                     exchange: String(decoding: envelope.exchange, as: UTF8.self),
@@ -196,10 +203,10 @@ package struct ShownMessage: ResponseEncodable, Sendable {
         }
         guard let parts else { return nil }
         payload_bytes = parts.body.count
-        redelivered = seen.history.redelivered
+        redelivered = false
         exchange = parts.exchange
         routing_key = parts.key
-        message_count = Int(clamping: seen.remaining)
+        message_count = 0
         properties = JSON(parts.properties ?? BasicProperties())
         (payload, payload_encoding) = ShownMessage.show(parts.body, wish)
     }

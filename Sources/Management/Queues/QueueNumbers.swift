@@ -34,6 +34,9 @@ struct QueueNumbers: Codable, Sendable {
     var unacknowledged_rate: Double?
     /// See `JSON.init(_: QueueEndings)`.
     var messages_ended: JSON?
+    /// One of them is set for a stream, or for a queue that keeps a history.
+    var stream: StreamNumbers?
+    var history: StreamNumbers?
 
     /// Nil without a replica here.
     init?(of group: GroupID, _ broker: NodeBroker) {
@@ -49,6 +52,13 @@ struct QueueNumbers: Codable, Sendable {
         messages_dlx = status.messagesDead
         message_bytes = details.messageBytes
         message_bytes_ready = details.contents.readyBytes
+        if let summary = details.stream, summary.isHistory {
+            history = StreamNumbers(summary)
+        } else if let summary = details.stream {
+            stream = StreamNumbers(summary)
+            message_bytes = Int(clamping: summary.dataBytes)
+            message_bytes_ready = message_bytes
+        }
         message_bytes_unacknowledged = details.contents.unacknowledgedBytes
         consumers = status.consumers
         consumer_capacity = (details.consumerCapacity * 1_000).rounded() / 1_000

@@ -6,11 +6,14 @@ import QuorumQueue
 import Replication
 import Topology
 
-/// A queue in RabbitMQ's JSON: one object with the members of both parts.
+/// A queue in RabbitMQ's JSON: one object with the members of all its parts.
 @dynamicMemberLookup
 struct QueueView: ResponseEncodable, Sendable {
     var summary: QueueSummary
     var usage = QueueUsage()
+    var stream = StreamUsage()
+    /// The lag of each active consumer of a stream. It is not encoded.
+    var consumerLags: [UInt64] = []
 
     init(_ record: QueueRecord, _ broker: NodeBroker) {
         summary = QueueSummary(record, broker)
@@ -22,6 +25,7 @@ struct QueueView: ResponseEncodable, Sendable {
     func encode(to encoder: any Encoder) throws {
         try summary.encode(to: encoder)
         try usage.encode(to: encoder)
+        try stream.encode(to: encoder)
     }
 
     /// What its JSON has at a path; quick for what lists are mostly sorted by.
@@ -43,6 +47,7 @@ struct QueueView: ResponseEncodable, Sendable {
     mutating func show(_ numbers: QueueNumbers) {
         summary.show(numbers)
         usage.show(numbers)
+        stream.show(numbers)
     }
 }
 
@@ -117,7 +122,7 @@ struct QueueSummary: Encodable, Sendable {
         func name(_ node: NodeID) -> String { Nodes.name(of: node, in: topology) }
         self.name = record.name
         vhost = record.vhost
-        type = record.hasClassicRules ? "classic" : "quorum"
+        type = record.type == .stream ? "stream" : record.hasClassicRules ? "classic" : "quorum"
         durable = record.durable
         auto_delete = record.autoDelete
         exclusive = record.isExclusive
@@ -189,9 +194,15 @@ extension NodeView {
         for (place, view) in views.enumerated() where view.message_stats == nil {
             distant[queues[place].group.rawValue] = place
         }
-        guard !distant.isEmpty else { return views }
-        for numbers in try await askAll(QueuesQuestion(groups: distant.keys.sorted())).flatMap({ $0 }) {
-            if let place = distant[numbers.group] { views[place].show(numbers) }
+        if !distant.isEmpty {
+            for numbers in try await askAll(QueuesQuestion(groups: distant.keys.sorted())).joined() {
+                if let place = distant[numbers.group] { views[place].show(numbers) }
+            }
+        }
+        let logs = queues.indices.filter { queues[$0].type == .stream || views[$0].stream.history != nil }
+        let parts = try await streamParts(of: logs.map { queues[$0].group })
+        for index in logs {
+            views[index].show(parts[queues[index].group] ?? [], isStream: queues[index].type == .stream)
         }
         return views
     }

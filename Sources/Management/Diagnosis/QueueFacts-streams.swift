@@ -1,0 +1,37 @@
+// Reading does not remove messages from a stream, so its length is no backlog. The lag of its consumers is.
+extension QueueFacts {
+    /// A consumer is behind if it lags by this many messages, and by what is published in this many seconds.
+    private static let lagThreshold: (messages: UInt64, seconds: Double) = (100, 5)
+
+    /// Consumers that are far from the end of a stream.
+    func laggards(among lags: [UInt64]) -> [Finding] {
+        let threshold = QueueFacts.lagThreshold
+        let behind = lags.filter { $0 >= threshold.messages && Double($0) >= rates.published * threshold.seconds }
+        guard let worst = behind.max() else { return [] }
+        let who =
+            behind.count == lags.count
+            ? Words.count(behind.count, "consumer", "consumers") : "\(behind.count) of \(lags.count) consumers"
+        let lag = "\(behind.count == 1 ? "is" : "are up to") \(Words.number(worst)) messages"
+        let flow = rates.published > 0 ? ", which receives \(Words.rate(rates.published))" : ""
+        return [Finding(.consumerLag, "\(who) \(lag) behind the end of the stream\(flow)")]
+    }
+
+    /// Replicas of a stream, or of a queue's history, that have lost messages.
+    var repairs: [Finding] {
+        incompleteReplicas.sorted { $0.key < $1.key }.map { node, count in
+            let messages = Words.count(count, "message", "messages") + (consumerLags == nil ? " of the history" : "")
+            return Finding(
+                .incompleteReplica, "The replica on \(node) lacks \(messages) and is asking the other replicas for them"
+            )
+        }
+    }
+
+    /// Describes a stream that has no problem.
+    func calmStream(lags: [UInt64]) -> String {
+        let flow = rates.published > 0 ? " and receives \(Words.rate(rates.published))" : ""
+        let state = "The stream holds \(Words.count(ready, "message", "messages"))\(flow)"
+        guard let worst = lags.max() else { return state }
+        return "\(state). \(Words.count(lags.count, "consumer is", "consumers are")) keeping up"
+            + (worst == 0 ? "" : ", with a lag of at most \(Words.count(worst, "message", "messages"))")
+    }
+}

@@ -1,0 +1,96 @@
+import Gateway
+import Primitives
+import QueueHost
+import StreamLog
+import Topology
+
+/// The metrics of streams and of the histories of queues. Each node reports its own replicas and its own consumers.
+struct StreamMetrics: Sendable {
+    /// The values of one metric, by stream.
+    private struct Family {
+        var kind = Exposition.Kind.gauge
+        var name: String
+        var help: String
+        var samples: [(labels: Exposition.Labels, value: Double)]
+    }
+
+    private var replicas: [(labels: Exposition.Labels, isLeader: Bool, summary: StreamSummary)] = []
+    private var readers: [(labels: Exposition.Labels, consumers: [StreamConsumerSnapshot])] = []
+
+    /// - Parameters:
+    ///   - queues: the replicas to report.
+    ///   - isWanted: selects streams by virtual host and name.
+    init(_ view: NodeView, _ queues: [QueueFigures], isWanted: (String, String) -> Bool = { _, _ in true }) async throws
+    {
+        for queue in queues {
+            guard let summary = queue.stream else { continue }
+            replicas.append(([("vhost", queue.vhost), ("queue", queue.name)], queue.isLeader, summary))
+        }
+        let topology = try await view.look { $0.topology }
+        for (group, consumers) in try await view.streamConsumers().sorted(by: { $0.key < $1.key }) {
+            guard let queue = topology.queue(group: group), isWanted(queue.vhost, queue.name) else { continue }
+            readers.append(([("vhost", queue.vhost), ("queue", queue.name)], consumers))
+        }
+    }
+
+    /// Adds a sample for each stream of RabbitMQ's family `stream_consumer_metrics`.
+    func addLags(to metrics: inout Exposition, prefix: String) { add([lag(prefix)], to: &metrics) }
+
+    /// Adds a sample for each stream of what RabbitMQ has in its family `queue_metrics`.
+    func addSegments(to metrics: inout Exposition, prefix: String) { add([segments(prefix)], to: &metrics) }
+
+    /// Adds a sample for each stream of all metrics.
+    func addAll(to metrics: inout Exposition) { add([lag("rabbitmq_"), segments("rabbitmq_")] + own, to: &metrics) }
+
+    /// Adds one sample of each metric for all streams.
+    func addTotals(to metrics: inout Exposition) {
+        let lag = lag("rabbitmq_")
+        metrics.family(lag.kind, lag.name, lag.help, lag.samples.map(\.value).max() ?? 0)
+        for family in [segments("rabbitmq_")] + own {
+            metrics.family(family.kind, family.name, family.help, family.samples.reduce(0) { $0 + $1.value })
+        }
+    }
+
+    private func add(_ families: [Family], to metrics: inout Exposition) {
+        for family in families { metrics.family(family.kind, family.name, family.help, family.samples) }
+    }
+
+    private func lag(_ prefix: String) -> Family {
+        Family(
+            name: prefix + "stream_consumer_max_offset_lag", help: "Highest consumer offset lag",
+            samples: readers.map { ($0.labels, Double($0.consumers.activeLags.max() ?? 0)) })
+    }
+
+    /// RabbitMQ declares it as a counter, but retention lowers it.
+    private func segments(_ prefix: String) -> Family {
+        Family(
+            name: prefix + "stream_segments", help: "Total number of stream segment files",
+            samples: replicas.filter { $0.isLeader && !$0.summary.isHistory }.map {
+                ($0.labels, Double($0.summary.segmentCount))
+            })
+    }
+
+    /// The metrics that RabbitMQ does not have.
+    private var own: [Family] {
+        let led = replicas.filter(\.isLeader)
+        return [
+            Family(
+                name: "warren_stream_consumers", help: "Consumers of streams and histories connected to this node",
+                samples: readers.map { ($0.labels, Double($0.consumers.count)) }),
+            Family(
+                name: "warren_stream_disk_bytes", help: "Size of this node's files of streams and histories",
+                samples: replicas.map { ($0.labels, Double($0.summary.diskBytes)) }),
+            Family(
+                name: "warren_stream_missing_messages",
+                help: "Messages that this node's replicas of streams and histories have to fetch from other nodes",
+                samples: replicas.map { ($0.labels, Double($0.summary.missingRecords)) }),
+            Family(
+                kind: .counter, name: "warren_stream_duplicates_total",
+                help: "Messages that a stream dropped because their publishing ID was not new",
+                samples: led.filter { !$0.summary.isHistory }.map { ($0.labels, Double($0.summary.duplicateCount)) }),
+            Family(
+                name: "warren_queue_history_messages", help: "Acknowledged messages that a queue keeps for replay",
+                samples: led.filter(\.summary.isHistory).map { ($0.labels, Double($0.summary.status.recordCount)) }),
+        ]
+    }
+}

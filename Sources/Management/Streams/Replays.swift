@@ -1,0 +1,167 @@
+import Gateway
+import Hummingbird
+import ManagementFormat
+import Primitives
+import QuorumQueue
+import Replication
+import StreamLog
+import Topology
+
+/// `POST /api/queues/VHOST/NAME/replay`: publishes a range of a queue's history, or of a stream, to one queue.
+///
+/// The node keeps no state. A request works for about two seconds, and the client repeats it with the `id`,
+/// `next_offset` and `end_offset` of the answer, at any node. The destination deduplicates by that ID and the offset,
+/// so a repeated request stores nothing twice.
+struct Replays {
+    let view: NodeView
+
+    private static let timeLimit = Interval.seconds(2)
+    /// The most messages that are read at once, and the most that are unconfirmed.
+    private static let readLimit: UInt64 = 20_000
+    private static let batchSize = 1_000
+    /// The wait before a destination that is full or blocked is tried again. Every attempt writes the batch to the
+    /// destination's log, so the wait is long while the destination takes nothing.
+    private static let retryDelay = (draining: Duration.milliseconds(50), stuck: Duration.seconds(1))
+
+    private struct Progress: ResponseEncodable, Sendable {
+        var id: UInt64
+        var destination: String
+        /// The offset at which to continue, and the offset after the range.
+        var next_offset: UInt64
+        var end_offset: UInt64
+        /// The messages between those offsets.
+        var left: UInt64 = 0
+        /// What this request has published, could not convert, and found removed by retention.
+        var messages = 0
+        var skipped = 0
+        var removed: UInt64 = 0
+        /// Why the destination does not accept messages at the moment.
+        var blocked: String?
+        /// Only for a dry run: the time of the oldest message that the source has.
+        var first_timestamp: UInt64?
+
+        /// Moves past records that retention has removed.
+        mutating func skip(to offset: UInt64) {
+            let offset = max(min(offset, end_offset), next_offset)
+            removed += offset - next_offset
+            next_offset = offset
+        }
+    }
+
+    func addRoutes(to group: RouterGroup<ManagementContext>) {
+        group.post("queues/:vhost/:name/replay") { request, context in
+            let (source, body) = (try StreamPath(view, context), try await request.json(context))
+            let name = (body["destination"] ?? .null) == .null ? source.name : try body.name(of: "destination")
+            let isDryRun = try body.flag("dry_run") ?? false
+            try await view.refresh()
+            let (record, destination) = try await queues(source, name)
+            var progress = try await plan(body, source, to: name)
+            if isDryRun {
+                let usage = try await view.describe([record])[0].stream
+                progress.first_timestamp = usage.history?.first_timestamp ?? usage.first_timestamp
+            } else {
+                try await replay(source, into: destination, &progress)
+            }
+            progress.left = progress.end_offset - progress.next_offset
+            return progress
+        }
+    }
+
+    /// Finds the source and the destination, and checks the user's permissions for both.
+    private func queues(_ path: StreamPath, _ target: String) async throws -> (QueueRecord, QueueRecord) {
+        try await path.operate { operations, name, answer in
+            let source = try operations.access.queue(named: name, .read)
+            try operations.access.check(.write, queue: target)
+            func refusal(_ reason: String) -> HTTPError { HTTPError(.badRequest, message: reason) }
+            guard operations.hasLog(source) else {
+                throw refusal(
+                    "queue '\(name)' keeps no history. A quorum queue keeps its acknowledged messages from the time "
+                        + "at which it gets a policy with 'history-max-age' or 'history-max-bytes'")
+            }
+            guard operations.access.hasQueue(named: target) else { throw refusal("there is no queue '\(target)'") }
+            let destination = try operations.access.queue(named: target, .write)
+            guard source.type != .stream || destination.group != source.group else {
+                throw refusal("'\(name)' is a stream, so its messages must be replayed to another queue")
+            }
+            answer(.success((source, destination)))
+        }
+    }
+
+    /// Turns the requested range into offsets. The end is never after the present end of the source, so a replay into
+    /// the source does not read its own messages.
+    private func plan(_ body: JSON, _ source: StreamPath, to destination: String) async throws -> Progress {
+        func position(_ offset: String, _ time: String) throws -> StreamPosition? {
+            if let offset = try body.wholeNumber(offset) { return .offsetOrNext(offset) }
+            return try body.wholeNumber(time).map { .time(WallTime(milliseconds: $0)) }
+        }
+        guard let from = try position("next_offset", "since") else {
+            throw HTTPError(.badRequest, message: "'since' or 'next_offset' is required")
+        }
+        if let since = try body.wholeNumber("since"), let until = try body.wholeNumber("until"), until <= since {
+            throw HTTPError(.badRequest, message: "'until' must be later than 'since'")
+        }
+        let to = try position("end_offset", "until") ?? .next
+        var (start, end) = (try await source.resolve(from).offset, try await source.resolve(to).offset)
+        // Offsets that retention has passed resolve to the first message, but the requested ones count what was lost.
+        if case .offsetOrNext(let offset) = to { end = min(end, offset) }
+        let first = start
+        if case .offsetOrNext(let offset) = from { start = min(start, offset) }
+        // The ID has to survive JavaScript's numbers.
+        var progress = Progress(
+            id: try body.wholeNumber("id") ?? .random(in: 1..<1 << 48), destination: destination,
+            next_offset: min(start, end), end_offset: end)
+        progress.skip(to: first)
+        return progress
+    }
+
+    private func replay(_ source: StreamPath, into queue: QueueRecord, _ progress: inout Progress) async throws {
+        let deadline = Instant.now + Replays.timeLimit
+        while progress.next_offset < progress.end_offset {
+            let limit = Int(min(progress.end_offset - progress.next_offset, Replays.readLimit))
+            let portion = try await source.read(from: .offset(progress.next_offset), limit: limit)
+            guard let first = portion.records.first else { return progress.skip(to: progress.end_offset) }
+            progress.skip(to: first.offset)
+            var records = portion.records.prefix { [end = progress.end_offset] in $0.offset < end }
+            while let last = records.prefix(Replays.batchSize).last {
+                let batch = records.prefix(Replays.batchSize)
+                let messages = batch.compactMap { [id = progress.id] record in
+                    let id = PublishingID(publisher: id, number: record.offset + 1)
+                    return record.envelope.flatMap { try? RestoredMessage($0, due: .zero, now: .zero, id: id) }
+                }
+                var waiting = Int.max
+                while let (refused, reason) = try await store(messages, in: queue) {
+                    guard Instant.now < deadline else { return progress.blocked = reason }
+                    try await Task.sleep(
+                        for: refused < waiting ? Replays.retryDelay.draining : Replays.retryDelay.stuck)
+                    waiting = refused
+                }
+                progress.messages += messages.count
+                progress.skipped += batch.count - messages.count
+                progress.next_offset = last.offset + 1
+                records = records.dropFirst(batch.count)
+                guard Instant.now < deadline else { return }
+            }
+        }
+    }
+
+    /// Stores messages in this queue and no other, and waits for the confirmation.
+    ///
+    /// - Returns: how many of them the queue has not taken yet, and why; nil if it has taken all.
+    private func store(_ messages: [RestoredMessage], in queue: QueueRecord) async throws -> (Int, String)? {
+        let outcome: RestorationOutcome = try await view.ask(within: NodeView.changeLimit) { broker, done in
+            guard let loop = broker.loop else { return done(.success(.unknown)) }
+            loop.restore(messages, into: queue.group) { done(.success($0)) }
+        }
+        switch outcome {
+        case .stored(refused: 0): return nil
+        case .stored(let refused): return (refused, "queue '\(queue.name)' is full")
+        case .alarm(let reason): return (messages.count, "publishers are blocked: \(reason)")
+        case .unknown:
+            throw HTTPError(.serviceUnavailable, message: "queue '\(queue.name)' did not confirm the messages")
+        case .unknownFormat(let format):
+            throw HTTPError(.badRequest, message: "a message has the unknown format \(format)")
+        case .tooLarge(let limit):
+            throw HTTPError(.badRequest, message: "a message is larger than max_message_size (\(limit) bytes)")
+        }
+    }
+}

@@ -1,0 +1,121 @@
+import Gateway
+import Primitives
+import QueueHost
+import Replication
+import StreamLog
+import Topology
+
+/// The extent of a stream or of a queue's history, as one replica has it.
+struct StreamNumbers: Codable, Sendable {
+    var first_offset: UInt64
+    var next_offset: UInt64
+    var messages: UInt64
+    /// Before compression.
+    var message_bytes: UInt64
+    var disk_bytes: UInt64
+    var segments: Int
+    /// The time of the oldest message in milliseconds since 1970; nil if there is none.
+    var first_timestamp: UInt64?
+
+    init(_ summary: StreamSummary) {
+        (first_offset, next_offset) = (summary.status.firstOffset, summary.status.nextOffset)
+        messages = summary.status.recordCount
+        (message_bytes, disk_bytes, segments) = (summary.dataBytes, summary.diskBytes, summary.segmentCount)
+        first_timestamp = summary.firstTime?.milliseconds
+    }
+}
+
+/// The members that a stream, or a queue with a history, has in `/api/queues` in addition to those of any queue.
+struct StreamUsage: Encodable, Sendable {
+    var first_offset: UInt64?
+    var next_offset: UInt64?
+    var first_timestamp: UInt64?
+    var segments: Int?
+    var disk_bytes: UInt64?
+    /// The number of consumers by the node that they are connected to.
+    var readers: [String: Int]?
+    var max_offset_lag: UInt64?
+    /// Only for a queue.
+    var history: StreamNumbers?
+    /// The number of messages that a replica lacks, by its node. Left out while all replicas are complete.
+    var missing_messages: [String: UInt64]?
+
+    mutating func show(_ queue: QueueNumbers) {
+        history = queue.history
+        guard let numbers = queue.stream else { return }
+        (first_offset, next_offset) = (numbers.first_offset, numbers.next_offset)
+        (first_timestamp, segments, disk_bytes) = (numbers.first_timestamp, numbers.segments, numbers.disk_bytes)
+    }
+}
+
+/// Asks a node about its consumers and its replicas of some streams. The leader cannot answer for the other nodes,
+/// because a stream's consumers are not part of its replicated state.
+struct StreamsQuestion: PeerQuestion {
+    static let name = "streams"
+
+    struct Part: Codable, Sendable {
+        var group: UInt64
+        var node: String
+        var consumers = 0
+        /// The lag of each consumer that is not waiting for its turn in a group.
+        var lags: [UInt64] = []
+        var missing: UInt64 = 0
+    }
+
+    var groups: [UInt64]
+
+    /// Has a part for each stream of which the node has a replica or a consumer.
+    func answer(_ view: NodeView) async throws -> [Part] {
+        let consumers = try await view.streamConsumers()
+        return try await view.inPortions(groups) { group, broker -> Part? in
+            let summary = broker.replication.shard.queues.streamSummary(of: GroupID(group))
+            let own = consumers[GroupID(group)] ?? []
+            guard summary != nil || !own.isEmpty else { return nil }
+            return Part(
+                group: group, node: Nodes.name(of: broker.nodeID, in: broker.topology), consumers: own.count,
+                lags: own.activeLags, missing: summary?.missingRecords ?? 0)
+        }.compactMap(\.self)
+    }
+}
+
+extension [StreamConsumerSnapshot] {
+    /// A consumer that waits for a single active consumer to leave has no position yet.
+    var activeLags: [UInt64] { filter { $0.activity != .waiting }.map(\.lag) }
+}
+
+extension NodeView {
+    /// The consumers of streams and histories that are connected to this node.
+    func streamConsumers() async throws -> [GroupID: [StreamConsumerSnapshot]] {
+        try await look(at: { loop in loop.consumerSnapshots().filter { $0.stream != nil } }) { broker, consumers in
+            var found: [GroupID: [StreamConsumerSnapshot]] = [:]
+            for consumer in consumers {
+                guard let queue = broker.topology.queue(consumer.queue, vhost: consumer.client.vhost),
+                    let stream = consumer.stream
+                else { continue }
+                found[queue.group, default: []].append(stream)
+            }
+            return found
+        }
+    }
+
+    /// Asks all nodes about some streams or histories. No node is asked if there are none.
+    func streamParts(of groups: [GroupID], within timeout: Interval = NodeView.patience) async throws -> [GroupID:
+        [StreamsQuestion.Part]]
+    {
+        guard !groups.isEmpty else { return [:] }
+        let parts = try await askAll(StreamsQuestion(groups: groups.map(\.rawValue)), within: timeout).joined()
+        return Dictionary(grouping: parts) { GroupID($0.group) }
+    }
+}
+
+extension QueueView {
+    mutating func show(_ parts: [StreamsQuestion.Part], isStream: Bool) {
+        let missing = parts.filter { $0.missing > 0 }.map { ($0.node, $0.missing) }
+        if !missing.isEmpty { stream.missing_messages = Dictionary(missing) { first, _ in first } }
+        guard isStream else { return }
+        consumerLags = parts.flatMap(\.lags)
+        stream.readers = Dictionary(parts.map { ($0.node, $0.consumers) }) { $0 + $1 }
+        stream.max_offset_lag = consumerLags.max() ?? 0
+        summary.consumers = parts.reduce(0) { $0 + $1.consumers }
+    }
+}

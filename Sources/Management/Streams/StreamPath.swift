@@ -1,0 +1,92 @@
+import Gateway
+import Hummingbird
+import NIOCore
+import Primitives
+import Replication
+import StreamLog
+import Topology
+
+/// The stream, or the queue with a history, that a request's path names. Every call checks the user's permissions.
+struct StreamPath: Sendable {
+    /// The result of one read.
+    struct Portion: Sendable {
+        /// The offset that the requested position stands for.
+        var startOffset: UInt64
+        /// The offset after the stream's last message.
+        var endOffset: UInt64
+        /// Empty only if the position is at or after the end.
+        var records: [StreamRecord]
+    }
+
+    /// How long a read waits for a replica that has the records.
+    private static let readTimeout = TimeAmount.seconds(6)
+
+    let vhost: String
+    let name: String
+    private let view: NodeView
+    private let principal: Principal
+
+    init(_ view: NodeView, _ context: ManagementContext) throws {
+        (self.view, principal) = (view, context.principal)
+        (vhost, name) = (try context.part("vhost"), try context.name("name"))
+    }
+
+    /// Runs an operation on the node's main loop. `start` gets the stream's name.
+    func operate<Value: Sendable>(
+        _ start: @escaping @Sendable (Operations, String, @escaping Operations.Answer<Value>) throws -> Void
+    ) async throws -> Value {
+        try await view.operate(in: vhost, for: principal) { operations, _, answer in
+            try start(operations, name, answer)
+        }
+    }
+
+    func resolve(_ position: StreamPosition) async throws -> (offset: UInt64, status: StreamStatus) {
+        try await operate { $0.resolve(position, in: $1, $2) }
+    }
+
+    /// Reads at most `limit` records, and at most about 1 MiB. No cursor outlives the call, so a request that is
+    /// abandoned leaves nothing behind.
+    func read(from position: StreamPosition, limit: Int) async throws -> Portion {
+        let (start, end, chunks): (UInt64, UInt64, [StreamChunk]) = try await view.operate(in: vhost, for: principal) {
+            operations, broker, answer in
+            operations.read(name, from: position) { result in
+                switch result {
+                case .success(let cursor): StreamPath.drain(cursor, on: broker.replication.eventLoop, answer)
+                case .failure(let refusal): answer(.failure(refusal))
+                }
+            }
+        }
+        // Converting messages takes time, so it is done here rather than on the broker's loop.
+        var records: [StreamRecord] = []
+        for chunk in chunks where records.count < limit {
+            records += StreamRecord.all(in: chunk, of: name, from: start, limit: limit - records.count)
+        }
+        return Portion(startOffset: start, endOffset: end, records: records)
+    }
+
+    /// Answers with the first chunks that a cursor gets, and closes it.
+    private static func drain(
+        _ cursor: StreamCursor, on eventLoop: any EventLoop,
+        _ answer: @escaping Operations.Answer<(UInt64, UInt64, [StreamChunk])>
+    ) {
+        func finish() {
+            var chunks: [StreamChunk] = []
+            while let chunk = cursor.next() { chunks.append(chunk) }
+            cursor.close()
+            answer(.success((cursor.startOffset, cursor.endOffset, chunks)))
+        }
+        guard cursor.startOffset < cursor.endOffset else { return finish() }
+        let timeout = eventLoop.assumeIsolated().scheduleTask(in: readTimeout) {
+            cursor.close()
+            answer(.failure(.unavailable("no reachable replica has the message at offset \(cursor.startOffset)")))
+        }
+        cursor.onChunks = {
+            timeout.cancel()
+            finish()
+        }
+        cursor.onEnd = {
+            timeout.cancel()
+            answer(.failure(.missing(.queue(cursor.queue.name, vhost: cursor.queue.vhost))))
+        }
+    }
+}

@@ -1,0 +1,56 @@
+import Messages
+import Primitives
+import StreamLog
+
+/// One message of a stream or history, in the form in which a queue stores it.
+struct StreamRecord: Sendable {
+    var offset: UInt64
+    /// When it was appended. For a history, that is when it was acknowledged.
+    var time: WallTime
+    /// Nil for a message of a sub-batch that is compressed or malformed.
+    var envelope: Bytes?
+    var isCompressed = false
+
+    /// Returns at most `limit` records of a chunk, from the offset `start` on.
+    ///
+    /// - Parameter stream: the routing key of a stream protocol message.
+    static func all(in chunk: StreamChunk, of stream: String, from start: UInt64, limit: Int) -> [StreamRecord] {
+        var records: [StreamRecord] = []
+        func add(_ offset: UInt64, isCompressed: Bool = false, _ envelope: () -> Bytes?) {
+            guard offset >= start, records.count < limit else { return }
+            records.append(
+                StreamRecord(offset: offset, time: chunk.time, envelope: envelope(), isCompressed: isCompressed))
+        }
+        guard chunk.format == .amqp10 else {
+            chunk.forEachEnvelope { offset, envelope in add(offset) { envelope } }
+            return records
+        }
+        let key = Bytes(stream)
+        func envelope(_ message: Slice<UnsafeRawBufferPointer>) -> Bytes {
+            var writer = ByteWriter()
+            MessageConversion.appendEnvelope(ofAMQP10: .init(rebasing: message), stream: key, to: &writer)
+            return writer.take()
+        }
+        chunk.data.withUnsafeBytes { data in
+            var (offset, position) = (chunk.firstOffset, 0)
+            while records.count < limit, let entry = StreamEntry(in: data, at: position) {
+                if let batch = entry.subBatch {
+                    let inner = UnsafeRawBufferPointer(rebasing: data[entry.payload])
+                    var next: Int? = batch.compression == 0 ? 0 : nil
+                    for index in 0..<UInt64(entry.recordCount) {
+                        let payload = next.flatMap { StreamEntry(in: inner, at: $0) }
+                            .flatMap { $0.subBatch == nil ? $0.payload : nil }
+                        next = payload?.upperBound
+                        add(offset + index, isCompressed: batch.compression != 0) {
+                            payload.map { envelope(inner[$0]) }
+                        }
+                    }
+                } else {
+                    add(offset) { envelope(data[entry.payload]) }
+                }
+                (offset, position) = (offset + UInt64(entry.recordCount), entry.payload.upperBound)
+            }
+        }
+        return records
+    }
+}

@@ -1,0 +1,170 @@
+import Gateway
+import Hummingbird
+import ManagementFormat
+import Primitives
+import StreamLog
+import Topology
+
+/// `/api/warren/streams/VHOST/NAME/…` and RabbitMQ's `/api/stream/VHOST/NAME/tracking`: the messages and stored
+/// offsets of a stream, and truncating it. Each route also works on the history of a queue.
+struct Streams {
+    let view: NodeView
+
+    /// The most messages in one answer. An answer also ends after about 1 MiB of stored messages.
+    private static let pageLimit: UInt64 = 1_000
+
+    private struct Page: ResponseEncodable {
+        var messages: [Message]
+        /// The offset at which to continue.
+        var next_offset: UInt64
+        /// The offset after the stream's last message.
+        var end_offset: UInt64
+    }
+
+    private struct Message: Encodable {
+        var offset: UInt64
+        var timestamp: UInt64
+        /// Why the message cannot be shown. The members below are left out then.
+        var unreadable: String?
+        var exchange: String?
+        var routing_key: String?
+        var properties: JSON?
+        var payload: String?
+        var payload_encoding: String?
+        var payload_bytes: Int?
+
+        init(_ record: StreamRecord, _ options: MessageRequest) {
+            (offset, timestamp) = (record.offset, record.time.milliseconds)
+            guard let shown = record.envelope.flatMap({ ShownMessage(envelope: $0, options) }) else {
+                unreadable = record.isCompressed ? "part of a compressed sub-batch" : "not a valid message"
+                return
+            }
+            (exchange, routing_key, properties) = (shown.exchange, shown.routing_key, shown.properties)
+            (payload, payload_encoding, payload_bytes) = (shown.payload, shown.payload_encoding, shown.payload_bytes)
+        }
+    }
+
+    private struct Offsets: ResponseEncodable {
+        struct Stored: Encodable {
+            var name: String
+            var offset: UInt64
+            /// The messages after that offset that the stream still has.
+            var offset_lag: UInt64
+        }
+
+        var first_offset: UInt64
+        var next_offset: UInt64
+        var offsets: [Stored]
+    }
+
+    private struct Tracking: ResponseEncodable {
+        var offsets: [String: UInt64]?
+        var writers: [String: UInt64]?
+    }
+
+    private struct Truncation: ResponseEncodable {
+        var removed: UInt64
+        var first_offset: UInt64
+        var next_offset: UInt64
+    }
+
+    func addRoutes(to group: RouterGroup<ManagementContext>) {
+        let stream = group.group("warren/streams/:vhost/:name")
+        stream.get("messages") { request, context in
+            let members = request.query.map { (String($0.key), JSON.string(String($0.value))) }
+            return try await messages(of: try StreamPath(view, context), .object(Dictionary(members) { $1 }))
+        }
+        stream.get("offsets") { _, context in try await offsets(of: try StreamPath(view, context)) }
+        stream.put("offsets/:consumer") { request, context in
+            guard let offset = try await request.json(context).wholeNumber("offset") else {
+                throw HTTPError(.badRequest, message: "'offset' must be a number, 0 or greater")
+            }
+            return try await store(offset, context)
+        }
+        stream.delete("offsets/:consumer") { _, context in try await store(nil, context) }
+        stream.post("truncate") { request, context in
+            guard let position = try await request.json(context).streamPosition() else {
+                throw HTTPError(.badRequest, message: "'offset' or 'timestamp' is required")
+            }
+            let (removed, status) = try await StreamPath(view, context).operate {
+                $0.truncate($1, before: position, $2)
+            }
+            return Truncation(removed: removed, first_offset: status.firstOffset, next_offset: status.nextOffset)
+        }
+        group.get("stream/:vhost/:name/tracking") { request, context in
+            let (offsets, sequences) = try await StreamPath(view, context).operate { $0.streamTracking($1, $2) }
+            func table(_ numbers: [NamedNumber]) -> [String: UInt64] {
+                Dictionary(numbers.map { ($0.name, $0.value) }) { $1 }
+            }
+            let type = request.query["type"]
+            return Tracking(
+                offsets: type == "writer" ? nil : table(offsets), writers: type == "offset" ? nil : table(sequences))
+        }
+    }
+
+    private func messages(of stream: StreamPath, _ query: JSON) async throws -> Page {
+        let count = Int(min(try query.wholeNumber("count") ?? 20, Streams.pageLimit))
+        let options = try MessageRequest([
+            "ackmode": "ack_requeue_true", "count": .integer(Int64(count)), "encoding": query["encoding"] ?? "auto",
+            "truncate": query["truncate"] ?? .null,
+        ])
+        let read = try await stream.read(from: try query.streamPosition() ?? .first, limit: count)
+        return Page(
+            messages: read.records.map { Message($0, options) },
+            next_offset: read.records.last.map { $0.offset + 1 } ?? read.startOffset, end_offset: read.endOffset)
+    }
+
+    private func offsets(of stream: StreamPath) async throws -> Offsets {
+        let stored = try await stream.operate { $0.streamTracking($1, $2) }.offsets
+        let status = try await stream.resolve(.next).status
+        return Offsets(
+            first_offset: status.firstOffset, next_offset: status.nextOffset,
+            offsets: stored.map { stored in
+                // A stored offset is that of the last message processed. A client can store any number.
+                let resumed = stored.value < status.nextOffset ? stored.value + 1 : status.nextOffset
+                return Offsets.Stored(
+                    name: stored.name, offset: stored.value,
+                    offset_lag: status.nextOffset - max(resumed, status.firstOffset))
+            })
+    }
+
+    private func store(_ offset: UInt64?, _ context: ManagementContext) async throws -> Response {
+        let consumer = try context.part("consumer")
+        try await StreamPath(view, context).operate { $0.storeOffset(offset, of: consumer, in: $1, $2) }
+        return Response(status: .noContent)
+    }
+}
+
+extension JSON {
+    /// A member that is a whole number, as such or as text; nil if it is absent.
+    ///
+    /// - Throws: 400 if it is anything else, or negative.
+    func wholeNumber(_ key: String) throws -> UInt64? {
+        guard let value = self[key], value != .null else { return nil }
+        guard let number = value.integer ?? value.string.flatMap({ Int64($0) }), number >= 0 else {
+            throw HTTPError(.badRequest, message: "'\(key)' must be a number, 0 or greater")
+        }
+        return UInt64(number)
+    }
+
+    /// The position that the member `offset` or `timestamp` gives; nil if both are absent.
+    fileprivate func streamPosition() throws -> StreamPosition? {
+        if let time = try wholeNumber("timestamp") {
+            guard self["offset"] == nil else {
+                throw HTTPError(.badRequest, message: "'offset' and 'timestamp' exclude each other")
+            }
+            return .time(WallTime(milliseconds: time))
+        }
+        switch self["offset"] {
+        case nil: return nil
+        case "first"?: return .first
+        case "last"?: return .last
+        case "next"?: return .next
+        default:
+            guard let offset = try? wholeNumber("offset") else {
+                throw HTTPError(.badRequest, message: "'offset' must be first, last, next or a number, 0 or greater")
+            }
+            return .offset(offset)
+        }
+    }
+}

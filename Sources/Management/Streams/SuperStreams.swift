@@ -1,0 +1,46 @@
+import AMQP
+import Foundation
+import Gateway
+import Hummingbird
+import ManagementFormat
+
+/// `PUT /api/stream/super-streams/VHOST/NAME`: declares a super stream, as RabbitMQ's stream management plugin does.
+struct SuperStreams {
+    let view: NodeView
+
+    /// Bounds the names that a request makes this route build. The gateway enforces the actual limit.
+    private static let partitionBound: UInt64 = 100_000
+
+    func addRoutes(to group: RouterGroup<ManagementContext>) {
+        group.put("stream/super-streams/:vhost/:name") { request, context in
+            let (name, body) = (try context.name("name"), try await request.json(context))
+            let keys = try SuperStreams.bindingKeys(body)
+            guard let arguments = (body["arguments"] ?? .null).fieldTable else {
+                throw HTTPError(.badRequest, message: "arguments must be an object")
+            }
+            let isNew = try await view.operate(in: try context.part("vhost"), for: context.principal) {
+                operations, _, answer in
+                operations.declareSuperStream(
+                    name, partitions: keys.map { "\(name)-\($0)" }, bindingKeys: keys, arguments: arguments, answer)
+            }
+            return Response.changed(isNew: isNew)
+        }
+    }
+
+    private static func bindingKeys(_ body: JSON) throws -> [String] {
+        switch (try body.wholeNumber("partitions"), body["binding-keys"]) {
+        case (let count?, nil):
+            guard (1...partitionBound).contains(count) else {
+                throw HTTPError(.badRequest, message: "the number of partitions is out of range")
+            }
+            return (0..<count).map { "\($0)" }
+        case (nil, .string(let text)?):
+            let keys = text.split(separator: ",", maxSplits: Int(partitionBound), omittingEmptySubsequences: false)
+                .map { $0.trimmingCharacters(in: .whitespaces) }
+            guard !keys.contains("") else { throw HTTPError(.badRequest, message: "a binding key must not be empty") }
+            return keys
+        default:
+            throw HTTPError(.badRequest, message: "give either 'partitions', or 'binding-keys' as a string")
+        }
+    }
+}
