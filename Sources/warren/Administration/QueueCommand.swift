@@ -6,8 +6,8 @@ struct QueueCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "queue", abstract: "Manages queues and their replicas.",
         subcommands: [
-            List.self, Show.self, Why.self, Declare.self, Delete.self, Purge.self, Peek.self, AddMember.self,
-            RemoveMember.self, Transfer.self, Grow.self, Shrink.self, Rebalance.self,
+            List.self, Show.self, Why.self, Declare.self, Delete.self, Purge.self, Peek.self, Replay.self,
+            AddMember.self, RemoveMember.self, Transfer.self, Grow.self, Shrink.self, Rebalance.self,
         ])
 
     struct Name: ParsableArguments {
@@ -85,7 +85,7 @@ struct QueueCommand: AsyncParsableCommand {
         @Flag(help: "Delete the queue when its last consumer leaves or its node stops.")
         var autoDelete = false
 
-        @Option(help: "The queue type, quorum or classic. Sets the x-queue-type argument.")
+        @Option(help: "The queue type, quorum, classic or stream. Sets the x-queue-type argument.")
         var type: String?
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {

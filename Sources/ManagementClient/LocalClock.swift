@@ -1,0 +1,121 @@
+import Foundation
+import Topology
+
+/// Reads and writes times as an operator gives them on the command line. Times are milliseconds since 1970.
+package struct LocalClock: Sendable {
+    /// The accepted forms, for help texts and errors.
+    package static let examples = "14:00, 2026-03-01, '2026-03-01 14:00', 2026-03-01T13:00:00Z or an age such as 30m"
+    /// A range whose end is an earlier time of day than its start crosses midnight, if it is at most this long.
+    private static let longestNight: Int64 = 12 * 3_600_000
+
+    package let now: Int64
+    private var calendar = Calendar(identifier: .gregorian)
+
+    /// - Parameter zone: the name of a time zone, such as `Europe/Berlin`; nil for this machine's.
+    package init(now: Int64? = nil, zone: String? = nil) {
+        self.now = now ?? LocalClock.milliseconds(Date())
+        calendar.timeZone = zone.flatMap { TimeZone(identifier: $0) } ?? .current
+    }
+
+    /// Parses a time. Returns nil for text in none of the accepted forms, and for a time before 1970.
+    ///
+    /// A time of day is the most recent one. If `start` is given, it ends a range instead, and lies on the day of that
+    /// start or early on the next.
+    package func time(_ text: String, endingRangeFrom start: Int64? = nil) -> Int64? {
+        if text == "now" { return now }
+        if let age = StreamAge.milliseconds(text.hasSuffix("d") ? text.dropLast() + "D" : text) {
+            return max(now - Int64(clamping: age), 0)
+        }
+        guard let clock = TimeOfDay(text[...]) else { return dateAndTime(text).flatMap { $0 < 0 ? nil : $0 } }
+        func time(days: Int) -> Int64? {
+            calendar.date(byAdding: .day, value: days, to: LocalClock.date(start ?? now)).flatMap {
+                LocalClock.time(clock, on: calendar.dateComponents([.year, .month, .day], from: $0), in: calendar)
+            }
+        }
+        guard let sameDay = time(days: 0) else { return nil }
+        guard let start else { return sameDay <= now ? sameDay : time(days: -1) }
+        guard sameDay <= start, let next = time(days: 1), next - start <= LocalClock.longestNight else {
+            return sameDay
+        }
+        return next
+    }
+
+    /// `2026-03-01 14:00:00`, in the local time zone.
+    package func text(_ time: Int64) -> String {
+        let shifted = LocalClock.date(time).addingTimeInterval(Double(offset(at: time)))
+        return shifted.formatted(Date.ISO8601FormatStyle()).dropLast().replacingOccurrences(of: "T", with: " ")
+    }
+
+    /// `2026-03-01 14:00:00 +01:00`.
+    package func textWithZone(_ time: Int64) -> String {
+        let minutes = offset(at: time) / 60
+        func digits(_ number: Int) -> String { (number < 10 ? "0" : "") + "\(number)" }
+        return "\(text(time)) \(minutes < 0 ? "-" : "+")\(digits(abs(minutes) / 60)):\(digits(abs(minutes) % 60))"
+    }
+
+    private func offset(at time: Int64) -> Int { calendar.timeZone.secondsFromGMT(for: LocalClock.date(time)) }
+
+    /// Parses `YYYY-MM-DD`, optionally followed by `T` or a space, a time of day, and `Z` or an offset from UTC.
+    private func dateAndTime(_ text: String) -> Int64? {
+        let parts = text.prefix(10).split(separator: "-", omittingEmptySubsequences: false)
+        let numbers = parts.compactMap { TimeOfDay.number($0) }
+        guard parts.map(\.count) == [4, 2, 2], numbers.count == 3 else { return nil }
+        let day = DateComponents(year: numbers[0], month: numbers[1], day: numbers[2])
+        guard day.isValidDate(in: calendar) else { return nil }
+        var rest = text.dropFirst(10)
+        if rest.isEmpty { rest = "T00:00" }
+        guard let separator = rest.popFirst(), "T ".contains(separator) else { return nil }
+        let local = rest.prefix { !"Z+- ".contains($0) }
+        let zone = rest.dropFirst(local.count).drop { $0 == " " }
+        var calendar = calendar
+        if !zone.isEmpty {
+            guard let offset = LocalClock.offset(zone), let fixed = TimeZone(secondsFromGMT: offset) else { return nil }
+            calendar.timeZone = fixed
+        }
+        return TimeOfDay(local).flatMap { LocalClock.time($0, on: day, in: calendar) }
+    }
+
+    /// Parses `Z`, `+01`, `+0100` or `+01:00` into seconds.
+    private static func offset(_ zone: Substring) -> Int? {
+        if zone == "Z" { return 0 }
+        let digits = zone.dropFirst().filter { $0 != ":" }
+        guard zone.hasPrefix("+") || zone.hasPrefix("-"), [2, 4].contains(digits.count),
+            let number = TimeOfDay.number(digits[...])
+        else { return nil }
+        let (hours, minutes) = digits.count == 2 ? (number, 0) : (number / 100, number % 100)
+        return minutes < 60 ? (zone.hasPrefix("-") ? -60 : 60) * (hours * 60 + minutes) : nil
+    }
+
+    private static func time(_ clock: TimeOfDay, on day: DateComponents, in calendar: Calendar) -> Int64? {
+        let parts = DateComponents(
+            year: day.year, month: day.month, day: day.day, hour: clock.hour, minute: clock.minute, second: clock.second
+        )
+        return calendar.date(from: parts).map { milliseconds($0) + Int64(clock.millisecond) }
+    }
+
+    private static func date(_ time: Int64) -> Date { Date(timeIntervalSince1970: Double(time) / 1_000) }
+    private static func milliseconds(_ date: Date) -> Int64 { Int64((date.timeIntervalSince1970 * 1_000).rounded()) }
+}
+
+/// `14:00`, `14:00:30` or `14:00:30.250`.
+private struct TimeOfDay {
+    let hour: Int
+    let minute: Int
+    let second: Int
+    let millisecond: Int
+
+    init?(_ text: Substring) {
+        let halves = text.split(separator: ".", maxSplits: 1, omittingEmptySubsequences: false)
+        let parts = halves[0].split(separator: ":", omittingEmptySubsequences: false)
+        let numbers = parts.compactMap { $0.count <= 2 ? TimeOfDay.number($0) : nil }
+        guard (2...3).contains(parts.count), numbers.count == parts.count, halves.count == 1 || parts.count == 3,
+            halves.count == 1 || TimeOfDay.number(halves[1]) != nil
+        else { return nil }
+        (hour, minute, second) = (numbers[0], numbers[1], numbers.count == 3 ? numbers[2] : 0)
+        millisecond = halves.count == 1 ? 0 : Int((halves[1] + "00").prefix(3)) ?? 0
+        guard hour < 24, minute < 60, second < 60 else { return nil }
+    }
+
+    /// Parses digits without a sign.
+    static func number(_ text: Substring) -> Int? { text.utf8.allSatisfy { (48...57).contains($0) } ? Int(text) : nil }
+}

@@ -1,0 +1,49 @@
+package import ManagementFormat
+
+/// Streams and their messages as `warren stream` prints them.
+package enum StreamListing {
+    /// A row for each stream of `/api/queues`.
+    package static func table(_ streams: [JSON], _ clock: LocalClock) -> String {
+        var table = TextTable([
+            "stream", "vhost", "leader", "online", "messages", "first_offset", "oldest", "disk_bytes", "consumers",
+            "max_lag", "state",
+        ])
+        for stream in streams {
+            func text(_ member: String) -> String { stream[member]?.text ?? "" }
+            func count(_ member: String) -> Int { stream[member]?.array?.count ?? 0 }
+            table.append([
+                text("name"), text("vhost"), text("leader"), "\(count("online"))/\(count("members"))", text("messages"),
+                text("first_offset"), stream["first_timestamp"]?.integer.map(clock.text) ?? "", text("disk_bytes"),
+                text("consumers"), text("max_offset_lag"), text("state"),
+            ])
+        }
+        return table.text
+    }
+
+    /// One message on one line: its offset, time, routing key and body.
+    package static func line(_ message: JSON, _ clock: LocalClock) -> String {
+        var cells = [message["offset"]?.text ?? "", message["timestamp"]?.integer.map(clock.text) ?? ""]
+        if let reason = message["unreadable"]?.string {
+            cells.append("(\(reason))")
+        } else {
+            let prefix = message["payload_encoding"] == "base64" ? "base64:" : ""
+            cells += [message["routing_key"]?.text ?? "", prefix + (message["payload"]?.text ?? "")]
+        }
+        return cells.map(\.printable).joined(separator: "  ")
+    }
+
+    /// The extent of a stream, followed by a row for each stored offset and each connected consumer.
+    package static func offsets(_ stream: JSON) -> String {
+        let (first, next) = (stream["first_offset"]?.integer ?? 0, stream["next_offset"]?.integer ?? 0)
+        let extent =
+            first == next
+            ? "The stream is empty. Its next offset is \(next)." : "The stream holds offsets \(first) to \(next - 1)."
+        var table = TextTable(["name", "kind", "offset", "lag"])
+        for (member, kind) in [("offsets", "stored"), ("consumers", "connected")] {
+            for row in stream[member]?.array ?? [] {
+                table.append([row["name"]?.text ?? "", kind, row["offset"]?.text ?? "", row["offset_lag"]?.text ?? ""])
+            }
+        }
+        return extent + "\n" + table.text
+    }
+}

@@ -1,0 +1,144 @@
+import ArgumentParser
+import ManagementClient
+import ManagementFormat
+import Primitives
+import UnixSignals
+
+extension QueueCommand {
+    struct Replay: NodeCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "replay",
+            abstract: "Publishes a queue's acknowledged messages again, or copies a range of a stream to a queue.",
+            discussion: """
+                A quorum queue keeps its acknowledged messages if it has a policy with history-max-age or \
+                history-max-bytes. Times are those of the acknowledgement, and look like \(LocalClock.examples). \
+                The messages go to one queue only, and keep their properties, exchange and routing key. The user \
+                needs the read permission for the source and the write permission for the destination. A replay that \
+                is interrupted exits with 1 and prints the options that resume it without duplicates.
+                """)
+
+        @OptionGroup var queue: Name
+        @OptionGroup var connection: NodeOptions
+
+        @Option(help: ArgumentHelp("Replay the messages from this time on.", valueName: "time"))
+        var since: String?
+
+        @Option(help: ArgumentHelp("Replay the messages before this time. The default is now.", valueName: "time"))
+        var until: String?
+
+        @Option(help: ArgumentHelp("The destination. The default is the source itself.", valueName: "queue"))
+        var to: String?
+
+        @Flag(help: "Count the messages and check the permissions, but publish nothing.")
+        var dryRun = false
+
+        @Option(help: ArgumentHelp("Start at this offset instead of --since.", valueName: "offset"))
+        var fromOffset: Int64?
+
+        @Option(help: ArgumentHelp("Stop before this offset instead of --until.", valueName: "offset"))
+        var endOffset: Int64?
+
+        @Option(help: "The ID of the interrupted replay to resume.")
+        var id: Int64?
+
+        @OptionGroup var format: FormatOption
+
+        func validate() throws {
+            guard (since == nil) != (fromOffset == nil) else {
+                throw ValidationError("Give either --since or --from-offset.")
+            }
+            guard until == nil || endOffset == nil else {
+                throw ValidationError("Give either --until or --end-offset, but not both.")
+            }
+            let clock = LocalClock()
+            let (start, end) = times(clock)
+            for (text, time) in [(since, start), (until, end)] where time == nil {
+                if let text { throw ValidationError("'\(text)' is not a time. Examples: \(LocalClock.examples).") }
+            }
+            if let start, let end, end <= start {
+                throw ValidationError("--until (\(clock.text(end))) must be later than --since (\(clock.text(start))).")
+            }
+        }
+
+        private func times(_ clock: LocalClock) -> (since: Int64?, until: Int64?) {
+            let start = since.flatMap { clock.time($0) }
+            return (start, until.flatMap { clock.time($0, endingRangeFrom: start) })
+        }
+
+        func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
+            let clock = LocalClock()
+            let (start, end) = times(clock)
+            let numbers = ["since": start, "until": end, "next_offset": fromOffset, "end_offset": endOffset, "id": id]
+            var request = numbers.compactMapValues { $0.map { JSON.integer($0) } }
+            request["destination"] = .string(to ?? queue.name)
+            let replay = try await finding(queue.description) { [request] () throws(ManagementFailure) in
+                try await QueueReplay(client, queue: queue.path, request)
+            }
+            // The handler comes before the first line of output, so whoever has seen that line can interrupt safely.
+            let signals = await UnixSignalsSequence(trapping: [.sigint, .sigterm])
+            describe(replay, from: start, to: end, clock)
+            guard !dryRun else {
+                let count = Replay.count(replay.left)
+                print(format.isJSON ? replay.json.description : "Would replay \(count) to '\(replay.destination)'.")
+                return true
+            }
+            let work = Task { await finish(replay) }
+            let watch = Task { for await _ in signals { work.cancel() } }
+            defer { watch.cancel() }
+            let (result, failure) = await work.value
+            report(result)
+            if let failure { throw failure }
+            return result.left == 0
+        }
+
+        /// Says which range was understood. It goes to standard error, so that it is also seen with JSON output.
+        private func describe(_ replay: QueueReplay, from start: Int64?, to end: Int64?, _ clock: LocalClock) {
+            let from = start.map(clock.textWithZone) ?? "offset \(fromOffset ?? 0)"
+            let until = endOffset.map { "offset \($0)" } ?? clock.textWithZone(min(end ?? clock.now, clock.now))
+            let offsets = replay.left == 0 ? "" : ", offsets \(replay.startOffset) to \(replay.endOffset - 1)"
+            StandardError.write("Range: from \(from) until \(until) (\(Replay.count(replay.left))\(offsets)).")
+            guard let first = replay.firstTime else {
+                return StandardError.write("Note: the history of '\(queue.name)' is empty.")
+            }
+            if let start, first > start {
+                StandardError.write(
+                    "Note: the history of '\(queue.name)' starts at \(clock.textWithZone(first)), which is later than "
+                        + "--since. Earlier messages cannot be replayed.")
+            }
+        }
+
+        /// Takes steps until the range is done, a step fails, or the task is cancelled.
+        private func finish(_ replay: QueueReplay) async -> (QueueReplay, ManagementFailure?) {
+            var replay = replay
+            var lastObstacle: String?
+            while replay.left > 0 && !Task.isCancelled {
+                do {
+                    let obstacle = try await replay.step()
+                    if let obstacle, obstacle != lastObstacle { StandardError.write("Waiting: \(obstacle).") }
+                    lastObstacle = obstacle
+                } catch {
+                    return (replay, Task.isCancelled ? nil : error)
+                }
+                if lastObstacle == nil && replay.left > 0 && saysThatItWaits {
+                    StandardError.write("\(Replay.count(replay.published)) replayed, \(replay.left) left")
+                }
+            }
+            return (replay, nil)
+        }
+
+        private func report(_ replay: QueueReplay) {
+            let count = Replay.count(replay.published)
+            print(format.isJSON ? replay.json.description : "Replayed \(count) to '\(replay.destination)'.")
+            if replay.skipped > 0 {
+                complain("skipped \(Replay.count(replay.skipped)) in compressed sub-batches or in an invalid format")
+            }
+            if replay.removed > 0 { complain("retention had already removed \(Replay.count(replay.removed))") }
+            guard replay.left > 0 else { return }
+            complain(
+                "the replay stopped with up to \(Replay.count(replay.left)) left. To resume it, replace the range "
+                    + "with: --from-offset \(replay.nextOffset) --end-offset \(replay.endOffset) --id \(replay.id)")
+        }
+
+        private static func count(_ messages: Int64) -> String { "\(messages) message\(messages == 1 ? "" : "s")" }
+    }
+}

@@ -1,0 +1,213 @@
+import ArgumentParser
+import Foundation
+import ManagementClient
+import ManagementFormat
+
+struct StreamCommands: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "stream",
+        abstract: "Lists, reads and truncates streams, and shows the offsets of their consumers.",
+        discussion: """
+            Use 'warren queue' to declare or delete a stream and to manage its replicas. The commands read, offsets \
+            and truncate also work on the history of a quorum queue.
+            """,
+        subcommands: [List.self, Read.self, Offsets.self, Truncate.self])
+
+    struct Name: ParsableArguments {
+        @Argument(help: "The stream's name.")
+        var name: String
+
+        @Option(help: "The virtual host.")
+        var vhost = "/"
+
+        var path: [String] { ["warren", "streams", vhost, name] }
+        var description: String { "stream '\(name)' in virtual host '\(vhost)'" }
+    }
+
+    /// A position in a stream, as the member of a request that expresses it.
+    struct Position: ExpressibleByArgument {
+        static let forms = "first, last (the newest chunk), next, an offset, or a time such as \(LocalClock.examples)"
+
+        let member: String
+        let value: String
+
+        init?(argument: String) {
+            if ["first", "last", "next"].contains(argument) {
+                (member, value) = ("offset", argument)
+            } else if let offset = Int64(argument), offset >= 0 {
+                (member, value) = ("offset", "\(offset)")
+            } else if let time = LocalClock().time(argument) {
+                (member, value) = ("timestamp", "\(time)")
+            } else {
+                return nil
+            }
+        }
+    }
+
+    struct List: NodeCommand {
+        static let configuration = CommandConfiguration(commandName: "list", abstract: "Lists streams.")
+
+        @OptionGroup var connection: NodeOptions
+
+        @Option(help: "List only this virtual host. By default, all virtual hosts are listed.")
+        var vhost: String?
+
+        @OptionGroup var format: FormatOption
+
+        func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
+            let streams = try await client.list(vhost.map { ["queues", $0] } ?? ["queues"]).filter {
+                $0["type"] == "stream"
+            }
+            print(format.isJSON ? JSON.array(streams).description : StreamListing.table(streams, LocalClock()))
+            return true
+        }
+    }
+
+    struct Read: NodeCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "read", abstract: "Prints a stream's messages. Exits with 1 if the stream does not exist.",
+            discussion: """
+                Each line has a message's offset, time, routing key and body. JSON output also has the properties. It \
+                is an array, or one object per line with --follow.
+                """)
+
+        private static let defaultCount = 20
+        private static let pollInterval = Duration.milliseconds(250)
+
+        @OptionGroup var stream: Name
+        @OptionGroup var connection: NodeOptions
+
+        @Option(help: ArgumentHelp("Where to start: \(Position.forms). The default is first.", valueName: "position"))
+        var from: Position?
+
+        @Option(help: "The maximum number of messages. The default is \(Read.defaultCount), or no limit with --follow.")
+        var count: Int?
+
+        @Flag(help: "Wait for new messages at the end of the stream.")
+        var follow = false
+
+        @Option(help: ArgumentHelp("Show at most this many bytes of each body.", valueName: "bytes"))
+        var truncate: Int?
+
+        @OptionGroup var format: FormatOption
+
+        @Flag(help: "The same as --format json.")
+        var json = false
+
+        func validate() throws {
+            guard count ?? 1 > 0 else { throw ValidationError("--count must be at least 1.") }
+        }
+
+        func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
+            let (clock, isJSON) = (LocalClock(), json || format.isJSON)
+            let limit = count ?? (follow ? Int.max : Read.defaultCount)
+            let isArray = isJSON && !follow
+            var position = from.map { "\($0.member)=\($0.value)" } ?? "offset=first"
+            var (printed, end) = (0, Int64?.none)
+            while printed < limit {
+                let query = "\(position)&count=\(limit - printed)" + (truncate.map { "&truncate=\($0)" } ?? "")
+                let page = try await finding(stream.description) { () throws(ManagementFailure) in
+                    try await client.get(stream.path + ["messages"], query: query)
+                }
+                guard let messages = page["messages"]?.array, let next = page["next_offset"]?.integer else {
+                    throw .malformed("the answer has no messages")
+                }
+                for message in messages {
+                    let text = isJSON ? message.description : StreamListing.line(message, clock)
+                    print(isArray ? (printed == 0 ? "[" : ",") + text : text)
+                    printed += 1
+                }
+                fflush(nil)
+                position = "offset=\(next)"
+                // Without a fixed end, a fast publisher would keep the command from finishing.
+                end = end ?? page["end_offset"]?.integer
+                guard follow || (next < end ?? 0 && !messages.isEmpty) else { break }
+                if messages.isEmpty { try? await Task.sleep(for: Read.pollInterval) }
+            }
+            if isArray { print(printed == 0 ? "[]" : "]") }
+            return true
+        }
+    }
+
+    struct Offsets: NodeCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "offsets",
+            abstract: "Shows the stored offsets and the connected consumers of a stream, each with its lag.",
+            discussion: """
+                An offset is that of the last message that a consumer has processed or received, and its lag is the \
+                number of later messages. A changed offset takes effect when the consumer next asks for it.
+                """)
+
+        @OptionGroup var stream: Name
+        @OptionGroup var connection: NodeOptions
+
+        @Option(help: ArgumentHelp("The stored offset to change with --set or --delete.", valueName: "name"))
+        var consumer: String?
+
+        @Option(name: .customLong("set"), help: ArgumentHelp("Store this offset.", valueName: "offset"))
+        var newOffset: Int64?
+
+        @Flag(name: .customLong("delete"), help: "Delete the stored offset.")
+        var deletes = false
+
+        @OptionGroup var format: FormatOption
+
+        func validate() throws {
+            guard (newOffset == nil ? 0 : 1) + (deletes ? 1 : 0) == (consumer == nil ? 0 : 1) else {
+                throw ValidationError("--consumer goes with exactly one of --set and --delete.")
+            }
+        }
+
+        func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
+            let path = stream.path + ["offsets"]
+            let (stored, queue) = try await finding(stream.description) { () throws(ManagementFailure) in
+                if let consumer, let newOffset {
+                    try await client.put(path + [consumer], ["offset": .integer(newOffset)])
+                } else if let consumer {
+                    try await client.delete(path + [consumer])
+                }
+                return (try await client.get(path), try await client.get(["queues", stream.vhost, stream.name]))
+            }
+            guard case .object(var members) = stored else { throw .malformed("the answer has no offsets") }
+            members["consumers"] = .array((queue["consumer_details"]?.array ?? []).compactMap(Offsets.row))
+            print(format.isJSON ? JSON.object(members).description : StreamListing.offsets(.object(members)))
+            return true
+        }
+
+        /// Describes a connected consumer like a stored offset. Returns nil for an ordinary consumer of a queue.
+        private static func row(_ consumer: JSON) -> JSON? {
+            guard let stream = consumer["stream"], let next = stream["next_offset"]?.integer else { return nil }
+            return [
+                "name": stream["properties"]?["name"] ?? consumer["consumer_tag"] ?? .null,
+                "connection": consumer["channel_details"]?["connection_name"] ?? .null,
+                "offset": next == 0 ? .null : .integer(next - 1), "offset_lag": stream["offset_lag"] ?? .null,
+            ]
+        }
+    }
+
+    struct Truncate: NodeCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "truncate",
+            abstract: "Permanently removes a stream's oldest messages. Exits with 1 if the stream does not exist.",
+            discussion: "The remaining messages keep their offsets. '--before next' removes all messages.")
+
+        @OptionGroup var stream: Name
+        @OptionGroup var connection: NodeOptions
+
+        @Option(help: ArgumentHelp("The first message to keep: \(Position.forms).", valueName: "position"))
+        var before: Position
+
+        @OptionGroup var format: FormatOption
+
+        func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
+            // A second node would resolve `next` later, and remove messages that were published in between.
+            let result = try await finding(stream.description) { () throws(ManagementFailure) in
+                try await client.post(stream.path + ["truncate"], [before.member: .string(before.value)], isOnce: true)
+            }
+            let (removed, first) = (result["removed"]?.integer ?? 0, result["first_offset"]?.text ?? "")
+            let text = "Removed \(removed) message\(removed == 1 ? "" : "s"). The stream now starts at offset \(first)."
+            print(format.isJSON ? result.description : text)
+            return true
+        }
+    }
+}
