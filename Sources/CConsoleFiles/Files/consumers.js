@@ -22,18 +22,34 @@ const names = {
   queue: { title: "Queue", kind: "name", sort: "queue.name", value: one => queueLink(one.queue) },
 }
 
-/** @param {() => Promise<Item[]>} source @param {"connection" | "queue"} name what tells them apart on this page */
-export const consumerList = (source, name) => list({
+/**
+ * @param {() => Promise<Item[]>} source @param {"connection" | "queue"} name what tells them apart on this page
+ * @param {import("./page.js").Column[]} figures
+ */
+const consumers = (source, name, figures) => list({
   label: "Consumers", id: "consumers.", source, sort: names[name].sort,
   key: one => [one.channel_details.node, one.channel_details.name, one.consumer_tag],
   texts: ({ channel_details: channel, ...one }) =>
     [one.consumer_tag, one.queue.name, channel.connection_name, channel.user_provided_name],
   columns: [
-    names[name], figure("Unacked", "messages_unacknowledged", number),
-    { title: "Acks", kind: "number", sort: "ack_rate",
-      value: one => one.ack_required ? rate(one.ack_rate) : "automatic" },
-    figure("Prefetch", "prefetch_count", count => count || "unlimited"),
-    column("No ack since", "quiet_since", quiet),
+    names[name], ...figures,
     column("Tag", "consumer_tag"), column("Protocol", "protocol"), column("Node", "channel_details.node"),
   ],
 })
+
+/** @param {() => Promise<Item[]>} source @param {"connection" | "queue"} name what tells them apart on this page */
+export const consumerList = (source, name) => consumers(source, name, [
+  { ...figure("Unacked", "messages_unacknowledged", number),
+    value: one => [number(one.messages_unacknowledged), one.stream && ` (lag ${number(one.stream.offset_lag)})`] },
+  { title: "Acks", kind: "number", sort: "ack_rate",
+    value: one => one.ack_required ? rate(one.ack_rate) : "automatic" },
+  figure("Prefetch", "prefetch_count", count => count || "unlimited"),
+  column("No ack since", "quiet_since", quiet),
+])
+
+/** @param {() => Promise<Item[]>} source */
+export const streamConsumerList = source => consumers(source, "connection", [
+  figure("Lag", "stream.offset_lag", number), figure("Next offset", "stream.next_offset", number),
+  figure("Consumed", "stream.consumed", number),
+  column("State", "activity_status", state => state.replace("_", " ")),
+])

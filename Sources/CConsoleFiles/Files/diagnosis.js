@@ -16,6 +16,7 @@ const causes = {
   rejected: ["Messages are rejected", "troubled"], dead_letters_wait: ["Dead letters are stuck", "troubled"],
   no_consumer: ["No consumers", "troubled"], not_acknowledging: ["Not acknowledged", "troubled"],
   prefetch_one: ["Prefetch of 1", "troubled"], slow_consumer: ["Slow consumers", "troubled"],
+  consumer_lag: ["Consumers lag", "troubled"], incomplete_replica: ["Incomplete replica", "troubled"],
   unroutable: ["Unroutable messages", "troubled"], draining: ["Catching up", "calm"],
   delayed: ["Delayed messages", "calm"], none: ["OK", "calm"],
 }

@@ -5,13 +5,22 @@ import { fill, h } from "./dom.js"
 import { bytes, complaint, counted, yesOrNo } from "./format.js"
 import { button, column, figure, settings, table } from "./page.js"
 
-const shownBytes = 4096
+export const shownBytes = 4096
 
 /** @param {import("./api.js").Item} message */
-function body({ payload, payload_encoding: encoding, payload_bytes: size }) {
+function body({ payload, payload_encoding: encoding, payload_bytes: size, unreadable }) {
+  if (unreadable) return h("span", { class: "faint" }, unreadable)
   const remarks = [encoding === "base64" && "binary, shown as base64", size > shownBytes && "truncated to 4 KiB"]
   return [h("pre", null, payload), h("span", { class: "faint" }, remarks.filter(Boolean).join("; "))]
 }
+
+/** @type {import("./page.js").Column[]} */
+export const messageColumns = [
+  { title: "Body", kind: "body", value: body },
+  { title: "Properties", kind: "long", value: message => settings(message.properties) },
+  { ...column("Exchange", "exchange", name => name === "" ? "(default)" : name), kind: "name" },
+  { ...column("Routing key", "routing_key"), kind: "name" },
+]
 
 /**
  * A button, and the element that shows what it brings.
@@ -29,11 +38,7 @@ export function messageViewer(queue) {
         h("p", { class: "pager" }, counted(messages.length, "message") + " (not removed from the queue)",
           button("Hide", clear)),
         messages.length > 0 && table("Messages", [
-          { title: "Body", kind: "body", value: body },
-          { title: "Properties", kind: "long", value: message => settings(message.properties) },
-          { ...column("Exchange", "exchange", name => name || "(default)"), kind: "name" },
-          { ...column("Routing key", "routing_key"), kind: "name" },
-          column("Redelivered", "redelivered", yesOrNo), figure("Size", "payload_bytes", bytes),
+          ...messageColumns, column("Redelivered", "redelivered", yesOrNo), figure("Size", "payload_bytes", bytes),
         ], messages),
       ])
     } catch (error) {

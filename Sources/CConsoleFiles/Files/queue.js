@@ -4,8 +4,8 @@ import { find, path, post, remove } from "./api.js"
 import { bindingForm, bindingList } from "./bindings.js"
 import { consumerList } from "./consumers.js"
 import { verdict } from "./diagnosis.js"
-import { h } from "./dom.js"
-import { bytes, counted, number, rate } from "./format.js"
+import { fill, h } from "./dom.js"
+import { bytes, counted, moment, number, rate } from "./format.js"
 import { action, field, form, jump } from "./forms.js"
 import { charts } from "./history.js"
 import { live, whileThere } from "./live.js"
@@ -15,7 +15,9 @@ import {
 } from "./page.js"
 import { publishForm } from "./publish.js"
 import { queueHelp, queueState } from "./queues.js"
+import { replayForm } from "./replay.js"
 import { replicas } from "./replicas.js"
+import { age, streamPage } from "./stream.js"
 /** @typedef {import("./api.js").Item} Item */
 
 /** The ways to leave a queue without an acknowledgement. */
@@ -82,13 +84,44 @@ const moveForm = (own, onMove) => form("Move all messages", "Move all messages",
     }
   })
 
-/** @param {string} vhost @param {string} name */
+/** @param {Item} history */
+const historyFacts = ({ messages, message_bytes: size, disk_bytes: stored, first_timestamp: first }) => facts(
+  ["Acknowledged messages", number(messages)], ["Size", `${bytes(size)}, ${bytes(stored)} on each replica's disk`],
+  ["Oldest", first != null && `${age(first)} (acknowledged at ${moment(first, "seconds")})`])
+
+/**
+ * The page of a queue or a stream. Which of them it is becomes known with the first answer.
+ * @param {string} vhost @param {string} name
+ */
 export function queuePage(vhost, name) {
-  const own = "queues/" + path(vhost, name)
+  const element = h("div", { "aria-busy": "true" }, heading(name), h("p", { class: "faint" }, "Loading …"))
+  /** @type {boolean | undefined} */
+  let isStream
   /** @type {Promise<Item | null> | null} */
   let asking = null
   // The parts of the page that ask at the same time share the answer.
-  const load = () => asking ??= find(own).finally(() => { asking = null })
+  const load = () => asking ??= find("queues/" + path(vhost, name)).finally(() => { asking = null }).then(queue => {
+    // The name has been declared with the other type since the page was built.
+    const isOutdated = queue && isStream === (queue.type !== "stream")
+    if (isOutdated && element.isConnected) dispatchEvent(new HashChangeEvent("hashchange"))
+    return queue
+  })
+  load().catch(() => null).then(queue => {
+    if (!element.isConnected) return
+    isStream = queue?.type === "stream"
+    fill(element, (isStream ? streamPage : plainQueuePage)(vhost, name, load))
+    element.removeAttribute("aria-busy")
+  })
+  return element
+}
+
+/** @param {string} vhost @param {string} name @param {() => Promise<Item | null>} load */
+function plainQueuePage(vhost, name, load) {
+  const own = "queues/" + path(vhost, name)
+  const history = h("section", { hidden: true }, h("h2", null, "Kept for replay"), live(load, queue => {
+    history.hidden = !queue?.history
+    return queue?.history && historyFacts(queue.history)
+  }), collapsed("Replay messages", replayForm(own, name)))
   const viewer = messageViewer(own), moving = moveForm(own, viewer.clear)
   const publishing = publishForm(vhost, "amq.default", name), binding = bindingForm({ vhost, queue: name })
   return [
@@ -108,6 +141,7 @@ export function queuePage(vhost, name) {
     h("h2", null, "Replicas"), live(() => find(`queues/quorum/${path(vhost, name)}/status`), replicas),
     charts(own, plans, { vhost, queue: name }),
     h("h2", null, "Consumers"), consumerList(async () => (await load())?.consumer_details ?? [], "connection"),
+    history,
     live(load, queue => queue && h("div", { class: "halves" },
       h("section", null, h("h2", null, "Dropped"), dropped(queue, own)),
       h("section", null, h("h2", null, "Policy and arguments"), rules(queue)))),

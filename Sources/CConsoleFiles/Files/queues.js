@@ -21,14 +21,16 @@ export function queueState({ state, online, members }) {
 
 export const queueHelp = () => help("What these figures mean",
   ["Diagnosis", "The most serious reason why messages pile up or disappear, as in warren queue why."],
-  ["Ready", "Messages that are waiting for a consumer."],
+  ["Ready", "Messages that are waiting for a consumer. For a stream, all messages that it retains."],
   ["Unacknowledged", "Messages that were delivered and have not been acknowledged yet."],
-  ["In, Out", "Messages published to the queue and delivered from it, per second."],
+  ["In, Out", "Messages published to the queue and delivered from it, per second. A stream shows the highest lag "
+    + "of its consumers instead of Out."],
   ["State", "The queue's state, then its reachable and total replicas. It needs a majority of them to serve."])
 
 export function queuesPage() {
   const creation = form("New queue", "Declare", [
-    field("Name", "name", { required: true }), hostField(), choice("Type", "type", ["quorum", "classic"]),
+    field("Name", "name", { required: true }), hostField(),
+    choice("Type", "type", ["quorum", "classic", "stream"]),
     pairs("Arguments", "arguments", queueArguments),
   ], async values => {
     const given = { "x-queue-type": values.type, ...values.arguments }
@@ -42,10 +44,14 @@ export function queuesPage() {
       key: queue => [queue.vhost, queue.name],
       columns: [
         { title: "Queue", kind: "name", sort: "name", value: queueLink },
-        figure("Ready", "messages_ready", number), { title: "Diagnosis", kind: "long", value: diagnosisCell },
+        { ...figure("Ready", "messages_ready", number),
+          value: queue => [number(queue.messages_ready), queue.type === "stream" && " in stream"] },
+        { title: "Diagnosis", kind: "long", value: diagnosisCell },
         figure("Unacked", "messages_unacknowledged", number),
         figure("In", "message_stats.publish_details.rate", rate),
-        figure("Out", "message_stats.deliver_get_details.rate", rate),
+        { ...figure("Out", "message_stats.deliver_get_details.rate", rate),
+          value: queue => queue.type === "stream" ? "lag " + number(queue.max_offset_lag)
+            : rate(queue.message_stats?.deliver_get_details.rate) },
         figure("Consumers", "consumers", number), figure("Size", "message_bytes", bytes),
         { title: "State", sort: "state", value: queueState }, column("Virtual host", "vhost"),
         column("Leader", "leader", leader => leader ?? "none"),

@@ -24,11 +24,19 @@ const ofQueues = {
 }
 
 /** @type {Known} */
+const ofStreams = {
+  "max-age": ["How long a stream keeps its messages, such as 12h or 7D", "text"],
+  "stream-max-segment-size-bytes": ["Maximum size of a stream's files, in bytes", "number"],
+}
+
+/** @type {Known} */
 const ofExchanges = { "alternate-exchange": ["Exchange that receives unroutable messages", "text"] }
 
 /** @type {Known} */
 export const policySettings = {
-  ...ofQueues, "target-group-size": ["Target number of replicas", "number"], ...ofExchanges,
+  ...ofQueues, "target-group-size": ["Target number of replicas", "number"], ...ofStreams, ...ofExchanges,
+  "history-max-age": ["How long a quorum queue keeps acknowledged messages for replay, such as 12h or 7D", "text"],
+  "history-max-bytes": ["How many bytes of acknowledged messages a quorum queue keeps for replay", "number"],
 }
 
 /** @type {Known} */
@@ -39,7 +47,7 @@ export const operatorSettings = Object.fromEntries([
 
 /** @type {Known} */
 export const queueArguments = {
-  ...Object.fromEntries(Object.entries(ofQueues).map(([name, meaning]) => ["x-" + name, meaning])),
+  ...Object.fromEntries(Object.entries({ ...ofQueues, ...ofStreams }).map(([name, meaning]) => ["x-" + name, meaning])),
   "x-single-active-consumer": ["Deliver to only one consumer at a time", "boolean"],
   "x-max-priority": ["Highest priority that a classic queue supports", "number"],
   "x-quorum-initial-group-size": ["Initial number of replicas", "number"],
