@@ -147,7 +147,7 @@ let package = Package(
             dependencies: [
                 "AMQPClient", "AMQPServer", "Bench", "CPlatform", "FaultProbes", "Gateway", "LogStore", "Management",
                 "ManagementClient", "ManagementFormat", "PeerLink", "Primitives", "QueueHost", "QuorumQueue",
-                "Replication", "STOMPServer", "Settings", "SimulatorArguments", "StreamServer", "Topology",
+                "Replication", "STOMPServer", "Settings", "SimulatorArguments", "StreamLog", "StreamServer", "Topology",
                 argumentParser, nioCore, nioPosix, logging, lifecycle, signals,
             ], swiftSettings: settings + offMessagePath),
 
@@ -166,8 +166,7 @@ let package = Package(
             name: "FuzzTargets",
             dependencies: [
                 "AMQP", "AMQP10", "Gateway", "LogStore", "Messages", "PeerLink", "Primitives", "QueueClient",
-                "QuorumQueue",
-                "Raft", "Replication", "STOMP", "Settings", "Topology",
+                "QuorumQueue", "Raft", "Replication", "STOMP", "Settings", "StreamLog", "Topology",
             ], path: "Tests/FuzzTargets", swiftSettings: settings),
 
         .executableTarget(

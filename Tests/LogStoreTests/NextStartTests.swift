@@ -36,6 +36,7 @@ import Testing
     @Test func whatADirectoryHeldIsKeptAside() throws {
         try NextStartTests.withDisk { disk, path in
             let old = try NextStartTests.open(disk, from: 40)
+            disk.close(try disk.create("stream-7-1-0.seg"))
             let held = try disk.list().filter { $0 != "lock" }
             // A volume's own directory, which nobody but root may move, and what an operator has put there.
             try FileManager.default.createDirectory(atPath: path + "/lost+found", withIntermediateDirectories: false)

@@ -137,6 +137,11 @@ enum SegmentName {
     /// Whether a file is a segment, finished or not.
     static func isSegment(_ name: String) -> Bool { number(in: name) != nil || isTemporary(name) }
 
+    /// Whether a file holds messages of a stream. Such files are valid only together with the log beside them.
+    static func isStreamFile(_ name: String) -> Bool {
+        name.hasPrefix("stream-") && (name.hasSuffix(".seg") || name.hasSuffix(".idx"))
+    }
+
     static func isTemporary(_ name: String) -> Bool {
         name.hasPrefix(prefix) && name.hasSuffix(temporarySuffix)
     }

@@ -68,7 +68,8 @@ struct LogOpening<D: Disk> {
             try removeRetired()
             guard identity.incarnation.rawValue < CounterBound.segment else { throw .identityDamaged }
         } else {
-            guard numbers.isEmpty else { throw .identityMissing }
+            // A new store must not mistake the streams of an earlier one for its own.
+            guard numbers.isEmpty, !names.contains(where: SegmentName.isStreamFile) else { throw .identityMissing }
             identity.storeID = newStore
         }
         // Numbers follow each other: a file far above all that are known is none of the log's.

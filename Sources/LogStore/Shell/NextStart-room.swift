@@ -2,13 +2,18 @@ import Primitives
 
 // What is set aside stays on the disk while the node gets the same again from the others.
 extension NextStart {
-    /// Looks whether there is room for what the log's files hold twice. A disk that gets full on the way would have the
-    /// publishers of all nodes wait.
+    /// Checks that there is room for a second copy of the log and the streams. A disk that filled up on the way would
+    /// block the publishers of all nodes.
     /// - Throws: `LogStoreFailure.noRoomToSetAside`.
     static func lookForRoom(for files: [String], on disk: FileDisk) throws(LogStoreFailure) {
         let retired = (try? StoreIdentity.read(from: disk))?.retired ?? []
         let (needed, free) = try disking { () throws(DiskFailure) in
             var needed = 0
+            for name in files where SegmentName.isStreamFile(name) {
+                let file = try disk.open(name)
+                defer { disk.close(file) }
+                needed += try disk.length(of: file)
+            }
             for name in files {
                 // Files that are being prepared or were emptied hold nothing.
                 guard let number = SegmentName.number(in: name), !retired.contains(where: { $0.contains(number) })

@@ -89,7 +89,8 @@ package struct NextStart: Hashable, Sendable {
             try write(to: disk)
             try disk.makeDirectory(name)
             // What else lies there is none of the log's: a file system's `lost+found`, certificates.
-            for file in names where SegmentName.isSegment(file) || StoreIdentity.isFile(file) {
+            for file in names
+            where SegmentName.isSegment(file) || SegmentName.isStreamFile(file) || StoreIdentity.isFile(file) {
                 try disk.rename(file, to: "\(name)/\(file)")
             }
             try disk.syncDirectory(name)

@@ -2,6 +2,7 @@ import ArgumentParser
 import Foundation
 import LogStore
 import Primitives
+import StreamLog
 
 struct StoreCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
@@ -23,17 +24,23 @@ struct StoreCommand: ParsableCommand {
         func run(_ inspection: StoreInspection<ReadOnlyDisk>) throws(LogStoreFailure) -> Bool {
             let result = try inspection.verify()
             for problem in result.problems { print(problem) }
+            let streams = try streamFiles(verifying: true)
+            for stream in streams {
+                print(StoreListing.line(stream))
+                for problem in stream.problems { print(problem) }
+            }
+            let problems = result.problems.count + streams.reduce(0) { $0 + $1.problems.count }
             for torn in result.tornTails { print(torn) }
             print(
                 "\(result.segments) segments, \(result.frames) frames, \(result.records) records, "
-                    + "\(result.bytes) bytes verified, \(result.problems.count) problems")
-            return result.problems.isEmpty
+                    + "\(result.bytes) bytes verified, \(problems) problems")
+            return problems == 0
         }
     }
 
     struct Dump: StoreReading {
         static let configuration = CommandConfiguration(
-            commandName: "dump", abstract: "Prints the log segments and Raft groups in a data directory.")
+            commandName: "dump", abstract: "Prints the log segments, Raft groups and streams in a data directory.")
 
         @Argument(help: "The node's data directory (data_dir).")
         var directory: String
@@ -59,6 +66,9 @@ struct StoreCommand: ParsableCommand {
                 StoreListing.lines(group).forEach { print($0) }
                 if snapshots { StoreListing.live(group.recovered).forEach { print($0) } }
                 if entries { StoreListing.entries(group.recovered).forEach { print($0) } }
+            }
+            for stream in try streamFiles(verifying: false) where group == nil || stream.group.rawValue == group {
+                print(StoreListing.line(stream))
             }
             if group == nil && !contents.removedGroups.isEmpty {
                 print("removed groups: " + contents.removedGroups.map { "\($0.rawValue)" }.joined(separator: " "))
@@ -88,6 +98,14 @@ extension StoreUsing {
         let disk: ReadOnlyDisk
         do throws(DiskFailure) { disk = try ReadOnlyDisk(path: directory) } catch { throw .disk(error) }
         return try StoreInspection(disk: disk)
+    }
+
+    func streamFiles(verifying: Bool) throws(LogStoreFailure) -> [StreamFileReport] {
+        do throws(DiskFailure) {
+            return try StreamFileReport.all(on: try ReadOnlyDisk(path: directory), verifying: verifying)
+        } catch {
+            throw .disk(error)
+        }
     }
 
     private func reason(_ failure: LogStoreFailure) -> String {

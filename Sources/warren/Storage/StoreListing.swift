@@ -1,6 +1,7 @@
 import LogStore
 import Primitives
 import QuorumQueue
+import StreamLog
 import Topology
 
 /// The lines of `warren store dump`.
@@ -8,6 +9,13 @@ enum StoreListing {
     static func line(_ segment: StoreContents.Segment) -> String {
         "segment \(segment.number): generation \(segment.generation), \(segment.frames) frames, "
             + "\(segment.bytes) bytes, \(segment.usedBytes) in use\(segment.isSealed ? ", sealed" : "")"
+    }
+
+    static func line(_ stream: StreamFileReport) -> String {
+        let files = stream.inventory
+        let offsets = files.ranges.map { "\($0.lowerBound) to \($0.upperBound - 1)" }.joined(separator: ", ")
+        return "stream of group \(stream.group.rawValue): \(offsets.isEmpty ? "no offsets" : "offsets \(offsets)"), "
+            + "\(files.segmentCount) segments, \(files.diskBytes) bytes for \(files.dataBytes) bytes of messages"
     }
 
     static func lines(_ group: StoreContents.Group) -> [String] {
