@@ -61,6 +61,7 @@ package struct ManagementServer: Sendable {
         Maintenance(view: view).addRoutes(to: restricted)
         Membership(view: view).addRoutes(to: restricted)
         Backups(view: view).addRoutes(to: restricted)
+        StreamBackupRoutes(view: view).addRoutes(to: restricted)
         FeatureFlags(view: view).addRoutes(to: restricted)
         Queues(view: view).addRoutes(to: restricted)
         QueueDiagnoses(view: view).addRoutes(to: restricted)

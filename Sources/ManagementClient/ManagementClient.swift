@@ -247,12 +247,17 @@ package actor ManagementClient {
         try await ask(.GET, path, query: "from=\(place)", .change)
     }
 
-    /// Puts messages of a backup into a queue; see `Backups`.
+    /// Reads a part of a stream; see `StreamBackupRoutes`.
+    func chunks(of stream: [String], from offset: UInt64?) async throws(ManagementFailure) -> [UInt8] {
+        try await ask(.GET, stream + ["chunks"], query: offset.map { "from=\($0)" } ?? "", .change)
+    }
+
+    /// Sends a part of a backup to a queue or a stream; see `Backups` and `StreamBackupRoutes`.
     func restore(
-        _ messages: ByteBuffer, into path: [String], query: String
+        _ messages: ByteBuffer, to path: [String], query: String = ""
     ) async throws(ManagementFailure) -> JSON {
         let exchange = HTTPExchange(
-            method: .POST, path: try ManagementClient.path(path + ["restore"], query: query),
+            method: .POST, path: try ManagementClient.path(path, query: query),
             headers: ["authorization": authorization], body: messages, contentType: "application/octet-stream")
         return try await ManagementClient.decode(run(exchange, .change))
     }

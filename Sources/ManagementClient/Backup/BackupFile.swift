@@ -8,6 +8,8 @@ package enum BackupSection: Sendable {
     /// The messages that follow are this queue's.
     case queue(vhost: String, name: String)
     case messages(Bytes)
+    /// A `StreamBackupPart` of the stream that the last `queue` section names.
+    case chunks(Bytes)
     /// Nothing is missing: so many messages were written.
     case end(messages: UInt64)
 
@@ -18,6 +20,7 @@ package enum BackupSection: Sendable {
         case .queue: 2
         case .messages: 3
         case .end: 4
+        case .chunks: 5
         }
     }
 }
@@ -32,7 +35,8 @@ package struct BackupFailure: Error, CustomStringConvertible {
 /// u32 length, the CRC32C of its content and the content. A backup ends with a section that says how much there is.
 package struct BackupFile {
     private static let magic = Bytes("WARRENBK")
-    private static let version: UInt32 = 1
+    /// Only a backup with streams has the later version, so that earlier releases can restore all others.
+    private static let versions: ClosedRange<UInt32> = 1...2
     /// Definitions may be longer than messages.
     private static let sectionLimit = 1 << 30
     private static let nameLimit = 1 << 10
@@ -66,7 +70,7 @@ package struct BackupFile {
         handle = FileHandle(fileDescriptor: descriptor, closeOnDealloc: true)
         var writer = ByteWriter()
         writer.write(BackupFile.magic)
-        writer.write(BackupFile.version)
+        writer.write(BackupFile.versions.lowerBound)
         try write(writer.take())
     }
 
@@ -77,15 +81,23 @@ package struct BackupFile {
         self.handle = handle
         guard try read(BackupFile.magic.count) == BackupFile.magic else { throw BackupFailure(path, "is no backup") }
         let version: UInt32 = try decode(try read(4)) { try $0.read() }
-        guard version == BackupFile.version else {
+        guard BackupFile.versions.contains(version) else {
             throw BackupFailure(path, "has backup format \(version) and needs a newer release")
+        }
+    }
+
+    /// Marks the file as one that has `chunks` sections.
+    func allowStreams() throws(BackupFailure) {
+        var version = BackupFile.versions.upperBound.littleEndian
+        guard pwrite(handle.fileDescriptor, &version, 4, off_t(BackupFile.magic.count)) == 4 else {
+            throw BackupFailure(path, "cannot be written: \(String(cString: strerror(errno)))")
         }
     }
 
     package mutating func append(_ section: BackupSection) throws(BackupFailure) {
         var content = ByteWriter()
         switch section {
-        case .definitions(let bytes), .messages(let bytes): content.write(bytes)
+        case .definitions(let bytes), .messages(let bytes), .chunks(let bytes): content.write(bytes)
         case .queue(let vhost, let name):
             content.writeLengthPrefixed(vhost)
             content.writeLengthPrefixed(name)
@@ -119,6 +131,7 @@ package struct BackupFile {
                 return .queue(vhost: vhost, name: try reader.readString(limit: BackupFile.nameLimit))
             case 3: return .messages(content)
             case 4: return .end(messages: try reader.read())
+            case 5: return .chunks(content)
             default: throw DecodingFailure.invalid("section")
             }
         }

@@ -5,7 +5,7 @@ import Primitives
 
 /// How much a backup holds.
 package struct BackupSummary: Hashable, Sendable {
-    /// Quorum queues.
+    /// Quorum queues and streams.
     package var queues = 0
     /// Messages of all of them.
     package var messages: UInt64 = 0
@@ -53,8 +53,12 @@ package struct ClusterBackup: Sendable {
             .filter(\.isReplicatedQueue)
         var summary = BackupSummary()
         var nodes = NodeClients(client)
+        let streams = Set(queues.filter(\.isStreamType).compactMap { QueuePlace($0) })
         for queue in DeadLetterOrder(definitions).sort(queues) {
-            guard let count = try await write(queue, to: &file, asking: &nodes) else { continue }
+            let count =
+                streams.contains(queue)
+                ? try await write(stream: queue, to: &file) : try await write(queue, to: &file, asking: &nodes)
+            guard let count else { continue }
             summary.queues += 1
             summary.messages += count
         }
@@ -119,6 +123,47 @@ package struct ClusterBackup: Sendable {
             place = part.withUnsafeBytes { UInt64(littleEndian: $0.loadUnaligned(as: UInt64.self)) }
             if part.count > 8 { try file.append(.messages(part[8..<part.count])) }
         } while place != 0
+    }
+
+    /// Writes the messages that a stream has now, and then its stored offsets and publisher sequences.
+    ///
+    /// - Returns: the number of messages; nil if the stream was deleted.
+    private func write(stream: QueuePlace, to file: inout BackupFile) async throws -> UInt64? {
+        func part(from offset: UInt64?) async throws -> (bytes: Bytes, offsets: Range<UInt64>) {
+            let bytes = Bytes(try await patiently { try await client.chunks(of: stream.path, from: offset) })
+            let bounds = try? bytes.withUnsafeBytes { buffer in
+                var reader = ByteReader(buffer)
+                return (try reader.read(UInt64.self), try reader.read(UInt64.self))
+            }
+            guard let (first, end) = bounds, first <= end else { throw ManagementFailure.malformed("no stream part") }
+            return (bytes, first..<end)
+        }
+        let start = file.offset
+        do {
+            let last = try await part(from: nil)
+            try file.allowStreams()
+            try file.append(.queue(vhost: stream.vhost, name: stream.name))
+            let firstPart = file.offset
+            var written: Range<UInt64> = 0..<0
+            while written.upperBound < last.offsets.upperBound {
+                let (bytes, offsets) = try await part(from: written.upperBound)
+                guard offsets.upperBound > written.upperBound else {
+                    throw BackupFailure(description: "\(stream) was declared again during the backup")
+                }
+                if offsets.lowerBound != written.upperBound {
+                    // Retention has overtaken the backup, and has removed the earlier messages from the stream too.
+                    try file.truncate(to: firstPart)
+                    written = offsets
+                }
+                try file.append(.chunks(bytes))
+                written = written.lowerBound..<offsets.upperBound
+            }
+            try file.append(.chunks(last.bytes))
+            return written.upperBound - written.lowerBound
+        } catch ManagementFailure.refused(status: 404, _) {
+            try file.truncate(to: start)
+            return nil
+        }
     }
 
     /// Asks again while the answer is that it cannot be done now.
@@ -190,11 +235,15 @@ package struct ClusterBackup: Sendable {
                 let messages = bytes.withUnsafeBytes { ByteBuffer(bytes: $0) }
                 // An answer may be lost with its node. The queue drops what is sent again.
                 let answer = try await patiently {
-                    try await client.restore(messages, into: queue.path, query: "publisher=\(attempt)&first=\(next)")
+                    try await client.restore(
+                        messages, to: queue.path + ["restore"], query: "publisher=\(attempt)&first=\(next)")
                 }
                 next += UInt64(clamping: answer["messages"]?.integer ?? 0)
                 let refused = Int(clamping: answer["refused"]?.integer ?? 0)
                 if refused > 0 { summary.refused["\(queue)", default: 0] += refused }
+            case .chunks(let bytes):
+                let part = bytes.withUnsafeBytes { ByteBuffer(bytes: $0) }
+                _ = try await patiently { try await client.restore(part, to: queue.path + ["chunks"]) }
             case .end(let messages): summary.messages = messages
             }
         }
@@ -220,7 +269,7 @@ package struct ClusterBackup: Sendable {
             case .queue(let vhost, let name):
                 let place = QueuePlace(vhost: vhost, name: name)
                 queues[place] = arguments[place] ?? [:]
-            case .messages: break
+            case .messages, .chunks: break
             case .end: isComplete = true
             }
         }
@@ -230,6 +279,7 @@ package struct ClusterBackup: Sendable {
 
     private func checkQueues(_ queues: [QueuePlace: JSON]) async throws {
         var filled: [QueuePlace] = []
+        var filledStreams: [QueuePlace] = []
         var others: [QueuePlace] = []
         var nodes = NodeClients(client)
         for listed in try await client.list(["queues"]) {
@@ -239,11 +289,18 @@ package struct ClusterBackup: Sendable {
             guard let state = try await patiently({ try await nodes.leader(of: queue)?.get(queue.path) }) else {
                 continue
             }
+            if listed.isStreamType {
+                if state["messages"]?.integer != 0 { filledStreams.append(queue) }
+                continue
+            }
             let counts = ["messages", "messages_delayed", "messages_dlx"].map { state[$0]?.integer }
             if !counts.allSatisfy({ $0 == 0 }) { filled.append(queue) }
         }
-        guard others.isEmpty && filled.isEmpty else {
-            let problems = [(filled, "messages: purge them"), (others, "other arguments: delete them")]
+        guard others.isEmpty && filled.isEmpty && filledStreams.isEmpty else {
+            let problems = [
+                (filled, "messages: purge them"), (filledStreams, "messages: delete them"),
+                (others, "other arguments: delete them"),
+            ]
             throw BackupFailure(
                 description: problems.filter { !$0.0.isEmpty }.map { queues, problem in
                     queues.map(\.description).joined(separator: ", ") + " \(queues.count > 1 ? "have" : "has") "
@@ -251,4 +308,8 @@ package struct ClusterBackup: Sendable {
                 }.joined(separator: "; ") + ", or restore into another cluster")
         }
     }
+}
+
+extension JSON {
+    fileprivate var isStreamType: Bool { self["type"]?.string == "stream" }
 }

@@ -7,7 +7,8 @@ struct BackupCommand: NodeCommand {
         abstract: "Writes the definitions and the messages of all durable queues to a file. Clients keep running.",
         discussion: """
             The file holds a point-in-time snapshot of each queue: every message that was confirmed and not yet \
-            acknowledged at that time. Only the file's owner can read it.
+            acknowledged at that time. A stream is saved with its offsets, but the history of a queue is not \
+            saved. Only the file's owner can read it.
             """)
 
     @Argument(help: "The file to write.")
