@@ -1,0 +1,149 @@
+"""The files of streams survive restarts, are repaired from other replicas, and are part of a backup."""
+import datetime
+import itertools
+import os
+import random
+import shutil
+import struct
+import zlib
+
+from conftest import CLUSTER, NODES, ROOT, connect, exchange, run, wait_for
+from test_disks import log_of
+from test_members import members, warren
+
+ARGUMENTS = {"x-queue-type": "stream", "x-stream-max-segment-size-bytes": 500_000}
+
+
+def publish(stream, count, size):
+    """Publishes incompressible messages with confirms, and returns their bodies."""
+    bodies = [random.Random(number).randbytes(size) for number in range(count)]
+    with connect(1) as connection:
+        channel = connection.channel()
+        channel.confirm_delivery()
+        channel.queue_declare(stream, durable=True, arguments=ARGUMENTS)
+        for body in bodies:
+            channel.basic_publish("", stream, body)
+    return bodies
+
+
+def read(stream, node, count, start="first"):
+    """Returns the offsets and bodies of `count` messages."""
+    found = []
+    with connect(node) as connection:
+        channel = connection.channel()
+        channel.basic_qos(prefetch_count=50)
+        deliveries = channel.consume(stream, arguments={"x-stream-offset": start}, inactivity_timeout=30)
+        for method, properties, body in itertools.islice(deliveries, count):
+            assert method, f"only {len(found)} of {count} messages arrived at node {node}"
+            found.append((properties.headers["x-stream-offset"], body))
+            channel.basic_ack(method.delivery_tag)
+    return found
+
+
+def data(node):
+    return CLUSTER / f"node-{node}" / "data"
+
+
+def segments(node):
+    """The node's segment files, by their first offset."""
+    return sorted(data(node).glob("stream-*.seg"), key=lambda path: int(path.stem.split("-")[3]))
+
+
+def stored_bytes(node):
+    try:
+        return sum(path.stat().st_size for path in segments(node))
+    except FileNotFoundError:
+        return 0
+
+
+def verify(node):
+    binary = os.environ.get("WARREN_BINARY", str(ROOT / ".build/release/warren"))
+    return run(os.path.relpath(binary, ROOT), "store", "verify", data(node), check=False)
+
+
+def assert_complete(node, count):
+    run("Cluster/node", node, "stop")
+    done = verify(node)
+    assert done.returncode == 0 and f": offsets 0 to {count - 1}, " in done.stdout, done.stdout + done.stderr
+    run("Cluster/node", node, "start")
+
+
+def test_a_stream_survives_restarts_damage_and_new_replicas(alone):
+    bodies = publish("log", 240, 50_000)
+    expected, size = list(enumerate(bodies)), sum(map(len, bodies))
+    wait_for(lambda: all(stored_bytes(node) > size for node in NODES), what="the messages in all nodes' files")
+    for node in NODES:
+        run("Cluster/node", node, "kill")
+    run("Cluster/up")
+    for node in NODES:
+        assert read("log", node, len(bodies)) == expected
+
+    # The log no longer has the first messages, so only another replica can repair their files.
+    run("Cluster/node", 3, "stop")
+    damaged, _, deleted = segments(3)[:3]
+    content = bytearray(damaged.read_bytes())
+    content[1_000] ^= 1
+    damaged.write_bytes(content)
+    deleted.unlink()
+    done = verify(3)
+    assert done.returncode == 1
+    assert f"{damaged.name} is damaged" in done.stdout and f"{deleted.name} is missing" in done.stdout
+    run("Cluster/node", 3, "start")
+    assert read("log", 3, len(bodies)) == expected
+    wait_for(lambda: stored_bytes(3) > size + 50_000, what="the repaired segments")
+    wait_for(lambda: log_of(3).rfind("files are complete again") > log_of(3).rfind("files lack offsets"), what="repair")
+    assert_complete(3, len(bodies))
+
+    run("Cluster/node", 3, "kill")
+    shutil.rmtree(data(3))
+    run("Cluster/node", 3, "start")
+    wait_for(lambda: stored_bytes(3) > size, seconds=60, what="the stream on the empty disk")
+    wait_for(lambda: set(members("log").values()) == {"voter"}, seconds=60, what="three voters")
+
+    run("Cluster/up", "--nodes", 4)
+    warren("cluster", "join", 4)
+    warren("cluster", "forget", 1)
+    wait_for(lambda: members("log") == dict.fromkeys((2, 3, 4), "voter"), seconds=60, what="the new member")
+    wait_for(lambda: stored_bytes(4) > size, what="the stream on the new member")
+    for node in (3, 4):
+        assert read("log", node, len(bodies)) == expected
+        assert_complete(node, len(bodies))
+
+
+def varint(number):
+    return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + varint(number >> 7)
+
+
+def backup_part(offset, time, body):
+    """A part of a backup with one stream protocol message, one stored offset and one publisher sequence."""
+    message = b"\x00\x53\x75\xa0" + bytes([len(body)]) + body
+    entry = struct.pack(">I", len(message)) + message
+    chunk = b"\x01" + varint(offset) + varint(int(time.timestamp()) * 1_000) + b"\x01\x01\x01"
+    chunk += struct.pack("<IBB", zlib.crc32(entry), 0, 0) + varint(len(entry)) + entry
+    return struct.pack("<QQ", offset, offset + 1) + b"\x01" + chunk + b"\x01\x06reader\x07" + b"\x01\x06writer\x09"
+
+
+def test_a_restored_stream_keeps_its_offsets_and_times(alone, tmp_path):
+    path = "queues/%2F/log/chunks"
+    publish("log", 0, 0)
+    publish("empty", 0, 0)
+    long_ago = datetime.datetime(2020, 1, 1, tzinfo=datetime.timezone.utc)
+    part = backup_part(1_000, long_ago, b"old")
+    assert exchange(1, path, part[:-1])[0] == 400
+    assert [exchange(1, path, part)[0] for _ in range(2)] == [200, 200]
+    expected = list(enumerate([b"old", *publish("log", 60, 50_000)], start=1_000))
+    assert exchange(1, path, backup_part(1_001, long_ago, b"other"))[0] == 409
+    status, tracking = exchange(1, path)
+    assert status == 200 and tracking.endswith(b"\x06reader\x07\x01\x06writer\x09")
+    file = tmp_path / "backup"
+    assert warren("backup", file).stdout == "2 queues, 61 messages\n"
+    assert "'log' in vhost '/' has messages: delete them" in warren("restore", file, check=False).stderr
+
+    run("Cluster/up", "--fresh")
+    done = warren("restore", file)
+    assert done.stdout == "2 queues, 61 messages\n"
+    warren("restore", file, "--continue", done.stderr.split()[-1])
+    assert exchange(2, path) == (200, tracking)
+    expected.append((1_061, *publish("log", 1, 10)))
+    assert read("log", 3, 62) == expected
+    assert read("log", 3, 1, start=long_ago + datetime.timedelta(days=1)) == expected[1:2]
