@@ -120,7 +120,11 @@ let package = Package(
             "StreamServer", ["AMQP", "Gateway", "Primitives", "StreamLog", "StreamProtocol", "Topology", logging]),
         module("AMQPClient", ["AMQP", "Primitives", nioCore, nioPosix, nioSSL]),
         module(
-            "Bench", ["AMQP", "AMQPClient", "ManagementFormat", "Primitives", "STOMP", nioCore, nioPosix, histogram]),
+            "Bench",
+            [
+                "AMQP", "AMQP10", "AMQPClient", "ManagementFormat", "Primitives", "STOMP", "StreamLog",
+                "StreamProtocol", nioCore, nioPosix, histogram,
+            ]),
         module(
             "FaultProbes", ["AMQP", "AMQPClient", "Bench", "ManagementFormat", "Primitives", nioCore, nioPosix],
             offMessagePath),

@@ -30,12 +30,16 @@ package struct Integrity: Hashable, Sendable {
     package var corrupt: UInt64 = 0
     /// Intact messages of somebody else.
     package var foreign: UInt64 = 0
+    /// The offset checks; nil without streams. The counts above include each offset of a stream only once.
+    package var offsets: OffsetFindings?
 
     /// Nothing happened.
     package init() {}
 
     /// The broker kept its promises.
-    package var isClean: Bool { lost == 0 && duplicatesUnexplained == 0 && reordered == 0 && corrupt == 0 }
+    package var isClean: Bool {
+        lost == 0 && duplicatesUnexplained == 0 && reordered == 0 && corrupt == 0 && offsets?.isClean != false
+    }
 
     /// Messages that were delivered at least once.
     package var firstDeliveries: UInt64 { deliveries - min(deliveries, duplicatesFlagged + duplicatesUnflagged) }
@@ -46,12 +50,13 @@ package struct Integrity: Hashable, Sendable {
             (lost, "lost message"), (duplicatesUnexplained, "unexplained duplicate"), (reordered, "reordered message"),
             (corrupt, "corrupt message"),
         ]
-        return counts.filter { $0.0 > 0 }.map { $0.0.counted($0.1) }
+        return counts.filter { $0.0 > 0 }.map { $0.0.counted($0.1) } + (offsets?.violations ?? [])
     }
 
     /// `lost L, duplicates D, reordered R`, followed by any other failed check.
     package var verdict: String {
         var text = "lost \(lost), duplicates \(duplicatesUnexplained), reordered \(reordered)"
+        for check in offsets?.checks ?? [] { text += ", \(check.name) \(check.count)" }
         if corrupt > 0 { text += ", corrupt \(corrupt)" }
         if unconfirmed > 0 { text += ", unconfirmed \(unconfirmed)" }
         return text
@@ -74,6 +79,7 @@ package struct Integrity: Hashable, Sendable {
         sum.reorderedFlagged += b.reorderedFlagged
         sum.corrupt += b.corrupt
         sum.foreign += b.foreign
+        sum.offsets = OffsetFindings.sum([a.offsets, b.offsets].compactMap(\.self))
         return sum
     }
 
@@ -86,7 +92,7 @@ package struct Integrity: Hashable, Sendable {
             "duplicates_unflagged": .count(duplicatesUnflagged),
             "duplicates_unexplained": .count(duplicatesUnexplained), "reordered": .count(reordered),
             "reordered_flagged": .count(reorderedFlagged), "corrupt": .count(corrupt),
-            "foreign": .count(foreign), "clean": .bool(isClean),
+            "foreign": .count(foreign), "offsets": offsets?.json ?? .null, "clean": .bool(isClean),
         ]
     }
 }

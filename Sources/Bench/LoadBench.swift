@@ -44,6 +44,8 @@ private final class LoadRun: @unchecked Sendable {
         var delivered: UInt64 = 0
         var distinct: UInt64 = 0
         var arePublishersDone = false
+        /// Every reader of a stream has received what the others have.
+        var areReadersCaughtUp = true
         var failure: String?
 
         /// What rates are told of.
@@ -87,6 +89,7 @@ private final class LoadRun: @unchecked Sendable {
         }
         do {
             report.server = try await queueSet.declare(on: publisherLoop)
+            if options.usesStreams && options.consumers > 0 { try await prepareStreams() }
             if options.backlog == 0 { try await connectConsumers() }
             try await connectPublishers()
         } catch let error as ClientError {
@@ -121,7 +124,20 @@ private final class LoadRun: @unchecked Sendable {
             ? [queues[index % queues.count]] : stride(from: index, to: queues.count, by: count).map { queues[$0] }
     }
 
+    private func prepareStreams() async throws {
+        var checker = OffsetChecker(readers: options.consumers)
+        checker.allowsTrackingRecords = report.server.isRabbitMQ
+        consumerSide.streams = queues.map { _ in checker }
+        guard options.streamAddresses.isEmpty else { return }
+        let addresses = options.consumerAddresses.isEmpty ? options.addresses : options.consumerAddresses
+        try await queueSet.awaitReplicas(at: Array(addresses.prefix(options.consumers)), on: consumerLoop)
+    }
+
     private func connectConsumer(_ number: Int) async throws -> any LoadConsumer {
+        if let address = options.streamAddress(of: number) {
+            let client = try await StreamClient.connect(address, on: consumerLoop)
+            return StreamLoadConsumer(side: consumerSide, number: number, client: client)
+        }
         if let address = options.stompAddress(of: number) {
             let client = try await STOMPClient.connect(address, on: consumerLoop)
             return STOMPLoadConsumer(side: consumerSide, number: number, client: client, options: options)
@@ -139,7 +155,7 @@ private final class LoadRun: @unchecked Sendable {
         for number in 0..<options.consumers {
             let consumer = try await connectConsumer(number)
             consumers.append(consumer)
-            try await consumer.consume(share(of: number, among: options.consumers))
+            try await consumer.consume(options.usesStreams ? queues : share(of: number, among: options.consumers))
         }
         guard options.acknowledgeEvery > 1, !options.noAck else { return }
         let all = consumers
@@ -220,8 +236,10 @@ private final class LoadRun: @unchecked Sendable {
         } catch let error as ClientError {
             throw BenchError.setupFailed("\(error)")
         }
-        let end = try await progress(until: { $0.distinct >= filled.accepted(options) }, of: { $0.delivered })
-        report.drainRate = Double(end.distinct) / max((Instant.now() - drained).inSeconds, 1e-9)
+        let end = try await progress(
+            until: { $0.distinct >= filled.accepted(options) && $0.areReadersCaughtUp }, of: { $0.delivered })
+        let drainedCount = options.usesStreams ? end.delivered : end.distinct
+        report.drainRate = Double(drainedCount) / max((Instant.now() - drained).inSeconds, 1e-9)
     }
 
     /// Waits until something is so, a client has failed, or nothing has come for long.
@@ -273,7 +291,10 @@ private final class LoadRun: @unchecked Sendable {
     private func drain() async throws -> Counts {
         let options = options
         return try await progress(
-            until: { $0.arePublishersDone && (options.consumers == 0 || $0.distinct >= $0.accepted(options)) },
+            until: {
+                $0.arePublishersDone && $0.areReadersCaughtUp
+                    && (options.consumers == 0 || $0.distinct >= $0.accepted(options))
+            },
             of: { $0.published + $0.confirmed + $0.delivered })
     }
 
@@ -286,10 +307,12 @@ private final class LoadRun: @unchecked Sendable {
         }.get()
         let consumed = try await consumerLoop.submit {
             Counts(
-                delivered: consumerSide.delivered, distinct: consumerSide.distinct, failure: consumerSide.failure)
+                delivered: consumerSide.delivered, distinct: consumerSide.distinct,
+                areReadersCaughtUp: consumerSide.streams.allSatisfy(\.isCaughtUp), failure: consumerSide.failure)
         }.get()
         counts.delivered = consumed.delivered
         counts.distinct = consumed.distinct
+        counts.areReadersCaughtUp = consumed.areReadersCaughtUp
         counts.failure = counts.failure ?? consumed.failure
         return counts
     }
@@ -325,6 +348,8 @@ private final class LoadRun: @unchecked Sendable {
             (try? await consumerLoop.submit { (consumerSide.corrupt, consumerSide.foreign) }.get()) ?? (0, 0)
         report.integrity.corrupt = corrupt
         report.integrity.foreign = foreign
+        let streams = (try? await consumerLoop.submit { consumerSide.streams }.get()) ?? []
+        report.integrity.offsets = OffsetFindings.sum(streams.map { $0.findings(now: .now()) })
         report.failure = (try? await counts())?.failure
     }
 

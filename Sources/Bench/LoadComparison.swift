@@ -6,11 +6,17 @@ package struct ComparedBroker: Sendable {
     package let addresses: [ClientSettings]
     /// Its STOMP addresses, if the load uses STOMP.
     package let stompAddresses: [ClientSettings]
+    /// Its stream protocol addresses, if the load uses that protocol.
+    package let streamAddresses: [ClientSettings]
     /// Its processes.
     package let processes: [Int32]
 
     /// A broker; without processes nothing is said of CPU and memory.
-    package init(addresses: [ClientSettings], stompAddresses: [ClientSettings] = [], processes: [Int32] = []) {
+    package init(
+        addresses: [ClientSettings], stompAddresses: [ClientSettings] = [], streamAddresses: [ClientSettings] = [],
+        processes: [Int32] = []
+    ) {
+        self.streamAddresses = streamAddresses
         self.stompAddresses = stompAddresses
         self.addresses = addresses
         self.processes = processes

@@ -17,6 +17,8 @@ final class ConsumerSide: @unchecked Sendable {
     var gaps = GapMeter()
     /// By publisher.
     var logs: [DeliveryLog]
+    /// By stream; empty for queues.
+    var streams: [OffsetChecker] = []
     var subscriptionCount = 0
     /// Why a connection ended that should not have.
     var failure: String?
@@ -31,7 +33,22 @@ final class ConsumerSide: @unchecked Sendable {
 
     func take(_ message: UnsafeRawBufferPointer, redelivered: Bool, subscription: Int) {
         delivered += 1
-        guard let stamp = body.read(message) else {
+        account(body.read(message), redelivered: redelivered, subscription: subscription)
+    }
+
+    /// Takes a message of a stream. Only the first reader of an offset counts towards losses, duplicates and order.
+    func take(_ message: UnsafeRawBufferPointer, offset: UInt64, stream: Int, reader: Int) {
+        delivered += 1
+        let stamp = body.read(message)
+        if streams[stream].record(stamp, offset: offset, reader: reader, now: .now()) {
+            account(stamp, redelivered: false, subscription: stream)
+        } else if let stamp {
+            measure(stamp)
+        }
+    }
+
+    private func account(_ stamp: MessageStamp?, redelivered: Bool, subscription: Int) {
+        guard let stamp else {
             corrupt += 1
             return
         }
@@ -47,6 +64,10 @@ final class ConsumerSide: @unchecked Sendable {
             return
         }
         distinct += logs[publisher].seen.count - before
+        measure(stamp)
+    }
+
+    private func measure(_ stamp: MessageStamp) {
         guard isMeasuring else { return }
         let now = Instant.now()
         latencies.record(now - stamp.time)
@@ -70,6 +91,7 @@ final class AMQPLoadConsumer: LoadConsumer, @unchecked Sendable {
     private let channel: AMQPChannel
     private let acknowledgeEvery: Int
     private let noAck: Bool
+    private let readsStreams: Bool
     private var lastTag: UInt64 = 0
     private var unacknowledged = 0
 
@@ -82,6 +104,7 @@ final class AMQPLoadConsumer: LoadConsumer, @unchecked Sendable {
         self.channel = channel
         acknowledgeEvery = options.acknowledgeEvery
         noAck = options.noAck
+        readsStreams = options.usesStreams
     }
 
     func consume(_ queues: [String]) async throws {
@@ -89,22 +112,27 @@ final class AMQPLoadConsumer: LoadConsumer, @unchecked Sendable {
             connection.onClose = { self.fail("\($0)") }
             self.channel.onClose = { self.fail("\($0)") }
         }
-        for queue in queues {
+        for (index, queue) in queues.enumerated() {
             let subscription = await connection.onLoop { _ in
                 defer { self.side.subscriptionCount += 1 }
                 return self.side.subscriptionCount
             }
             _ = try await channel.consume(
-                queue, options: ConsumeOptions(noAck: noAck),
-                deliver: { self.delivered($0, subscription: subscription) },
+                queue, options: readsStreams ? .stream(from: nil) : ConsumeOptions(noAck: noAck),
+                deliver: { self.delivered($0, queue: index, subscription: subscription) },
                 cancelled: { self.fail("the server cancelled the consumer of \(queue)") })
         }
     }
 
     private func fail(_ why: String) { side.fail(consumer: number, why) }
 
-    private func delivered(_ delivery: Delivery, subscription: Int) {
-        side.take(delivery.body, redelivered: delivery.redelivered, subscription: subscription)
+    private func delivered(_ delivery: Delivery, queue: Int, subscription: Int) {
+        if readsStreams {
+            guard let offset = delivery.streamOffset else { return fail("a delivery has no x-stream-offset header") }
+            side.take(delivery.body, offset: offset, stream: queue, reader: number)
+        } else {
+            side.take(delivery.body, redelivered: delivery.redelivered, subscription: subscription)
+        }
         guard !noAck else { return }
         lastTag = delivery.deliveryTag
         unacknowledged += 1

@@ -11,14 +11,16 @@ package struct LoadOptions: Hashable, Sendable {
     /// The nodes' STOMP addresses. If there are any, publishers and consumers use them in rotation, and receipts take
     /// the place of confirms. Queues are still declared and deleted through `addresses`.
     package var stompAddresses: [ClientSettings] = []
+    /// The nodes' stream protocol addresses, which are used like `stompAddresses`. `queueType` must be `stream`.
+    package var streamAddresses: [ClientSettings] = []
     /// Queues; 1 to 10,000. They are declared for the run and deleted after it.
     package var queues = 1
     /// The queues' `x-queue-type`; empty for none.
     package var queueType = "quorum"
     /// Publishers, each with its connection; 1 to 1,000. With fewer than queues, each goes round several queues.
     package var publishers = 1
-    /// Consumers, each with its connection; 0 to 1,000. With fewer than queues, each consumes from several. Without
-    /// any, nothing can be said about losses.
+    /// Consumers, each with its connection; 0 to 1,000. With fewer than queues, each consumes from several. Every
+    /// consumer reads every stream. Without consumers, losses cannot be detected.
     package var consumers = 1
     /// Bytes of a body; at least 16.
     package var bodySize = 1024
@@ -58,15 +60,27 @@ package struct LoadOptions: Hashable, Sendable {
         stompAddresses.isEmpty ? nil : stompAddresses[client % stompAddresses.count]
     }
 
+    /// Returns where a publisher or consumer connects if the load uses the stream protocol.
+    func streamAddress(of client: Int) -> ClientSettings? {
+        streamAddresses.isEmpty ? nil : streamAddresses[client % streamAddresses.count]
+    }
+
+    var usesStreams: Bool { queueType == "stream" }
+
+    /// The protocol of the publishers and consumers, as the JSON report names it.
+    var protocolName: String { !streamAddresses.isEmpty ? "stream" : stompAddresses.isEmpty ? "amqp091" : "stomp" }
+
     /// A description of the load.
     var summary: String {
         if declaresOnly { return "\(queues.counted("queue")) declared one by one" }
         var parts = [
-            queues.counted(queueType.isEmpty ? "queue" : queueType + " queue"), publishers.counted("publisher"),
+            queues.counted(usesStreams ? "stream" : queueType.isEmpty ? "queue" : queueType + " queue"),
+            publishers.counted("publisher"),
             consumers.counted("consumer"), "\(bodySize.grouped)-byte messages",
             confirmWindow == 0 ? "no confirms" : "confirm window \(confirmWindow.grouped)",
         ]
         if !stompAddresses.isEmpty { parts.append("over STOMP") }
+        if !streamAddresses.isEmpty { parts.append("over the stream protocol") }
         if !isPersistent { parts.append("transient") }
         if noAck { parts.append("automatic acknowledgements") }
         if rate > 0 { parts.append("\(rate.grouped) messages per second") }
@@ -105,6 +119,26 @@ package struct LoadOptions: Hashable, Sendable {
         }
         guard seconds > 0 && seconds <= 86_400 else {
             throw .invalidOption("--seconds must be greater than 0 and at most 86400")
+        }
+        try validateStreams()
+    }
+
+    private func validateStreams() throws(BenchError) {
+        if usesStreams {
+            guard stompAddresses.isEmpty else { throw .invalidOption("--stomp cannot be combined with streams") }
+            guard !noAck, prefetch > 0 else {
+                throw .invalidOption("streams cannot be read with --no-ack or --prefetch 0")
+            }
+        }
+        guard !streamAddresses.isEmpty else { return }
+        guard usesStreams else { throw .invalidOption("--stream-protocol requires the queue type 'stream'") }
+        guard publisherAddresses.isEmpty && consumerAddresses.isEmpty else {
+            throw .invalidOption("--stream-protocol cannot be combined with --publish-to or --consume-from")
+        }
+        guard queues <= 256, confirmWindow > 0, bodySize <= StreamClient.maximumBodySize else {
+            throw .invalidOption(
+                "--stream-protocol requires confirms, at most 256 streams and a --size of at most "
+                    + "\(StreamClient.maximumBodySize) bytes")
         }
     }
 }

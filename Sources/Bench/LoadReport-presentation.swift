@@ -52,7 +52,9 @@ extension LoadReport {
         add("published", "\(publishRate.grouped) messages/s")
         if options.confirmWindow > 0 { add("confirmed", "\(confirmRate.grouped) messages/s") }
         if options.backlog == 0 { add("delivered", "\(deliverRate.grouped) messages/s") }
-        add("backlog drained at", drainRate.map { "\($0.grouped) messages/s" })
+        add(
+            options.usesStreams ? "backlog replayed at" : "backlog drained at",
+            drainRate.map { "\($0.grouped) messages/s" })
         if options.confirmWindow > 0 { add("longest gap between confirms", longestConfirmGap.phrase) }
         if options.consumers > 0 { add("longest gap between deliveries", longestDeliveryGap.phrase) }
         if options.rate > 0 { add("worst lag of the load generator", worstLag.phrase) }

@@ -15,7 +15,7 @@ package struct LoadReport: Sendable {
     package var confirmRate = 0.0
     /// Delivered per second of it.
     package var deliverRate = 0.0
-    /// Of a backlog: delivered and acknowledged per second, once it was complete.
+    /// Deliveries per second while a complete backlog was consumed. For streams, this is the sum over all readers.
     package var drainRate: Double?
     /// Of queues declared one by one: milliseconds for each.
     package var declareMilliseconds: Double?
@@ -77,7 +77,7 @@ package struct LoadReport: Sendable {
                 "prefetch": .count(options.prefetch),
                 "ack_every": .count(options.acknowledgeEvery), "no_ack": .bool(options.noAck),
                 "persistent": .bool(options.isPersistent), "backlog": .count(options.backlog),
-                "protocol": .string(options.stompAddresses.isEmpty ? "amqp091" : "stomp"),
+                "protocol": .string(options.protocolName),
                 "declares_only": .bool(options.declaresOnly),
                 "seconds": .rounded(options.seconds),
                 "warmup": .rounded(options.warmup),

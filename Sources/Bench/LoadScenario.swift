@@ -19,6 +19,7 @@ package struct LoadScenario: Sendable {
             $0 = options
             $0.addresses = broker.addresses
             $0.stompAddresses = broker.stompAddresses
+            $0.streamAddresses = broker.streamAddresses
             $0.processes = broker.processes
         }
     }
@@ -27,6 +28,7 @@ package struct LoadScenario: Sendable {
     func options(for broker: ComparedBroker) -> LoadOptions {
         var options = LoadOptions(addresses: broker.addresses)
         options.stompAddresses = broker.stompAddresses
+        options.streamAddresses = broker.streamAddresses
         options.processes = broker.processes
         change(&options)
         options.label = name

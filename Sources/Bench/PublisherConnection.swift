@@ -3,10 +3,12 @@ import AMQPClient
 import NIOCore
 import Primitives
 
-/// A publisher's connection in either protocol, with one prepared route for each of its queues.
+/// A publisher's connection in any protocol, with one prepared route for each of its queues.
 enum PublisherConnection: @unchecked Sendable {
     case amqp(AMQPConnection, AMQPChannel, routes: [PublishRoute])
     case stomp(STOMPClient, routes: [Bytes])
+    /// The route is the publisher ID.
+    case stream(StreamClient)
 
     /// Connects publisher `number` to its node.
     ///
@@ -17,6 +19,13 @@ enum PublisherConnection: @unchecked Sendable {
         if let address = options.stompAddress(of: number) {
             let routes = queues.map { STOMPClient.head(toQueue: $0, isPersistent: options.isPersistent) }
             return .stomp(try await STOMPClient.connect(address, on: eventLoop), routes: routes)
+        }
+        if let address = options.streamAddress(of: number) {
+            let client = try await StreamClient.connect(address, on: eventLoop)
+            for (route, stream) in queues.enumerated() {
+                try await client.perform { $0.declarePublisher(UInt8(route), reference: "", stream: stream, then: $1) }
+            }
+            return .stream(client)
         }
         let addresses = options.publisherAddresses.isEmpty ? options.addresses : options.publisherAddresses
         let connection = try await AMQPConnection.connect(
@@ -33,6 +42,7 @@ enum PublisherConnection: @unchecked Sendable {
         switch self {
         case .amqp(let connection, _, _): connection.eventLoop
         case .stomp(let client, _): client.eventLoop
+        case .stream(let client): client.eventLoop
         }
     }
 
@@ -41,10 +51,11 @@ enum PublisherConnection: @unchecked Sendable {
         switch self {
         case .amqp(let connection, let channel, _): channel.isOpen && connection.isWritable
         case .stomp(let client, _): client.isWritable
+        case .stream(let client): client.isWritable
         }
     }
 
-    /// Sends the connection's events to a publisher. STOMP has no negative confirms and does not announce alarms.
+    /// Sends the connection's events to a publisher. Only AMQP announces alarms and has negative confirms.
     func report(to publisher: LoadPublisher) {
         switch self {
         case .amqp(let connection, let channel, _):
@@ -57,6 +68,10 @@ enum PublisherConnection: @unchecked Sendable {
             client.onClose = { publisher.fail($0) }
             client.onReceipts = { publisher.confirmed($0, positive: true) }
             client.onWritable = { publisher.publish() }
+        case .stream(let client):
+            client.onClose = { publisher.fail($0) }
+            client.onConfirms = { publisher.confirmed($0, positive: true) }
+            client.onWritable = { publisher.publish() }
         }
     }
 
@@ -65,6 +80,7 @@ enum PublisherConnection: @unchecked Sendable {
         switch self {
         case .amqp(_, let channel, let routes): channel.publish(routes[route], body: body)
         case .stomp(let client, let routes): client.send(routes[route], receipt: confirm, body: body)
+        case .stream(let client): client.publish(body, publisher: UInt8(route), id: confirm ?? 0)
         }
     }
 
@@ -72,6 +88,7 @@ enum PublisherConnection: @unchecked Sendable {
         switch self {
         case .amqp(let connection, _, _): connection.flush()
         case .stomp(let client, _): client.flush()
+        case .stream(let client): client.flush()
         }
     }
 
@@ -84,6 +101,7 @@ enum PublisherConnection: @unchecked Sendable {
             }
             await connection.close()
         case .stomp(let client, _): await client.close()
+        case .stream(let client): await client.close()
         }
     }
 }

@@ -53,13 +53,44 @@ package struct QueueSet: Sendable {
             for position in stride(from: index, to: names.count, by: addresses.count) {
                 try Task.checkCancellation()
                 let own = arguments[names[position]]?.fields ?? []
-                try await channel.declareQueue(names[position], arguments: FieldTable(common.fields + own))
+                let inherited = common.fields.filter { field in !own.contains { $0.name == field.name } }
+                try await channel.declareQueue(names[position], arguments: FieldTable(inherited + own))
             }
             let server = await connection.onLoop { ServerIdentity($0.serverProperties) }
             await connection.close()
             return server
         } catch let error as ClientError {
             throw BenchError.setupFailed("cannot declare queues at \(addresses[index]): \(error)")
+        }
+    }
+
+    /// Waits until every address can serve these streams. RabbitMQ refuses consumers on a node until its replica has
+    /// started, which may be after the declaration was answered.
+    ///
+    /// - Throws: `ClientError`, `CancellationError`.
+    func awaitReplicas(at addresses: [ClientSettings], on eventLoop: any EventLoop) async throws {
+        for address in addresses {
+            let connection = try await AMQPConnection.connect(address.named("replica check"), on: eventLoop)
+            for name in names {
+                let deadline = Instant.now() + .seconds(10)
+                while let error = await Self.refusal(toConsume: name, on: connection) {
+                    guard Instant.now() < deadline else { throw error }
+                    try await pause(seconds: 0.05)
+                }
+            }
+            await connection.close()
+        }
+    }
+
+    private static func refusal(toConsume stream: String, on connection: AMQPConnection) async -> ClientError? {
+        do throws(ClientError) {
+            let channel = try await connection.openChannel()
+            try await channel.qos(prefetchCount: 1)
+            _ = try await channel.consume(stream, deliver: { _ in })
+            try await channel.close()
+            return nil
+        } catch {
+            return error
         }
     }
 

@@ -20,6 +20,8 @@ package struct ServerIdentity: Sendable {
         build = properties["build"]?.text
     }
 
+    package var isRabbitMQ: Bool { name.hasPrefix("RabbitMQ") }
+
     /// The name with the kind of build, such as `Warren 0.2.0 (quick build)`.
     package var text: String { build.map { "\(name) (\($0) build)" } ?? name }
 }

@@ -4,8 +4,8 @@ import NIOCore
 
 /// A measuring client's way into the cluster: a new channel on each connection, since the ledgers tell connections
 /// apart. Whatever goes wrong with the channel makes it go to the next address. It lives on its event loop.
-final class ClientLink: @unchecked Sendable {
-    private static let tickInterval = TimeAmount.milliseconds(20)
+final class ClientLink: ProbeLink, @unchecked Sendable {
+    static let tickInterval = TimeAmount.milliseconds(20)
 
     private let connection: RecoveringConnection
     /// What still comes from another one is out of date.
@@ -41,12 +41,17 @@ final class ClientLink: @unchecked Sendable {
     ///
     /// - Parameter first: the place of the first address to try, round and round.
     convenience init(storm addresses: [ClientSettings], first: Int, name: String, eventLoop: any EventLoop) {
-        let way = addresses.indices.map {
+        let rotated = Self.rotated(addresses, first: first, name: name)
+        self.init(addresses: rotated, retryMilliseconds: 50, eventLoop: eventLoop)
+    }
+
+    /// Returns the addresses of a storm's client in the order in which it tries them.
+    static func rotated(_ addresses: [ClientSettings], first: Int, name: String) -> [ClientSettings] {
+        addresses.indices.map {
             var settings = addresses[(first + $0) % addresses.count].named(name, connectTimeoutMilliseconds: 1_000)
             settings.heartbeat = 4
             return settings
         }
-        self.init(addresses: way, retryMilliseconds: 50, eventLoop: eventLoop)
     }
 
     func start() {
@@ -84,12 +89,13 @@ final class ClientLink: @unchecked Sendable {
 
     /// Consumes for as long as the present channel holds.
     func consume(
-        _ queue: String, prefetch: UInt16, deliver: @escaping (Delivery) -> Void, started: @escaping () -> Void = {}
+        _ queue: String, options: ConsumeOptions = ConsumeOptions(), prefetch: UInt16,
+        deliver: @escaping (Delivery) -> Void, started: @escaping () -> Void = {}
     ) {
         guard let channel else { return }
         let subscribe = {
             channel.consume(
-                queue, deliver: { if channel === self.channel { deliver($0) } },
+                queue, options: options, deliver: { if channel === self.channel { deliver($0) } },
                 cancelled: { if channel === self.channel { self.connection.drop(.consumerCancelled) } },
                 completion: self.then(started))
         }
@@ -103,6 +109,12 @@ final class ClientLink: @unchecked Sendable {
         lastError = why
     }
 
+    /// Records a protocol violation by the broker and drops the connection.
+    func fail(_ violation: String) {
+        self.violation = self.violation ?? violation
+        drop(violation)
+    }
+
     private func lost(_ error: ClientError) {
         if case .protocolViolation = error { violation = violation ?? "\(error)" }
         lastError = "\(error)"
@@ -112,8 +124,10 @@ final class ClientLink: @unchecked Sendable {
         onLoss()
     }
 
+    func close() { close { _ in } }
+
     /// Closes the connection in order; `completion` says whether there was one to close.
-    func close(_ completion: @escaping (Bool) -> Void = { _ in }) {
+    func close(_ completion: @escaping (Bool) -> Void) {
         guard !isClosed else { return completion(false) }
         let wasOpen = connection.current?.isOpen ?? false
         repeatedConfirms += channel.take()?.repeatedConfirms ?? 0

@@ -16,7 +16,9 @@ enum Arrows {
     static let clientSide: [String: Set<String>] = [
         "AMQPClient": ["Primitives", "AMQP"],
         "ManagementClient": ["CPlatform", "Primitives", "Topology", "ManagementFormat"],
-        "Bench": ["Primitives", "ManagementFormat", "AMQP", "AMQPClient", "STOMP"],
+        "Bench": [
+            "Primitives", "ManagementFormat", "AMQP", "AMQP10", "AMQPClient", "STOMP", "StreamLog", "StreamProtocol",
+        ],
         "FaultProbes": ["Primitives", "ManagementFormat", "AMQP", "AMQPClient", "Bench"],
     ]
 

@@ -74,6 +74,12 @@ package struct MessageAccount: Sendable {
     package mutating func addChecks(_ counts: Integrity) {
         add("Delivered out of order", counts.reordered, isViolation: true)
         add("Corrupt bodies", counts.corrupt, isViolation: true)
+        guard let offsets = counts.offsets else { return }
+        add("Reads by all stream readers", offsets.reads)
+        add("Offsets skipped after they expired", offsets.expired)
+        add("Gaps in offsets", offsets.gaps, isViolation: true)
+        add("Repeated offsets", offsets.repeats, isViolation: true)
+        add("Different messages at one offset", offsets.mismatches, isViolation: true)
     }
 
     /// Each total as an equation, without the parts that are zero: `Deliveries: 12 = 10 first deliveries + …`.

@@ -39,6 +39,8 @@ package struct FailoverBaseline: Decodable, Sendable {
     package var compared: Bool?
     /// As `--fault` had it.
     package var fault: String
+    /// The value of `--target`. Older files lack this field, and measured a queue.
+    package var target: String?
     /// As `--clients` had it.
     package var clients: String
     /// Milliseconds between messages.
@@ -87,7 +89,7 @@ package struct FailoverComparison: Sendable {
     }
 
     let lines: [Line]
-    private let fault: FailoverFault
+    private let title: String
     private let tolerance: Tolerance
 
     /// Compares each fault of the cluster under test with the same fault in the baseline, if the baseline has it.
@@ -98,10 +100,15 @@ package struct FailoverComparison: Sendable {
     ) throws(BenchError) -> [FailoverComparison] {
         var comparisons: [FailoverComparison] = []
         for run in report.runs where !run.options.isCompared {
-            guard let baseline = baselines.first(where: { $0.fault == run.options.fault.rawValue }) else { continue }
+            let same = baselines.first {
+                $0.fault == run.options.fault.rawValue && ($0.target ?? "queue") == run.options.target.rawValue
+            }
+            guard let baseline = same else { continue }
             comparisons.append(try FailoverComparison(run, with: baseline, tolerance: tolerance))
         }
-        guard !comparisons.isEmpty else { throw .invalidOption("the baseline has none of the faults of this run") }
+        guard !comparisons.isEmpty else {
+            throw .invalidOption("the baseline has none of the faults of this run with the same target")
+        }
         return comparisons
     }
 
@@ -111,7 +118,7 @@ package struct FailoverComparison: Sendable {
     ) throws(BenchError) {
         self.tolerance = tolerance
         let options = report.options
-        fault = options.fault
+        title = options.title
         let pairs = [
             ("fault", baseline.fault, options.fault.rawValue), ("clients", baseline.clients, options.clients.rawValue),
             ("interval", baseline.interval_ms.fixed(3), options.interval.inMilliseconds.fixed(3)),
@@ -155,7 +162,7 @@ package struct FailoverComparison: Sendable {
     /// The tolerance, and a line for each figure.
     package var text: String {
         let head =
-            "Fault \(fault.rawValue) compared with the baseline (tolerance for the median: "
+            "Fault \(title) compared with the baseline (tolerance for the median: "
             + "\(tolerance.percent.fixed(0)) % + \(tolerance.floor.fixed(0)) ms):"
         return ([head] + lines.map { "  " + $0.text }).joined(separator: "\n")
     }

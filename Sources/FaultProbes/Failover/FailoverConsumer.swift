@@ -3,46 +3,75 @@ import Bench
 import NIOCore
 import Primitives
 
-/// Consumes with manual acks, each message on its own. It lives on its event loop.
+/// Consumes a queue with one manual acknowledgement for each message, or reads a stream. It lives on its event loop.
 final class FailoverConsumer: @unchecked Sendable {
     private let board: TrialBoard
-    let link: ClientLink
+    let link: any ProbeLink
 
-    /// It consumes.
+    /// Whether it has a subscription.
     private(set) var isReady = false
-    /// The last delivery, or the consumer's start.
+    /// The time of the last delivery, or of the start of the subscription.
     private var lastHeard = Instant.zero
-    /// Connections on which it consumed.
+    /// The number of connections on which it subscribed.
     private(set) var connections = 0
 
-    init(board: TrialBoard, addresses: [ClientSettings], options: FailoverOptions, eventLoop: any EventLoop) {
+    /// - Parameter isReplay: it reads a stream again after the trial, so its deliveries are checked but not timed.
+    init(
+        board: TrialBoard, addresses: [ClientSettings], options: FailoverOptions, isReplay: Bool = false,
+        eventLoop: any EventLoop
+    ) {
         self.board = board
-        link = ClientLink(
-            addresses: addresses, retryMilliseconds: FailoverPublisher.retryMilliseconds, eventLoop: eventLoop)
-        link.onOpen = { self.consume(on: $0, prefetch: options.prefetch) }
+        let retry = FailoverPublisher.retryMilliseconds
+        switch options.target {
+        case .queue:
+            let amqp = ClientLink(addresses: addresses, retryMilliseconds: retry, eventLoop: eventLoop)
+            link = amqp
+            amqp.onOpen = { self.consume(on: $0, of: amqp, prefetch: options.prefetch) }
+        case .stream:
+            let amqp = ClientLink(addresses: addresses, retryMilliseconds: retry, eventLoop: eventLoop)
+            link = amqp
+            follow(StreamReader(stream: board.queue, link: amqp, prefetch: options.prefetch), isReplay: isReplay)
+        case .streamProtocol:
+            let native = StreamLink(addresses: addresses, retryMilliseconds: retry, eventLoop: eventLoop)
+            link = native
+            follow(StreamReader(stream: board.queue, link: native), isReplay: isReplay)
+        }
         link.onLoss = { self.isReady = false }
-        if options.clients == .leader { link.onTick = { self.watch(patience: Interval(inSeconds: options.patience)) } }
+        if options.clients == .leader { link.onTick = { self.watch(timeout: Interval(inSeconds: options.patience)) } }
     }
 
-    private func consume(on channel: AMQPChannel, prefetch: UInt16) {
+    private func consume(on channel: AMQPChannel, of link: ClientLink, prefetch: UInt16) {
         link.consume(board.queue, prefetch: prefetch) { delivery in
             let now = Instant.now()
             self.lastHeard = now
             self.board.ledger.deliver(self.board.body.read(delivery.body), redelivered: delivery.redelivered, at: now)
             channel.ack(delivery.deliveryTag)
         } started: {
-            self.isReady = true
-            self.connections += 1
-            self.lastHeard = .now()
+            self.started()
         }
     }
 
-    /// Gives the connection up when nothing comes on it although messages are sent.
-    private func watch(patience: Interval) {
+    private func follow(_ reader: StreamReader, isReplay: Bool) {
+        reader.onStart = { self.started() }
+        reader.onMessage = { offset, body in
+            let now = Instant.now()
+            self.lastHeard = now
+            self.board.ledger.read(self.board.body.read(body), offset: offset, isReplay: isReplay, at: now)
+        }
+    }
+
+    private func started() {
+        isReady = true
+        connections += 1
+        lastHeard = .now()
+    }
+
+    /// Drops the connection if nothing arrives on it although messages are being published.
+    private func watch(timeout: Interval) {
         if !board.isFlowing {
             lastHeard = .now()
-        } else if isReady && Instant.now() - lastHeard > patience {
-            link.drop("no delivery for \(patience.text) ms")
+        } else if isReady && Instant.now() - lastHeard > timeout {
+            link.drop("no delivery for \(timeout.text) ms")
         }
     }
 }

@@ -57,6 +57,10 @@ package enum ClientPlacement: String, CaseIterable, Sendable {
 package struct FailoverOptions: Sendable {
     /// The nodes' AMQP addresses in the order of their numbers: the first is node 1's.
     package var addresses: [ClientSettings]
+    /// The nodes' stream protocol addresses, in the same order.
+    package var streamAddresses: [ClientSettings] = []
+    /// What the clients publish to and read from.
+    package var target = FailoverTarget.queue
     /// What happens to the leader.
     package var fault = FailoverFault.kill
     /// Where the clients are.
@@ -115,12 +119,20 @@ package struct FailoverOptions: Sendable {
     /// The name of a command-line option for this cluster.
     func flag(_ name: String) -> String { (isCompared ? "--compare-" : "--") + name }
 
+    /// The addresses that the publisher and the consumer use.
+    var clientAddresses: [ClientSettings] { target == .streamProtocol ? streamAddresses : addresses }
+
+    /// The name of this series of trials in reports: the fault, and the target unless it is a queue.
+    var title: String { fault.rawValue + (target == .queue ? "" : " (\(target.rawValue))") }
+
     /// A description of the load, for reports.
     var loadDescription: String {
         let idle = idleQueues > 0 ? ", beside \(idleQueues.counted("idle queue"))" : ""
+        let destination = target == .queue ? "quorum queue" : "stream"
+        let consumer = target == .streamProtocol ? "over the stream protocol" : "with manual acknowledgements"
         return """
-            One persistent message of \(bodySize.grouped) bytes every \(interval.phrase) to one quorum queue\(idle). \
-            One publisher with confirms and one consumer with manual acknowledgements, connected to \
+            One persistent message of \(bodySize.grouped) bytes every \(interval.phrase) to one \(destination)\(idle). \
+            One publisher with confirms and one consumer \(consumer), connected to \
             \(clients == .leader ? "the leader" : "surviving nodes").
             """
     }
@@ -134,6 +146,12 @@ package struct FailoverOptions: Sendable {
         }
         try require(!addresses.isEmpty, "no AMQP address was given")
         try require(clients == .leader || addresses.count >= 2, "--clients survivor needs at least two AMQP addresses")
+        try require(
+            clientAddresses.count == addresses.count,
+            "the target 'stream-protocol' needs the address of every node in \(flag("stream-protocol"))")
+        try require(
+            target != .streamProtocol || bodySize <= StreamClient.maximumBodySize,
+            "--size must be at most \(StreamClient.maximumBodySize) bytes for the stream protocol")
         try require(!leaderCommand.isEmpty || directory != nil, "\(flag("leader-command")) is missing")
         try require(
             !restartCommand.isEmpty || isCompared && !fault.endsProcess, "\(flag("restart-command")) is missing")

@@ -12,9 +12,9 @@ final class TrialBoard: @unchecked Sendable {
     /// Messages are being sent, and so to be confirmed and delivered.
     var isFlowing = false
 
-    init(queue: String, run: UInt32, bodySize: Int) {
+    init(queue: String, run: UInt32, bodySize: Int, target: FailoverTarget) {
         self.queue = queue
-        ledger = TrialLedger(run: run)
+        ledger = TrialLedger(run: run, target: target)
         body = MessageBody(size: bodySize)
     }
 }
@@ -28,6 +28,25 @@ final class FailoverPublisher: @unchecked Sendable {
         var isSettled = false
     }
 
+    private enum Sender {
+        case amqp(AMQPChannel)
+        case stream(StreamClient)
+
+        var isWritable: Bool {
+            switch self {
+            case .amqp(let channel): channel.isOpen && channel.connection.isWritable
+            case .stream(let client): client.isWritable
+            }
+        }
+
+        func flush() {
+            switch self {
+            case .amqp(let channel): channel.flush()
+            case .stream(let client): client.flush()
+            }
+        }
+    }
+
     static let retryMilliseconds: Int64 = 5
 
     private let eventLoop: any EventLoop
@@ -37,10 +56,10 @@ final class FailoverPublisher: @unchecked Sendable {
     private let maximumUnconfirmed: UInt64
     private let patience: Interval?
     private let buffer: UnsafeMutableRawBufferPointer
-    let link: ClientLink
+    let link: any ProbeLink
 
-    /// The link's, once it confirms.
-    private var channel: AMQPChannel?
+    /// The current connection, once it is ready to publish with confirms.
+    private var sender: Sender?
     /// Sends of this connection from confirm number `firstPending` on.
     private var pending = Ring<Pending>()
     private var firstPending: UInt64 = 1
@@ -67,28 +86,52 @@ final class FailoverPublisher: @unchecked Sendable {
         maximumUnconfirmed = UInt64(options.maximumUnconfirmed)
         patience = options.clients == .leader ? Interval(inSeconds: options.patience) : nil
         buffer = board.body.makeBuffer()
-        link = ClientLink(addresses: addresses, retryMilliseconds: Self.retryMilliseconds, eventLoop: eventLoop)
-        link.onOpen = { channel in channel.confirmSelect(self.link.then { self.opened(channel) }) }
-        link.onLoss = { self.channel = nil }
+        if options.target == .streamProtocol {
+            let native = StreamLink(
+                addresses: addresses, retryMilliseconds: Self.retryMilliseconds, eventLoop: eventLoop)
+            link = native
+            native.onOpen = { client in
+                client.declarePublisher(0, reference: "failover", stream: board.queue) { self.opened(client) }
+            }
+        } else {
+            let amqp = ClientLink(addresses: addresses, retryMilliseconds: Self.retryMilliseconds, eventLoop: eventLoop)
+            link = amqp
+            amqp.onOpen = { channel in channel.confirmSelect(amqp.then { self.opened(channel, of: amqp) }) }
+        }
+        link.onLoss = { self.sender = nil }
     }
 
     deinit { buffer.deallocate() }
 
     /// Messages can leave.
-    var isReady: Bool { channel?.isOpen ?? false }
+    var isReady: Bool { sender != nil }
 
-    private func opened(_ channel: AMQPChannel) {
-        self.channel = channel
+    private func opened(_ channel: AMQPChannel, of link: ClientLink) {
         channel.connection.onWritabilityChanged = { if $0 { self.send() } }
-        channel.onConfirm = { if channel === self.link.channel { self.confirmed($0, positive: $1) } }
+        channel.onConfirm = { if channel === link.channel { self.confirmed($0, positive: $1) } }
+        let unconfirmed = (board.ledger.oldestUnconfirmed..<board.ledger.count).filter { !board.ledger.isConfirmed($0) }
+        resume(with: .amqp(channel), firstConfirm: 1, resending: unconfirmed)
+    }
+
+    /// The publishing ID of a message is its sequence number plus one, on every connection. The broker recognizes a
+    /// resent message by it.
+    private func opened(_ client: StreamClient) {
+        client.onWritable = { self.send() }
+        client.onConfirms = { self.confirmed($0, positive: true) }
+        let oldest = board.ledger.oldestUnconfirmed
+        resume(with: .stream(client), firstConfirm: oldest + 1, resending: Array(oldest..<board.ledger.count))
+    }
+
+    private func resume(with sender: Sender, firstConfirm: UInt64, resending sequences: [UInt64]) {
+        self.sender = sender
         lastHeard = .now()
         connections += 1
         pending.removeAll()
-        firstPending = 1
+        firstPending = firstConfirm
         retries.removeAll()
-        for sequence in board.ledger.oldestUnconfirmed..<board.ledger.count where !board.ledger.isConfirmed(sequence) {
+        for sequence in sequences {
             board.ledger.resend(sequence, behind: false)
-            write(sequence, to: channel)
+            write(sequence, to: sender)
         }
         send()
     }
@@ -107,7 +150,7 @@ final class FailoverPublisher: @unchecked Sendable {
         guard !link.isClosed else { return }
         send()
         let now = Instant.now()
-        if let patience, channel != nil, board.ledger.unconfirmedCount > 0, now - lastHeard > patience {
+        if let patience, sender != nil, board.ledger.unconfirmedCount > 0, now - lastHeard > patience {
             link.drop("no confirm for \(patience.text) ms")
         }
         let due = dueTime(board.ledger.count)
@@ -118,28 +161,32 @@ final class FailoverPublisher: @unchecked Sendable {
     private func dueTime(_ sequence: UInt64) -> Instant { start + interval * sequence }
 
     private func send() {
-        guard isStarted, !link.isClosed, let channel, channel.isOpen, channel.connection.isWritable else { return }
+        guard isStarted, !link.isClosed, let sender, sender.isWritable else { return }
         let now = Instant.now()
         while let retry = retries.first, retry.at <= now {
             retries.popFirst()
             guard !board.ledger.isConfirmed(retry.sequence) else { continue }
             board.ledger.resend(retry.sequence, behind: retry.sequence + 1 < board.ledger.count)
-            write(retry.sequence, to: channel)
+            write(retry.sequence, to: sender)
         }
         while !isStopped && board.ledger.unconfirmedCount < maximumUnconfirmed {
             let due = dueTime(board.ledger.count)
             let now = Instant.now()
-            guard due <= now, channel.isOpen, channel.connection.isWritable else { break }
-            write(board.ledger.publish(due: due, at: now), to: channel)
+            guard due <= now, sender.isWritable else { break }
+            write(board.ledger.publish(due: due, at: now), to: sender)
         }
-        channel.flush()
+        sender.flush()
     }
 
-    private func write(_ sequence: UInt64, to channel: AMQPChannel) {
+    private func write(_ sequence: UInt64, to sender: Sender) {
         board.body.stamp(board.ledger.stamp(of: sequence), into: buffer)
-        let number = channel.publish(route, body: UnsafeRawBufferPointer(buffer))
-        // A channel that has just ended numbers nothing; its `onClose` sees to it that the message is sent again.
-        guard number == firstPending + UInt64(pending.count) else { return }
+        switch sender {
+        case .amqp(let channel):
+            let number = channel.publish(route, body: UnsafeRawBufferPointer(buffer))
+            // A channel that has just closed assigns no number. The next connection resends the message.
+            guard number == firstPending + UInt64(pending.count) else { return }
+        case .stream(let client): client.publish(UnsafeRawBufferPointer(buffer), publisher: 0, id: sequence + 1)
+        }
         pending.append(Pending(sequence: sequence, sentAt: .now()))
     }
 

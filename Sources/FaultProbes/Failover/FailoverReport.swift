@@ -89,6 +89,7 @@ package struct FailoverReport: Sendable {
         return [
             "server": .string(server.name), "server_build": server.build.map { .string($0) } ?? .null,
             "compared": .bool(options.isCompared), "fault": .string(options.fault.rawValue),
+            "target": .string(options.target.rawValue),
             "clients": .string(options.clients.rawValue), "interval_ms": options.interval.json,
             "size": .count(options.bodySize), "idle_queues": .count(options.idleQueues),
             "trials": .array(trials.map(\.json)), "summary": .object(summary),

@@ -4,7 +4,11 @@ package import Bench
 package struct FailoverSuite: Sendable {
     /// The faults, in the order in which they are measured.
     package var faults: [FailoverFault]
-    /// The cluster under test. Its `fault` and `hold` are set for each fault.
+    /// The targets that each fault is measured with.
+    package var targets = [FailoverTarget.queue]
+    /// The run fails if a stream's median unavailability exceeds the queue's by more than this factor.
+    package var maximumRatio: Double?
+    /// The cluster under test. Its `fault`, `target` and `hold` are set for each series.
     package var cluster: FailoverOptions
     /// The cluster to compare it with.
     package var compared: FailoverOptions?
@@ -22,14 +26,18 @@ package struct FailoverSuite: Sendable {
 
     /// The options of every series of trials, in order.
     private var series: [FailoverOptions] {
-        faults.flatMap { fault in
-            [cluster, compared].compactMap(\.self).map { options in
-                var options = options
-                options.fault = fault
-                options.hold = hold ?? (fault == .stall ? 3 : 0)
-                return options
+        var series: [FailoverOptions] = []
+        for fault in faults {
+            for target in targets {
+                for var options in [cluster, compared].compactMap(\.self) {
+                    options.fault = fault
+                    options.target = target
+                    options.hold = hold ?? (fault == .stall ? 3 : 0)
+                    series.append(options)
+                }
             }
         }
+        return series
     }
 
     private func isSkippedForLackOfCommand(_ options: FailoverOptions) -> Bool {
@@ -40,6 +48,11 @@ package struct FailoverSuite: Sendable {
     ///
     /// - Throws: `invalidOption`.
     package func validate() throws(BenchError) {
+        if let maximumRatio {
+            guard maximumRatio > 0, targets.contains(.queue), targets.count > 1 else {
+                throw .invalidOption("--max-ratio must be positive, and --target must list the queue and a stream")
+            }
+        }
         for options in series where !isSkippedForLackOfCommand(options) { try options.validate() }
     }
 
@@ -49,7 +62,8 @@ package struct FailoverSuite: Sendable {
     /// - Throws: `BenchError` if nothing could be measured, `CancellationError`.
     package func run(progress: @escaping @Sendable (FailoverProgress) -> Void) async throws -> FailoverSuiteReport {
         var report = FailoverSuiteReport(runs: [])
-        report.isSingle = faults.count == 1 && compared == nil
+        report.isSingle = series.count == 1
+        report.maximumRatio = maximumRatio
         var isEnded = false
         for options in series {
             do {

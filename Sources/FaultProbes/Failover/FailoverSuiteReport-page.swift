@@ -11,7 +11,7 @@ extension FailoverSuiteReport {
         var page = ReportPage(title: "Failover report", result: result, isClean: isClean)
         addSummary(to: &page)
         let accounts = runs.map { run in
-            (run.options.fault.rawValue + (clusters.count > 1 ? "\n" + broker(run) : ""), MessageAccount(run.integrity))
+            (run.options.title + (clusters.count > 1 ? "\n" + broker(run) : ""), MessageAccount(run.integrity))
         }
         page.accounts(
             accounts,
@@ -27,7 +27,11 @@ extension FailoverSuiteReport {
                 page.paragraph(run.options.fault.explanation)
                 previous = run.options.fault
             }
-            if clusters.count > 1 { page.subheading(broker(run)) }
+            if runs.contains(where: { $0.options.target != .queue }) {
+                page.subheading("Target \(run.options.target.rawValue) on \(broker(run))")
+            } else if clusters.count > 1 {
+                page.subheading(broker(run))
+            }
             add(run, to: &page)
         }
         return page.html(facts: facts, environment: environment)
@@ -38,7 +42,7 @@ extension FailoverSuiteReport {
         var charts = runs.count > 1 ? [summaryChart] : []
         for run in runs {
             charts += distribution(
-                of: run, prefix: "\(run.options.fault.rawValue), \(broker(run)). ", width: Chart.wide)
+                of: run, prefix: "\(run.options.title), \(broker(run)). ", width: Chart.wide)
         }
         return Chart.document(heading: result, charts)
     }
@@ -49,7 +53,10 @@ extension FailoverSuiteReport {
             let nodes = run.options.addresses.map { "\($0)" }.joined(separator: ", ")
             facts.append((run.options.isCompared ? "Compared with" : "Broker", "\(run.server.text) at \(nodes)"))
         }
-        if let options = runs.first?.options { facts.append(("Load", options.loadDescription)) }
+        for target in FailoverTarget.allCases {
+            guard let run = runs.first(where: { $0.options.target == target }) else { continue }
+            facts.append(("Load", run.options.loadDescription))
+        }
         return facts
     }
 
@@ -63,7 +70,7 @@ extension FailoverSuiteReport {
 
     private var summaryChart: Chart {
         let bars = runs.compactMap { run in
-            let label = run.options.fault.rawValue + (clusters.count > 1 ? ", " + broker(run) : "")
+            let label = run.options.title + (clusters.count > 1 ? ", " + broker(run) : "")
             return run.unavailability.map { Self.bar(label, $0.median, run.medianStages) }
         }
         return .bars("Median time unavailable", bars, unit: "ms")
@@ -102,7 +109,7 @@ extension FailoverSuiteReport {
         let ranked = run.rankedTrials
         let latency = Spread(run.trials.filter { $0.latenciesBefore.count > 0 }.map(\.latenciesBefore.p50))
         let normal = latency.map { ["Before the fault, the median confirm latency was \($0.median.phrase)."] } ?? []
-        page.paragraph((normal + run.remarks).joined(separator: " "))
+        page.paragraph((normal + remarks(on: run)).joined(separator: " "))
         page.list(
             run.trials.filter { !$0.isClean }.map { "Trial \($0.number) ended with \($0.violations.listed())." },
             isWarning: true)

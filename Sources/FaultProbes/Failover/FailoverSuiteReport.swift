@@ -27,11 +27,41 @@ package struct FailoverSuiteReport: Sendable {
     package var failure: BenchError?
     /// One fault on one cluster was requested, so the JSON document is that run's own.
     package var isSingle = false
+    /// The limit for a stream's median unavailability as a multiple of the queue's, on the cluster under test.
+    package var maximumRatio: Double?
 
     package init(runs: [FailoverReport]) { self.runs = runs }
 
     /// Every trial passed and the run was not cut short.
-    package var isClean: Bool { failure == nil && runs.allSatisfy(\.isClean) }
+    package var isClean: Bool { failure == nil && runs.allSatisfy(\.isClean) && slowStreams.isEmpty }
+
+    /// Returns a stream's median unavailability divided by the queue's, for the same fault on the same cluster.
+    func ratioToQueue(_ run: FailoverReport) -> Double? {
+        let queue = runs.first {
+            $0.options.target == .queue && $0.options.fault == run.options.fault
+                && $0.options.isCompared == run.options.isCompared
+        }
+        guard run.options.target != .queue, let own = run.unavailability?.median,
+            let base = queue?.unavailability?.median, base > .zero
+        else { return nil }
+        return own.inMilliseconds / base.inMilliseconds
+    }
+
+    /// A clause for each series that exceeds `maximumRatio`.
+    private var slowStreams: [String] {
+        runs.compactMap { run in
+            guard !run.options.isCompared, let maximumRatio, let ratio = ratioToQueue(run), ratio > maximumRatio else {
+                return nil
+            }
+            return "the median of \(run.options.title) was \(ratio.fixed(2)) times the queue's, "
+                + "and the limit is \(maximumRatio.fixed(2))"
+        }
+    }
+
+    /// Returns a run's remarks, with the comparison of a stream with the queue.
+    func remarks(on run: FailoverReport) -> [String] {
+        (ratioToQueue(run).map { ["The median is \($0.fixed(2)) times the queue's."] } ?? []) + run.remarks
+    }
 
     /// The runs of each cluster, the one under test first.
     var clusters: [[FailoverReport]] {
@@ -46,18 +76,24 @@ package struct FailoverSuiteReport: Sendable {
 
     /// The result in one sentence.
     package var result: String {
-        let failures = runs.filter { !$0.isClean }.map {
-            "the \($0.options.fault.rawValue) trials on \(broker($0)) ended with \($0.violations.listed())"
+        var failures = runs.filter { !$0.isClean }.map {
+            "the \($0.options.title) trials on \(broker($0)) ended with \($0.violations.listed())"
         }
+        failures += slowStreams
         guard failures.isEmpty else { return "FAILED: " + failures.joined(separator: "; ") + "." }
         if let failure { return "INCOMPLETE: the run ended early (\(failure))." }
         let faults = Set(runs.map(\.options.fault))
         let cause = faults.count == 1 ? runs[0].options.fault.clause : "its leader failed"
         let median = runs.contains { $0.trials.count > 1 } ? "a median of " : ""
-        let times = clusters.map { "\(range(of: $0, namesFaults: faults.count > 1)) on \(broker($0[0]))" }
+        let outages = FailoverTarget.allCases.compactMap { target -> String? in
+            let times = clusters.map { $0.filter { $0.options.target == target } }.filter { !$0.isEmpty }
+                .map { "\(range(of: $0, namesFaults: faults.count > 1)) on \(broker($0[0]))" }
+            guard !times.isEmpty else { return nil }
+            return "\(target.phrase) was unavailable for \(median)\(times.joined(separator: " against "))"
+        }
         let trials = runs.reduce(0) { $0 + $1.trials.count }
         return """
-            When \(cause), the queue was unavailable for \(median)\(times.joined(separator: " against ")), and no \
+            When \(cause), \(outages.joined(separator: ", ")), and no \
             confirmed message was lost in \(trials.counted("trial")).
             """
     }
@@ -87,7 +123,7 @@ package struct FailoverSuiteReport: Sendable {
                 times += [run.medianStages?.detection, run.medianStages?.election, run.medianStages?.recovery]
             }
             let cells: [String] = times.map { $0?.inMilliseconds.fixed(1) ?? "–" }
-            rows.append([run.options.fault.rawValue, broker(run), run.trials.count.grouped] + cells)
+            rows.append([run.options.title, broker(run), run.trials.count.grouped] + cells)
         }
         return rows
     }
@@ -99,8 +135,8 @@ package struct FailoverSuiteReport: Sendable {
         lines.append("Time unavailable in ms" + (hasStages ? "; the three stages add up to the median:" : ":"))
         lines.append(TerminalText.table(summaryRows, labels: 2))
         for run in runs {
-            let name = run.options.fault.rawValue + (clusters.count > 1 ? " on \(broker(run))" : "")
-            lines += run.remarks.map { TerminalText.wrap("\(name): \($0)", indent: 2) }
+            let name = run.options.title + (clusters.count > 1 ? " on \(broker(run))" : "")
+            lines += remarks(on: run).map { TerminalText.wrap("\(name): \($0)", indent: 2) }
         }
         lines += skipped.map { TerminalText.wrap($0.text, indent: 2) }
         if runs.count == 1, let spread = runs[0].unavailability, spread.supports(90) {
@@ -120,8 +156,16 @@ package struct FailoverSuiteReport: Sendable {
         let omitted: [JSON] = skipped.map {
             ["fault": .string($0.fault.rawValue), "compared": .bool($0.isCompared), "reason": .string($0.reason)]
         }
+        let ratios: [JSON] = runs.compactMap { run in
+            guard let ratio = ratioToQueue(run) else { return nil }
+            return [
+                "fault": .string(run.options.fault.rawValue), "target": .string(run.options.target.rawValue),
+                "compared": .bool(run.options.isCompared), "ratio": .rounded(ratio),
+            ]
+        }
         let document: JSON = [
             "ok": .bool(isClean), "runs": .array(runs.map(\.document)), "skipped": .array(omitted),
+            "ratios_to_queue": .array(ratios),
         ]
         return document.description
     }

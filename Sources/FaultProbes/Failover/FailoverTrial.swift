@@ -8,6 +8,10 @@ final class FailoverTrial: @unchecked Sendable {
     private struct Clients: Sendable {
         let publisher: FailoverPublisher
         let consumer: FailoverConsumer
+        /// Reads a stream again at the end, starting at the node that had the fault.
+        let replay: FailoverConsumer?
+
+        var links: [any ProbeLink] { [publisher.link, consumer.link] + (replay.map { [$0.link] } ?? []) }
     }
 
     private static let connectTimeout: Int64 = 1_000
@@ -33,13 +37,14 @@ final class FailoverTrial: @unchecked Sendable {
         self.options = options
         self.eventLoop = eventLoop
         queue = "failover-\(String(run, radix: 16))-\(number)"
-        board = TrialBoard(queue: queue, run: run &+ UInt32(number), bodySize: options.bodySize)
+        board = TrialBoard(queue: queue, run: run &+ UInt32(number), bodySize: options.bodySize, target: options.target)
         report = FailoverTrialReport(number: number, queue: queue)
         report.fault = options.fault
+        report.target = options.target
     }
 
     private func step(_ activity: String) {
-        progress(.step("\(options.fault.rawValue), trial \(number) of \(options.trials): \(activity)"))
+        progress(.step("\(options.title), trial \(number) of \(options.trials): \(activity)"))
     }
 
     /// Runs the trial. Whatever happens, the node is brought back and the queue is deleted.
@@ -83,7 +88,9 @@ final class FailoverTrial: @unchecked Sendable {
         let deadline = Instant.now() + .seconds(30)
         while true {
             do {
-                report.server = try await QueueSet(names: [queue], addresses: [home]).declare(on: eventLoop)
+                let queues = QueueSet(names: [queue], addresses: [home], type: options.target.queueType)
+                report.server = try await queues.declare(on: eventLoop)
+                board.ledger.offsets.allowsTrackingRecords = report.server.isRabbitMQ
                 return
             } catch let error as BenchError {
                 guard Instant.now() < deadline else { throw error }
@@ -127,7 +134,8 @@ final class FailoverTrial: @unchecked Sendable {
     private func makeClients(_ leader: QueueLeader) throws(ClientError) -> Clients {
         let count = options.addresses.count
         // Everybody's way round starts at the leader; clients that are to survive it leave it out.
-        var way = (0..<count).map { options.addresses[(leader.node - 1 + $0) % count] }
+        let all = (0..<count).map { options.clientAddresses[(leader.node - 1 + $0) % count] }
+        var way = all
         var consumerWay = way
         if options.clients == .survivor {
             way.removeFirst()
@@ -141,7 +149,12 @@ final class FailoverTrial: @unchecked Sendable {
                 board: board, addresses: settings(way, "failover publisher"), options: options, eventLoop: eventLoop),
             consumer: FailoverConsumer(
                 board: board, addresses: settings(consumerWay, "failover consumer"), options: options,
-                eventLoop: eventLoop))
+                eventLoop: eventLoop),
+            replay: options.target == .queue
+                ? nil
+                : FailoverConsumer(
+                    board: board, addresses: settings(all, "failover replay"), options: options, isReplay: true,
+                    eventLoop: eventLoop))
     }
 
     // MARK: The trial
@@ -306,6 +319,7 @@ final class FailoverTrial: @unchecked Sendable {
         try await eventLoop.submit {
             board.ledger.enter(.draining)
             clients.publisher.stop()
+            clients.replay?.link.start()
         }.get()
         var progress: UInt64 = 0
         repeat {
@@ -320,10 +334,10 @@ final class FailoverTrial: @unchecked Sendable {
         // Duplicates may come late.
         try await pause(seconds: 0.3)
         report.repeatedConfirms = try await eventLoop.submit {
-            clients.publisher.link.close()
-            clients.consumer.link.close()
+            for link in clients.links { link.close() }
             return clients.publisher.link.repeatedConfirms
         }.get()
+        report.problems += try await eventLoop.submit { clients.links.compactMap(\.violation) }.get()
         let (publisher, consumer, ledger, losses) = try await eventLoop.submit {
             (
                 clients.publisher.connections - 1, clients.consumer.connections - 1, board.ledger,
@@ -344,8 +358,7 @@ final class FailoverTrial: @unchecked Sendable {
     /// - Returns: why the node is not back.
     private func cleanUp(_ clients: Clients?) async -> String? {
         try? await eventLoop.submit {
-            clients?.publisher.link.close()
-            clients?.consumer.link.close()
+            for link in clients?.links ?? [] { link.close() }
         }.get()
         let problem: String?
         do {

@@ -8,6 +8,8 @@ package struct FailoverTrialReport: Sendable {
     package var number: Int
     /// The trial's queue.
     package var queue: String
+    /// What the clients published to.
+    package var target = FailoverTarget.queue
     /// Product and version of the broker, as it gives them.
     package var server = ServerIdentity()
     /// What the node that led the queue got.
@@ -127,13 +129,16 @@ package struct FailoverTrialReport: Sendable {
 
     /// The lines above the first trial in a terminal.
     package var heading: String {
-        TerminalText.wrap("Fault \(fault.rawValue) on \(server.text)") + "\n"
+        TerminalText.wrap(
+            "Fault \(fault.rawValue) on \(server.text)" + (target == .queue ? "" : ", target \(target.rawValue)"))
+            + "\n"
             + TerminalText.row(Self.columns, widths: Self.widths)
     }
 
     /// The trial's row in a terminal, followed by anything that went wrong.
     package func text(of total: Int) -> String {
         var notes = isClean ? [] : ["The trial ended with \(violations.listed())."]
+        if let violation = integrity.offsets?.firstViolation { notes.append("First offset violation: \(violation).") }
         if stages?.isIncomplete == true { notes.append("The nodes' event journals had dropped some events.") }
         if !losses.isEmpty { notes.append("Connections lost: \(losses.joined(separator: "; ")).") }
         let row = TerminalText.row(cells(of: total), widths: Self.widths)

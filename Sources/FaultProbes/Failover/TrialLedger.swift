@@ -35,6 +35,9 @@ package struct TrialLedger: Sendable {
     private let run: UInt32
     private var damaged: UInt64 = 0
     private var strangers: UInt64 = 0
+    private let target: FailoverTarget
+    /// Reader 0 follows the stream during the trial, and reader 1 replays it afterwards.
+    package var offsets = OffsetChecker(readers: 2)
 
     /// What was sent, confirmed and delivered.
     package private(set) var reconciliation = Reconciliation()
@@ -54,7 +57,10 @@ package struct TrialLedger: Sendable {
     package private(set) var deliveryGaps = [GapMeter.Gap](repeating: GapMeter.Gap(), count: Phase.allCases.count)
 
     /// A trial whose messages carry the number `run`.
-    package init(run: UInt32) { self.run = run }
+    package init(run: UInt32, target: FailoverTarget = .queue) {
+        self.run = run
+        self.target = target
+    }
 
     // MARK: Publisher
 
@@ -125,6 +131,12 @@ package struct TrialLedger: Sendable {
         }
     }
 
+    /// Records a message that was read from a stream. Each offset counts as one delivery.
+    package mutating func read(_ stamp: MessageStamp?, offset: UInt64, isReplay: Bool, at now: Instant) {
+        guard offsets.record(stamp, offset: offset, reader: isReplay ? 1 : 0, now: now) else { return }
+        deliver(stamp, redelivered: false, at: now)
+    }
+
     // MARK: Course
 
     /// The next phase begins; the longest gaps of the last one are kept.
@@ -152,10 +164,14 @@ package struct TrialLedger: Sendable {
     }
 
     /// Everything sent was confirmed and delivered.
-    package var isComplete: Bool { unconfirmedCount == 0 && reconciliation.deliveries.seen.count >= count }
+    package var isComplete: Bool {
+        unconfirmedCount == 0 && reconciliation.deliveries.seen.count >= count && offsets.isCaughtUp
+    }
 
     /// Grows with every confirm and delivery: whoever waits can tell silence from progress.
-    package var progress: UInt64 { reconciliation.publishes.confirmed.count + reconciliation.deliveries.count }
+    package var progress: UInt64 {
+        reconciliation.publishes.confirmed.count + reconciliation.deliveries.count + offsets.reads
+    }
 
     /// The longest time from the fault on in which nothing was confirmed, or nothing delivered; what precedes the first
     /// new message counts as nothing. A node that stops or whose disk stalls serves on for a while before others take
@@ -202,6 +218,12 @@ package struct TrialLedger: Sendable {
         var counts = reconciliation.integrity()
         counts.corrupt = damaged
         counts.foreign = strangers
+        // The stream has no retention, so the time does not matter.
+        if target != .queue { counts.offsets = offsets.findings(now: .zero) }
+        // The broker deduplicates this publisher, so a resend does not explain a second copy.
+        if target == .streamProtocol {
+            counts.duplicatesUnexplained = max(counts.duplicatesUnexplained, counts.duplicatesUnflagged)
+        }
         return counts
     }
 

@@ -36,7 +36,7 @@ package struct Storm: Sendable {
         var crew: StormCrew?
         do {
             let server = try await queues.declare(on: eventLoop)
-            let clients = try StormCrew(options: options, board: board, eventLoop: eventLoop)
+            let clients = try StormCrew(options: options, board: board, server: server, eventLoop: eventLoop)
             crew = clients
             try await clients.start()
             try await office.open()
@@ -49,7 +49,10 @@ package struct Storm: Sendable {
             report.server = server
             let registers = await office.close(within: options.drainTimeout)
             report = try await settle(report, director, clients)
-            report.left = try await queues.messageCount(on: eventLoop)
+            // A stream keeps the messages that were read.
+            var drained = queues
+            drained.names.removeAll { name in board.queues.contains { $0.isStream && $0.name == name } }
+            report.left = try await drained.messageCount(on: eventLoop)
             report = try await clients.fill(report)
             for register in registers { report.add(register) }
             await clients.close()

@@ -69,7 +69,7 @@ final class StormConsumer: @unchecked Sendable {
     }
 
     private func delivered(_ delivery: Delivery, on channel: AMQPChannel) {
-        let stamp = board.bodies.first { $0.size == delivery.body.count }?.read(delivery.body)
+        let stamp = board.stamp(of: delivery.body)
         let isRepeated = delivery.redelivered || feature == .transactions && StormCarrier.isRepeated(delivery)
         let send = board.ledger.deliver(stamp, queue: queue, consumer: number, redelivered: isRepeated, at: .now())
         if let settled = subscription.deliver(send) { board.ledger.settle(settled) }

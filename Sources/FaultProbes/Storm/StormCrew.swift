@@ -16,12 +16,18 @@ final class StormBoard: @unchecked Sendable {
 
     init(run: UInt32, options: StormOptions) {
         let prefix = "storm-\(String(run, radix: 16))"
+        let streams = (0..<options.streams).map {
+            StormQueue(name: "\(prefix)-stream-\($0)", isStream: true, hasRetention: $0 % 2 == 1)
+        }
         queues =
             (0..<options.queues).map { StormQueue(name: "\(prefix)-\($0)") }
-            + options.features.map { StormQueue(name: "\(prefix)-\($0.rawValue)", feature: $0) }
+            + options.features.map { StormQueue(name: "\(prefix)-\($0.rawValue)", feature: $0) } + streams
         deadLetters = "\(prefix)-dead"
         ledger = StormLedger(run: run, rules: queues.map { $0.feature?.rule ?? PlainRule() }, start: .now())
     }
+
+    /// Returns the stamp of a delivered body; nil if the body is corrupt.
+    func stamp(of body: UnsafeRawBufferPointer) -> MessageStamp? { bodies.first { $0.size == body.count }?.read(body) }
 
     /// To be declared at these addresses.
     func queueSet(_ addresses: [ClientSettings]) -> QueueSet {
@@ -31,6 +37,9 @@ final class StormBoard: @unchecked Sendable {
         }
         if !set.arguments.isEmpty { set.names.append(deadLetters) }
         set.names += queues.filter { $0.end != $0.name }.map(\.end)
+        for stream in queues where stream.isStream {
+            set.arguments[stream.name] = StormStream.arguments(hasRetention: stream.hasRetention)
+        }
         return set
     }
 }
@@ -39,6 +48,9 @@ final class StormBoard: @unchecked Sendable {
 struct StormQueue: Sendable {
     let name: String
     var feature: StormFeature?
+    var isStream = false
+    /// It is a stream whose messages expire.
+    var hasRetention = false
 
     /// The queue where its messages are consumed.
     var end: String { feature == .transactions ? "\(name)-end" : name }
@@ -58,12 +70,14 @@ final class StormCrew: @unchecked Sendable {
     private let gauge: StormGauge?
     private let deadLetterConsumer: DeadLetterConsumer?
     private let carriers: [StormCarrier]
+    private let streams: [StormStream]
 
-    init(options: StormOptions, board: StormBoard, eventLoop: any EventLoop) throws(ClientError) {
+    init(options: StormOptions, board: StormBoard, server: ServerIdentity, eventLoop: any EventLoop) throws(ClientError)
+    {
         self.options = options
         self.board = board
         self.eventLoop = eventLoop
-        // Those with features follow the others.
+        // The queues with features and the streams follow the plain queues.
         let special = options.queues..<board.queues.count
         var publishers: [StormPublisher] = []
         for (number, queue) in ((0..<options.publishers).map { $0 % options.queues } + special).enumerated() {
@@ -73,7 +87,7 @@ final class StormCrew: @unchecked Sendable {
         self.publishers = publishers
         let served =
             (0..<options.consumers).map { $0 % options.queues }
-            + special.flatMap { repeatElement($0, count: StormFeature.consumers) }
+            + special.filter { !board.queues[$0].isStream }.flatMap { repeatElement($0, count: StormFeature.consumers) }
         consumers = served.enumerated().map {
             StormConsumer(board: board, number: $0, queue: $1, options: options, eventLoop: eventLoop)
         }
@@ -88,12 +102,20 @@ final class StormCrew: @unchecked Sendable {
                 try StormCarrier(from: queue.name, to: queue.end, options: options, eventLoop: eventLoop))
         }
         self.carriers = carriers
+        streams = special.filter { board.queues[$0].isStream }.map {
+            StormStream(board: board, queue: $0, server: server, options: options, eventLoop: eventLoop)
+        }
     }
 
-    private var links: [ClientLink] {
-        publishers.map(\.link) + consumers.map(\.link) + carriers.map(\.link)
+    /// The links that are in use while faults are injected.
+    private var liveLinks: [any ProbeLink] {
+        let amqp: [ClientLink] =
+            publishers.map(\.link) + consumers.map(\.link) + carriers.map(\.link)
             + [gauge?.link, deadLetterConsumer?.link].compactMap(\.self)
+        return amqp.map { $0 as any ProbeLink } + streams.flatMap(\.liveLinks)
     }
+
+    private var links: [any ProbeLink] { liveLinks + streams.map(\.replayLink) }
 
     /// Connects all, consumers first, and returns once messages pass.
     ///
@@ -104,6 +126,7 @@ final class StormCrew: @unchecked Sendable {
             self.gauge?.link.start()
             self.deadLetterConsumer?.link.start()
             for carrier in self.carriers { carrier.link.start() }
+            for link in self.streams.flatMap(\.liveLinks) { link.start() }
         }.get()
         let consume = try await wait(on: eventLoop, seconds: 30) { self.consumers.allSatisfy(\.isReady) }
         try await eventLoop.submit { for publisher in self.publishers { publisher.link.start() } }.get()
@@ -131,7 +154,7 @@ final class StormCrew: @unchecked Sendable {
     /// One client loses its connection.
     func disconnect(_ number: Int) async throws {
         try await eventLoop.submit {
-            let links = self.links
+            let links = self.liveLinks
             links[number % links.count].drop("dropped by the storm")
         }.get()
     }
@@ -147,6 +170,7 @@ final class StormCrew: @unchecked Sendable {
     /// does not come although nothing else has come for as long as the options say: how many messages is returned.
     func drain() async throws -> UInt64 {
         let heaps = board.queues.indices.filter { board.queues[$0].feature == .priorities }
+        try await eventLoop.submit { for stream in self.streams { stream.replayLink.start() } }.get()
         try await heapUp(heaps)
         try await eventLoop.submit { for publisher in self.publishers { publisher.stop() } }.get()
         try await waitWhileItMoves { self.publishers.allSatisfy(\.isSettled) }
@@ -157,10 +181,16 @@ final class StormCrew: @unchecked Sendable {
             for queue in heaps { self.board.ledger.beginDrain(queue: queue) }
             for consumer in late { consumer.link.start() }
         }.get()
-        try await waitWhileItMoves { self.board.ledger.owed == 0 }
+        try await waitWhileItMoves {
+            self.board.ledger.owed <= self.streams.reduce(0) { $0 + $1.checker.expiredUnread }
+                && self.streams.allSatisfy(\.checker.isCaughtUp)
+        }
         // What was sent and never confirmed may come late, and duplicates too.
         try await waitForSilence(seconds: 1)
-        let missing = try await eventLoop.submit { self.board.ledger.owed }.get()
+        let missing = try await eventLoop.submit {
+            for stream in self.streams { self.board.ledger.expire(stream.checker.expiredUnread, queue: stream.queue) }
+            return self.board.ledger.owed
+        }.get()
         try await close(consumers + late)
         return missing
     }
@@ -178,7 +208,7 @@ final class StormCrew: @unchecked Sendable {
 
     /// Consumes once more whatever is still there: nothing that was acked may be.
     func sweep() async throws {
-        let sweepers = board.queues.indices.map {
+        let sweepers = board.queues.indices.filter { !board.queues[$0].isStream }.map {
             StormConsumer(board: board, number: $0, queue: $0, options: options, eventLoop: eventLoop)
         }
         try await eventLoop.submit { for sweeper in sweepers { sweeper.link.start() } }.get()
@@ -214,7 +244,8 @@ final class StormCrew: @unchecked Sendable {
 
     /// Grows with every confirm and delivery.
     private var progress: UInt64 {
-        board.ledger.confirmed + board.ledger.deliveries + board.ledger.letters.values.reduce(0, +)
+        let reads: UInt64 = streams.reduce(0) { $0 + $1.checker.reads }
+        return board.ledger.confirmed + board.ledger.deliveries + board.ledger.letters.values.reduce(0, +) + reads
     }
 
     private func close(_ consumers: [StormConsumer]) async throws {
@@ -244,6 +275,11 @@ final class StormCrew: @unchecked Sendable {
             report.repeatedConfirms = self.links.reduce(0) { $0 + $1.repeatedConfirms }
             report.connectionsLost = self.links.reduce(0) { $0 + $1.losses }
             report.notes = self.board.ledger.notes + self.board.ledger.lostNames
+            let findings = self.streams.map { $0.checker.findings(now: .now()) }
+            report.integrity.offsets = OffsetFindings.sum(findings)
+            for (stream, found) in zip(self.streams, findings) {
+                if let violation = found.firstViolation { report.notes.append("queue \(stream.queue): \(violation)") }
+            }
             report.problems += self.links.compactMap(\.violation)
             return report
         }.get()

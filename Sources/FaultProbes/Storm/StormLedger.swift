@@ -165,6 +165,21 @@ package struct StormLedger: Sendable {
         if connections[place].reconciliation.publishes.confirmed.contains(send.sequence) { owed -= 1 }
     }
 
+    /// Excuses up to `count` confirmed sends to a stream, because that many offsets expired before anybody read them.
+    package mutating func expire(_ count: UInt64, queue: Int) {
+        var rest = count
+        for (number, connection) in connections.enumerated() where connection.queue == queue {
+            let publishes = connection.reconciliation.publishes
+            for sequence in 0..<publishes.count where rest > 0 {
+                guard publishes.confirmed.contains(sequence), !connection.acknowledged.contains(sequence) else {
+                    continue
+                }
+                acknowledge(Send(connection: UInt32(number), sequence: sequence))
+                rest -= 1
+            }
+        }
+    }
+
     /// The ack of a send was taken over for certain.
     package mutating func settle(_ send: Send) { _ = connections[Int(send.connection)].settled.insert(send.sequence) }
 

@@ -17,6 +17,10 @@ package struct StormOptions: Sendable {
     package var queues = 4
     /// Each has a queue of its own besides, with a publisher and consumers.
     package var features: [StormFeature] = []
+    /// The number of streams, each with one publisher and three readers; 0 to 100. Every second one has retention.
+    package var streams = 0
+    /// The nodes' stream protocol addresses. If there are any, one reader of each stream uses them.
+    package var streamAddresses: [ClientSettings] = []
     /// Pieces of metadata that are made and unmade meanwhile: virtual hosts, policies and bindings in turn. Up to 100.
     package var metadata = 6
     /// For virtual hosts and policies; without it all are bindings.
@@ -61,6 +65,7 @@ package struct StormOptions: Sendable {
         guard Set(features).count == features.count else {
             throw .invalidOption("--features must not name a feature twice")
         }
+        guard (0...100).contains(streams) else { throw .invalidOption("--streams must be between 0 and 100") }
         guard (0...100).contains(metadata) else { throw .invalidOption("--metadata must be between 0 and 100") }
         guard rate > 0 && rate <= 1e6 else { throw .invalidOption("--rate must be greater than 0 and at most 1000000") }
         guard (1...100_000).contains(window) else {

@@ -58,7 +58,8 @@ final class StormPublisher: @unchecked Sendable {
         self.number = number
         self.queue = queue
         window = options.window
-        perTick = options.rate / Double(options.publishers + options.features.count) / Self.ticksPerSecond
+        perTick =
+            options.rate / Double(options.publishers + options.features.count + options.streams) / Self.ticksPerSecond
         var properties = BasicProperties()
         properties.deliveryMode = 2
         route = try PublishRoute(routingKey: board.queues[queue].name, properties: properties)

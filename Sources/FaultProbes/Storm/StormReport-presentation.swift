@@ -20,13 +20,14 @@ extension StormReport {
 
     /// Every check with its number of violations. The verdict always names the first four.
     private var checks: [(name: String, count: UInt64)] {
-        [
+        let common: [(name: String, count: UInt64)] = [
             ("lost", integrity.lost), ("unexplained duplicates", integrity.duplicatesUnexplained),
             ("order violations", integrity.reordered), ("acks undone", undone), ("corrupt", integrity.corrupt),
             ("misrouted", integrity.foreign), ("unconfirmed", integrity.unconfirmed), ("rules broken", breaches),
             ("unexpected metadata states", metadataCameBack), ("deliveries beyond the prefetch", excess),
             ("repeated confirms", repeatedConfirms), ("left in the queues", left), ("errors", UInt64(problems.count)),
         ]
+        return common + (integrity.offsets?.checks ?? [])
     }
 
     /// `lost 0, unexplained duplicates 0, order violations 0, acks undone 0`, followed by any other failed check.
@@ -72,6 +73,10 @@ extension StormReport {
                 Queue features checked: \(options.features.map(\.rawValue).listed()). Dead letters: \
                 \(reasons.isEmpty ? "none" : reasons). Queue lengths were sampled \(measurements.counted("time")).
                 """)
+        }
+        if let offsets = integrity.offsets {
+            let results = offsets.checks.map { "\($0.name) \($0.count)" }.joined(separator: ", ")
+            lines.append("Streams checked: \(options.streams), \(options.streams / 2) with retention; \(results).")
         }
         if options.metadata > 0 {
             lines.append(

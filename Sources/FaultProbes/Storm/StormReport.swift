@@ -106,6 +106,7 @@ package struct StormReport: Sendable {
             "duplicates_unexplained": .count(integrity.duplicatesUnexplained),
             "order_violations": .count(integrity.reordered), "acks_undone": .count(undone),
             "features": .array(options.features.map { .string($0.rawValue) }),
+            "streams": .count(options.streams), "offsets": integrity.offsets?.json ?? .null,
             "dead_letters": .object(letters.mapValues { .count($0) }),
             "lengths_measured": .count(measurements), "rules_broken": .count(breaches),
             "metadata_steps": .count(metadataSteps), "metadata_unanswered": .count(metadataUnanswered),

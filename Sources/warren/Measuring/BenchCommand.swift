@@ -12,7 +12,11 @@ struct BenchCommand: MeasuringCommand {
             report gives medians and ratios. --suite runs a set of loads: one queue and ten, several confirm windows \
             and message sizes, clients on followers, a fixed rate, a backlog, and queue declarations.
 
-            The exit status is 1 if a message is lost, duplicated or reordered.
+            With --queue-type stream or --stream-protocol, every consumer reads every stream from its first offset, \
+            and --backlog measures a replay.
+
+            The exit status is 1 if a message is lost, duplicated or reordered, if a stream's offsets are not \
+            consecutive, or if two consumers receive different messages at the same offset.
             """)
 
     @Option(
@@ -32,13 +36,21 @@ struct BenchCommand: MeasuringCommand {
             "Publish and consume with STOMP at these addresses, with receipts as confirms. The queues, the user and "
                 + "the virtual host still come from --amqp.",
             valueName: "host:port[,host:port…]"))
-    var stomp: STOMPAddresses?
+    var stomp: HostPortAddresses?
+
+    @Option(
+        help: ArgumentHelp(
+            "Publish to and read from streams with the stream protocol at these addresses. The streams, the user and "
+                + "the virtual host still come from --amqp.",
+            valueName: "host:port[,host:port…]"))
+    var streamProtocol: HostPortAddresses?
 
     @Option(help: "Number of queues. They are declared for the run and deleted afterwards.")
     var queues = 1
 
-    @Option(help: "The x-queue-type of the queues; empty to omit the argument.")
-    var queueType = "quorum"
+    @Option(
+        help: "The x-queue-type of the queues; empty to omit it. (default: quorum, or stream with --stream-protocol)")
+    var queueType: String?
 
     @Option(help: "Number of publishers, each with its own connection.")
     var publishers = 1
@@ -98,7 +110,10 @@ struct BenchCommand: MeasuringCommand {
     var compare: AMQPAddresses?
 
     @Option(help: ArgumentHelp("STOMP addresses of the other broker.", valueName: "host:port[,host:port…]"))
-    var compareStomp: STOMPAddresses?
+    var compareStomp: HostPortAddresses?
+
+    @Option(help: ArgumentHelp("Stream protocol addresses of the other broker.", valueName: "host:port[,host:port…]"))
+    var compareStreamProtocol: HostPortAddresses?
 
     @Option(
         name: .customLong("compare-pid"), parsing: .upToNextOption,
@@ -130,6 +145,11 @@ struct BenchCommand: MeasuringCommand {
         if (compareStomp != nil) != (compare != nil && stomp != nil) {
             throw ValidationError("A comparison over STOMP requires --stomp, --compare and --compare-stomp.")
         }
+        if (compareStreamProtocol != nil) != (compare != nil && streamProtocol != nil) {
+            throw ValidationError(
+                "A comparison over the stream protocol requires --stream-protocol, --compare and "
+                    + "--compare-stream-protocol.")
+        }
         if svg != nil && isSingle { throw ValidationError("--svg requires --suite, --compare or --runs.") }
         if !label.isEmpty && !isSingle { throw ValidationError("--label applies only to a single run.") }
     }
@@ -153,11 +173,13 @@ struct BenchCommand: MeasuringCommand {
         }
         let scenarios = suite ? known.filter { only.isEmpty || only.contains($0.name) } : [LoadScenario(options)]
         let comparison = try LoadComparison(
-            ComparedBroker(addresses: amqp.addresses, stompAddresses: options.stompAddresses, processes: processes),
+            ComparedBroker(
+                addresses: amqp.addresses, stompAddresses: options.stompAddresses,
+                streamAddresses: options.streamAddresses, processes: processes),
             with: compare.map {
                 ComparedBroker(
                     addresses: $0.addresses, stompAddresses: compareStomp?.settings(like: $0) ?? [],
-                    processes: comparedProcesses)
+                    streamAddresses: compareStreamProtocol?.settings(like: $0) ?? [], processes: comparedProcesses)
             },
             scenarios: scenarios, runs: runs, seconds: seconds)
         MeasuringOutput.print("Starting \(comparison.runCount.counted("run")):")
@@ -185,8 +207,9 @@ struct BenchCommand: MeasuringCommand {
         options.publisherAddresses = publishTo?.addresses ?? []
         options.consumerAddresses = consumeFrom?.addresses ?? []
         options.stompAddresses = stomp?.settings(like: amqp) ?? []
+        options.streamAddresses = streamProtocol?.settings(like: amqp) ?? []
         options.queues = queues
-        options.queueType = queueType
+        options.queueType = queueType ?? (streamProtocol == nil ? "quorum" : "stream")
         options.publishers = publishers
         options.consumers = consumers
         options.bodySize = size
@@ -207,7 +230,7 @@ struct BenchCommand: MeasuringCommand {
 }
 
 /// A comma-separated list of `host:port`.
-struct STOMPAddresses: ExpressibleByArgument {
+struct HostPortAddresses: ExpressibleByArgument {
     private var addresses: [(host: String, port: Int)] = []
 
     init?(argument: String) {

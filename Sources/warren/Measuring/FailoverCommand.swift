@@ -29,6 +29,24 @@ struct FailoverFaults: ExpressibleByArgument {
     }
 }
 
+/// Targets separated by commas.
+struct FailoverTargets: ExpressibleByArgument {
+    var targets = [FailoverTarget.queue]
+    var defaultValueDescription: String { targets.map(\.rawValue).joined(separator: ",") }
+
+    static let allValueStrings = FailoverTarget.allCases.map(\.rawValue)
+
+    init() {}
+
+    init?(argument: String) {
+        targets = []
+        for name in argument.split(separator: ",", omittingEmptySubsequences: false) {
+            guard let target = FailoverTarget(rawValue: String(name)), !targets.contains(target) else { return nil }
+            targets.append(target)
+        }
+    }
+}
+
 /// The options that describe a second cluster.
 struct ComparedClusterOptions: ParsableArguments {
     @Option(
@@ -42,6 +60,9 @@ struct ComparedClusterOptions: ParsableArguments {
             "Management API addresses of its nodes, in the same order. They are used to find the leader's process.",
             valueName: "url[,url…]"))
     var compareNode: NodeList?
+
+    @Option(help: ArgumentHelp("Like --stream-protocol, for that cluster.", valueName: "host:port[,host:port…]"))
+    var compareStreamProtocol: HostPortAddresses?
 
     @Option(
         parsing: .upToNextOption,
@@ -61,7 +82,7 @@ struct ComparedClusterOptions: ParsableArguments {
     func validate() throws {
         guard let compare else {
             let commands = compareLeaderCommand + compareRestartCommand + compareFaultCommand
-            if compareNode != nil || !commands.isEmpty {
+            if compareNode != nil || compareStreamProtocol != nil || !commands.isEmpty {
                 throw ValidationError("The --compare-… options require --compare.")
             }
             return
@@ -80,6 +101,7 @@ struct ComparedClusterOptions: ParsableArguments {
         var options = own
         options.isCompared = true
         options.addresses = compare.addresses
+        options.streamAddresses = compareStreamProtocol?.settings(like: compare) ?? []
         options.leaderCommand = compareLeaderCommand
         options.restartCommand = compareRestartCommand
         options.faultCommand = compareFaultCommand
@@ -99,8 +121,12 @@ struct FailoverCommand: MeasuringCommand {
             confirmed messages with the delivered ones. With --node, the outage is divided into detection, election \
             and recovery. For the local cluster, Chaos/failover supplies the addresses and commands.
 
-            The exit status is 1 if a message is lost, duplicated or reordered, or if the run is slower than the \
-            baseline allows.
+            With a stream as the target, the consumer resumes at its next offset after a lost connection, and a \
+            second reader replays the stream from the node that had the fault. Both must receive consecutive offsets \
+            and the same messages.
+
+            The exit status is 1 if a message is lost, duplicated or reordered, if an offset check fails, or if the \
+            run is slower than --baseline or --max-ratio allows.
             """)
 
     @Option(help: ArgumentHelp("AMQP addresses of the nodes, in the order of their numbers.", valueName: "url[,url…]"))
@@ -112,6 +138,12 @@ struct FailoverCommand: MeasuringCommand {
             "HTTP addresses of the nodes, in the same order. All nodes must be ready before the first trial.",
             valueName: "url[,url…]"))
     var nodes: NodeList?
+
+    @Option(
+        help: ArgumentHelp(
+            "Stream protocol addresses of the nodes, in the same order, for the target stream-protocol.",
+            valueName: "host:port[,host:port…]"))
+    var streamProtocol: HostPortAddresses?
 
     @Option(help: "User with a management tag, for reading the nodes' event journals.")
     var user = "guest"
@@ -154,10 +186,20 @@ struct FailoverCommand: MeasuringCommand {
     @Option(help: "Fault to inject, or several separated by commas.")
     var fault = FailoverFaults(.kill)
 
+    @Option(
+        help: """
+            What to measure, or several separated by commas: a quorum queue, a stream over AMQP 0-9-1, or a stream \
+            over the stream protocol.
+            """)
+    var target = FailoverTargets()
+
+    @Option(help: "Fail if a stream's median outage is more than this many times that of the target queue.")
+    var maxRatio: Double?
+
     @Option(help: "Connect the clients to surviving nodes or to the leader.")
     var clients = ClientPlacement.survivor
 
-    @Option(help: "Number of trials for each fault.")
+    @Option(help: "Number of trials for each fault and target.")
     var trials = 1
 
     @Option(help: "Number of queues in the cluster during a trial. One is measured and the others are idle.")
@@ -232,6 +274,7 @@ struct FailoverCommand: MeasuringCommand {
     private var suite: FailoverSuite {
         var options = FailoverOptions(
             addresses: amqp.addresses, leaderCommand: leaderCommand, restartCommand: restartCommand)
+        options.streamAddresses = streamProtocol?.settings(like: amqp) ?? []
         options.clients = clients
         options.trials = trials
         options.idleQueues = queues - 1
@@ -241,6 +284,8 @@ struct FailoverCommand: MeasuringCommand {
         options.bodySize = size
         options.interval = Interval(nanoseconds: UInt64(interval * 1e6))
         var suite = FailoverSuite(faults: fault.faults, cluster: options)
+        suite.targets = target.targets
+        suite.maximumRatio = maxRatio
         suite.compared = other.options(like: options)
         suite.prepareCommand = prepareCommand
         suite.hold = hold

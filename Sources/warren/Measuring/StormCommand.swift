@@ -44,7 +44,8 @@ struct StormCommand: MeasuringCommand {
 
             The exit status is 1 if a confirmed message is lost, a duplicate lacks the redelivered flag, the messages \
             of one connection are reordered, an acknowledged message is delivered again, metadata differs from its \
-            last confirmed state or loses its messages, or a node exits unexpectedly.
+            last confirmed state or loses its messages, or a node exits unexpectedly. It is also 1 if a reader of \
+            a stream skips or repeats an offset, or receives a different message there than another reader.
             """)
 
     @Option(help: ArgumentHelp("AMQP addresses of the nodes, in the order of their numbers.", valueName: "url[,url…]"))
@@ -85,6 +86,15 @@ struct StormCommand: MeasuringCommand {
     @Option(help: "Number of queues. They are declared for the run and deleted afterwards.")
     var queues = 4
 
+    @Option(help: "Number of streams, each with one publisher and three readers. Every second one has retention.")
+    var streams = 0
+
+    @Option(
+        help: ArgumentHelp(
+            "Stream protocol addresses of the nodes. One reader of each stream uses them instead of AMQP 0-9-1.",
+            valueName: "host:port[,host:port…]"))
+    var streamProtocol: HostPortAddresses?
+
     @Option(help: "Number of publishers, each with its own connection.")
     var publishers = 6
 
@@ -113,6 +123,8 @@ struct StormCommand: MeasuringCommand {
         if let faults { options.faults = faults.kinds }
         if let features { options.features = features.features }
         options.queues = queues
+        options.streams = streams
+        options.streamAddresses = streamProtocol?.settings(like: amqp) ?? []
         options.publishers = publishers
         options.consumers = consumers
         options.rate = rate

@@ -1,0 +1,20 @@
+/// What a trial publishes to, and with which protocol.
+package enum FailoverTarget: String, CaseIterable, Sendable {
+    /// A quorum queue over AMQP 0-9-1.
+    case queue
+    /// A stream over AMQP 0-9-1.
+    case stream
+    /// A stream over the stream protocol, with a named publisher whose resends the broker deduplicates.
+    case streamProtocol = "stream-protocol"
+
+    var queueType: String { self == .queue ? "quorum" : "stream" }
+
+    /// The target as the subject of a sentence.
+    var phrase: String {
+        switch self {
+        case .queue: "the queue"
+        case .stream: "the stream"
+        case .streamProtocol: "the stream (stream protocol)"
+        }
+    }
+}

@@ -1,0 +1,22 @@
+/// A connection of either protocol that moves to the next address when it fails. It is used on its event loop.
+protocol ProbeLink: AnyObject, Sendable {
+    /// Called when a connection that was open has ended.
+    var onLoss: () -> Void { get set }
+    /// Called every 20 milliseconds, if it is set before `start`.
+    var onTick: (() -> Void)? { get set }
+    var isClosed: Bool { get }
+    /// The number of connections that were lost.
+    var losses: Int { get }
+    /// Why the last connection or attempt failed.
+    var lastError: String? { get }
+    /// The first protocol violation by the broker.
+    var violation: String? { get }
+    /// The number of AMQP confirms that repeated an earlier one.
+    var repeatedConfirms: UInt64 { get }
+
+    func start()
+    /// Ends the current connection and connects to the next address.
+    func drop(_ why: String)
+    /// Ends the current connection and does not connect again.
+    func close()
+}

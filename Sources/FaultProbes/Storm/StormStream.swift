@@ -1,0 +1,69 @@
+import AMQP
+import AMQPClient
+import Bench
+import NIOCore
+import Primitives
+
+/// The readers of one stream of a storm. Two follow the stream throughout; the third replays it after the final
+/// restart. They live on the storm's event loop.
+final class StormStream: @unchecked Sendable {
+    /// The retention time of every second stream. It is short, so that messages expire during the faults.
+    static let maxAgeSeconds: UInt64 = 5
+    private static let readerCount = 3
+    private static let prefetches: [UInt16] = [500, 100, 1_000]
+
+    private let board: StormBoard
+    /// The stream's index in `board.queues`.
+    let queue: Int
+    private var readers: [StreamReader] = []
+    private(set) var checker: OffsetChecker
+
+    /// Returns the arguments that a stream is declared with.
+    static func arguments(hasRetention: Bool) -> FieldTable {
+        var arguments: FieldTable = ["x-queue-type": .string("stream")]
+        guard hasRetention else { return arguments }
+        arguments["x-max-age"] = .string("\(maxAgeSeconds)s")
+        // RabbitMQ removes only whole segments.
+        arguments["x-stream-max-segment-size-bytes"] = .int64(256 << 10)
+        return arguments
+    }
+
+    init(board: StormBoard, queue: Int, server: ServerIdentity, options: StormOptions, eventLoop: any EventLoop) {
+        self.board = board
+        self.queue = queue
+        checker = OffsetChecker(
+            readers: Self.readerCount, maxAge: board.queues[queue].hasRetention ? .seconds(Self.maxAgeSeconds) : nil)
+        checker.allowsTrackingRecords = server.isRabbitMQ
+        let stream = board.queues[queue].name
+        for number in 0..<Self.readerCount {
+            let (first, name) = (queue + number, "storm reader \(number) of \(stream)")
+            let reader: StreamReader
+            if number == 1 && !options.streamAddresses.isEmpty {
+                let addresses = ClientLink.rotated(options.streamAddresses, first: first, name: name)
+                let link = StreamLink(addresses: addresses, retryMilliseconds: 50, eventLoop: eventLoop)
+                reader = StreamReader(stream: stream, link: link)
+            } else {
+                let link = ClientLink(storm: options.addresses, first: first, name: name, eventLoop: eventLoop)
+                reader = StreamReader(stream: stream, link: link, prefetch: Self.prefetches[number])
+            }
+            reader.onMessage = { self.received($1, offset: $0, reader: number) }
+            readers.append(reader)
+        }
+    }
+
+    /// The links of the readers that follow the stream throughout.
+    var liveLinks: [any ProbeLink] { readers.dropLast().map(\.link) }
+    var replayLink: any ProbeLink { readers[Self.readerCount - 1].link }
+
+    /// The first reader to receive an offset delivers and acknowledges its message in the ledger, which finds lost,
+    /// duplicated and reordered messages as it does for a queue.
+    private func received(_ body: UnsafeRawBufferPointer, offset: UInt64, reader: Int) {
+        let (stamp, now) = (board.stamp(of: body), Instant.now())
+        guard checker.record(stamp, offset: offset, reader: reader, now: now) else { return }
+        // A slow reader may still receive messages that a faster one skipped because they had expired.
+        let consumer = offset + 1 == checker.end ? 0 : 1 + reader
+        guard let send = board.ledger.deliver(stamp, queue: queue, consumer: consumer, redelivered: false, at: now)
+        else { return }
+        board.ledger.acknowledge(send)
+    }
+}
