@@ -1,5 +1,6 @@
 """What a cluster does for the clients of every protocol. Tests/Clients/test_contract.py has the rest."""
 import contextlib
+import json
 import sys
 import uuid
 from concurrent.futures import ThreadPoolExecutor
@@ -21,11 +22,11 @@ def running():
 
 
 @pytest.fixture
-def queue(running):
+def queue(running, protocol):
     """Like the shared fixture, but it starts the cluster only once for each test."""
     wait_for(lambda: run("Cluster/status", check=False).returncode == 0, what="a healthy cluster")
     name = f"contract-{uuid.uuid4().hex[:8]}"
-    assert exchange(1, f"queues/%2F/{name}", b'{"durable": true}', "PUT")[0] == 201
+    assert exchange(1, f"queues/%2F/{name}", json.dumps(protocol.queue).encode(), "PUT")[0] == 201
     yield name
     run("Cluster/up")
     exchange(1, f"queues/%2F/{name}", method="DELETE")
@@ -36,7 +37,7 @@ def log_in(dial, protocol):
     return lambda node: dial(protocol.local_port(node)).log_in()
 
 
-def test_clients_of_other_nodes_lose_nothing_when_the_leader_is_killed(queue, log_in):
+def test_clients_of_other_nodes_lose_nothing_when_the_leader_is_killed(queue, log_in, protocol):
     victim = leader(queue)
     publisher, consumer = (log_in(node) for node in NODES if node != victim)
     consumer.subscribe(queue, prefetch=50)
@@ -57,8 +58,8 @@ def test_clients_of_other_nodes_lose_nothing_when_the_leader_is_killed(queue, lo
         consumer.acknowledge(delivery)
         received.append(delivery.body)
     assert received == bodies
-    survivor = leader(queue)
-    wait_for(lambda: ask(f"queues/%2F/{queue}", survivor).get("messages") == 0, what="an empty queue")
+    survivor, left = leader(queue), len(bodies) if protocol.is_stream else 0
+    wait_for(lambda: ask(f"queues/%2F/{queue}", survivor).get("messages") == left, what="the queue's length")
 
 
 def test_an_alarm_blocks_only_publishers_until_it_ends(queue, log_in):
@@ -88,7 +89,7 @@ def test_an_alarm_blocks_only_publishers_until_it_ends(queue, log_in):
     assert received == sent
 
 
-def test_a_drained_node_sends_its_clients_away_until_it_is_revived(queue, log_in):
+def test_a_drained_node_sends_its_clients_away_until_it_is_revived(queue, log_in, protocol):
     client = log_in(3)
     client.subscribe(queue)
     publish(client, queue, b"unacknowledged")
@@ -97,7 +98,7 @@ def test_a_drained_node_sends_its_clients_away_until_it_is_revived(queue, log_in
         # The request is answered when the clients have left.
         with ThreadPoolExecutor() as background:
             drained = background.submit(exchange, 3, "maintenance/drain", b"{}")
-            with pytest.raises(Ended, match="CONNECTION_FORCED"):
+            with pytest.raises(Ended, match=protocol.reason("CONNECTION_FORCED", "closed")):
                 client.receive()
             client.stream.close()
         assert drained.result()[0] < 300
@@ -105,7 +106,7 @@ def test_a_drained_node_sends_its_clients_away_until_it_is_revived(queue, log_in
             log_in(3)
         successor = log_in(1)
         successor.subscribe(queue)
-        assert successor.receive()[:2] == (b"unacknowledged", True)
+        assert successor.receive()[:2] == (b"unacknowledged", not protocol.is_stream)
     finally:
         assert exchange(3, "maintenance/revive", b"{}")[0] < 300
 

@@ -10,7 +10,10 @@ import ssl
 import struct
 
 import pytest
+import rstream
+import stream_wire
 from stomp_wire import Stomp, WebSocketStream, encode, local_port
+from stream_wire import StreamWire, entry
 from wire import HEADER, frame, long, method, short
 
 OFFSET = int(os.environ.get("WARREN_PORT_OFFSET", "0"))
@@ -182,6 +185,71 @@ class STOMPClient:
         return received
 
 
+class StreamClient:
+    """The stream protocol. Its refusals have no text, so `Ended` names their code."""
+
+    def __init__(self, stream):
+        self.stream, self.wire = stream, StreamWire(stream)
+        self.deliveries, self.publishers = collections.deque(), {}
+        self.sent, self.confirmed, self.subscriptions = 0, 0, 0
+
+    def log_in(self, user="guest", password="guest", vhost="/", heartbeat=0):
+        self._call(self.wire.log_in, user, password, vhost, heartbeat)
+        return self
+
+    def declare(self, queue):
+        self._call(self.wire.create, queue)
+
+    def send(self, queue, body):
+        if queue not in self.publishers:
+            self._call(self.wire.declare_publisher, len(self.publishers), queue)
+            self.publishers[queue] = len(self.publishers)
+        self.sent += 1
+        self.wire.publish(self.publishers[queue], [(self.sent, entry(body))])
+
+    def await_confirms(self):
+        while self.confirmed < self.sent:
+            self._read_frame()
+
+    def subscribe(self, queue, prefetch=0, acknowledges=True):
+        """Reads from the first offset. A stream has no acknowledgements, and the credit is never exhausted."""
+        self.subscriptions += 1
+        self._call(self.wire.subscribe, self.subscriptions, queue, stream_wire.FIRST, 65_535)
+
+    def receive(self):
+        while not self.deliveries:
+            self._read_frame()
+        return self.deliveries.popleft()
+
+    def acknowledge(self, delivery):
+        pass
+
+    def _call(self, request, *arguments):
+        try:
+            code = request(*arguments)
+        except EOFError:
+            raise Ended("closed") from None
+        if code != 1:
+            raise Ended(f"refused with code {code}")
+
+    def _read_frame(self):
+        try:
+            key, content = self.wire.skipped.pop(0) if self.wire.skipped else self.wire.read()
+        except EOFError:
+            raise Ended("closed") from None
+        if key == stream_wire.METADATA_UPDATE:
+            raise Ended("cancelled by a MetadataUpdate")
+        if key == stream_wire.PUBLISH_ERROR:
+            raise Ended(f"refused with code {content[-1]}")
+        if key == stream_wire.CONFIRM:
+            self.confirmed += len(content[5:]) // 8
+        if key == stream_wire.DELIVER:
+            for message in stream_wire.chunk(content).entries:
+                # Only a message that was published over another protocol has AMQP 1.0 sections.
+                body = rstream.amqp_decoder(message).body if message.startswith(b"\0\x53") else message
+                self.deliveries.append(Delivery(body, False, None))
+
+
 @dataclasses.dataclass(frozen=True)
 class Protocol:
     name: str
@@ -196,6 +264,19 @@ class Protocol:
     certificate_login: str
     login_timeout: str
     subprotocol: str | None = None
+
+    @property
+    def is_stream(self):
+        return self.client is StreamClient
+
+    @property
+    def queue(self):
+        """The HTTP API's declaration of a queue that the protocol can use."""
+        return {"durable": True, "arguments": {"x-queue-type": "stream"} if self.is_stream else {}}
+
+    def reason(self, text, of_streams):
+        """Returns the pattern of a refusal's text."""
+        return of_streams if self.is_stream else text
 
     def listener(self, port, tls=False):
         """Returns the settings for a listener on the loopback address."""
@@ -232,6 +313,7 @@ PROTOCOLS = [
     Protocol("web-amqp", AMQPClient, "Web AMQP 0-9-1", 15720, "web_amqp.", *AMQP_LOGIN, "amqp"),
     Protocol("stomp", STOMPClient, "STOMP 1.2", 61612, "stomp.", *STOMP_LOGIN),
     Protocol("web-stomp", STOMPClient, "Web STOMP 1.2", 15710, "web_stomp.", *STOMP_LOGIN, "v12.stomp"),
+    Protocol("stream", StreamClient, "stream", 5551, "stream.", "stream.ssl_cert_login=true", "handshake_timeout=1000"),
 ]
 
 

@@ -15,6 +15,8 @@ pytest_plugins = ["protocols"]
 wait = Management.wait
 websockets = pytest.mark.parametrize(
     "protocol", [each for each in PROTOCOLS if each.subprotocol], ids=lambda each: each.name)
+acknowledging = pytest.mark.parametrize(
+    "protocol", [each for each in PROTOCOLS if not each.is_stream], ids=lambda each: each.name)
 ALICE = {"user": "alice", "password": "secret"}
 
 
@@ -25,7 +27,7 @@ def serve(node, protocol):
         port = free_port()
         server = node(*protocol.listener(port, tls), *settings)
         server.port = port
-        assert server.put("queues/%2F/q", {"durable": True})[0] == 201
+        assert server.put("queues/%2F/q", protocol.queue)[0] == 201
         return server
 
     return start
@@ -46,6 +48,7 @@ def connections(server):
     return server.get("connections")[1]
 
 
+@acknowledging
 def test_messages_arrive_in_order_within_the_prefetch_limit(serve, dial, protocol):
     server = serve()
     client = dial(server.port).log_in()
@@ -65,16 +68,16 @@ def test_messages_arrive_in_order_within_the_prefetch_limit(serve, dial, protoco
 @pytest.mark.parametrize("missing, operation", [
     ("configure", lambda client: client.declare("new")), ("write", lambda client: publish(client, "q", b"x")),
     ("read", lambda client: client.subscribe("q"))], ids=["configure", "write", "read"])
-def test_an_operation_needs_its_permission(serve, dial, missing, operation):
+def test_an_operation_needs_its_permission(serve, dial, protocol, missing, operation):
     server = serve()
     grant(server, **{missing: "^$"})
     client = dial(server.port).log_in(**ALICE)
-    with pytest.raises(Ended, match=f"ACCESS_REFUSED - {missing} access"):
+    with pytest.raises(Ended, match=protocol.reason(f"ACCESS_REFUSED - {missing} access", "code 16")):
         operation(client)
     assert server.get("queues/%2F/new")[0] == 404 and not ready(server)
 
 
-def test_revoked_permissions_stop_a_publisher_and_a_consumer(serve, dial):
+def test_revoked_permissions_stop_a_publisher_and_a_consumer(serve, dial, protocol):
     server = serve()
     grant(server)
     publisher, consumer = dial(server.port).log_in(**ALICE), dial(server.port).log_in(**ALICE)
@@ -84,52 +87,54 @@ def test_revoked_permissions_stop_a_publisher_and_a_consumer(serve, dial):
     grant(server, write="^$", read="^$")
     with pytest.raises(Ended, match="cancelled|ACCESS_REFUSED"):
         consumer.receive()
-    with pytest.raises(Ended, match="ACCESS_REFUSED"):
+    with pytest.raises(Ended, match=protocol.reason("ACCESS_REFUSED", "cancelled")):
         publish(publisher, "q", b"refused")
     owner = dial(server.port).log_in()
     publish(owner, "q", b"secret")
     owner.subscribe("q")
+    if protocol.is_stream:
+        assert owner.receive().body == b"allowed"
     assert owner.receive()[:2] == (b"secret", False)
 
 
-def test_a_deleted_user_is_disconnected(serve, dial):
+def test_a_deleted_user_is_disconnected(serve, dial, protocol):
     server = serve()
     grant(server)
     client = dial(server.port).log_in(**ALICE)
     assert server.ask("DELETE", "users/alice")[0] == 204
-    with pytest.raises(Ended, match="CONNECTION_FORCED"):
+    with pytest.raises(Ended, match=protocol.reason("CONNECTION_FORCED", "closed")):
         client.receive()
 
 
 @pytest.mark.parametrize("limit", ["vhost-limits/%2F", "user-limits/alice"], ids=["vhost", "user"])
-def test_a_connection_limit_counts_open_connections(serve, dial, limit):
+def test_a_connection_limit_counts_open_connections(serve, dial, protocol, limit):
     server = serve()
     grant(server)
     wait(lambda: not connections(server))
     assert server.put(f"{limit}/max-connections", {"value": 1})[0] < 300
     first = dial(server.port).log_in(**ALICE)
-    with pytest.raises(Ended, match="limit"):
+    with pytest.raises(Ended, match=protocol.reason("limit", "code 12")):
         dial(server.port).log_in(**ALICE)
     first.stream.close()
     wait(lambda: all(each["state"] != "running" for each in connections(server)))
     publish(dial(server.port).log_in(**ALICE), "q", b"x")
 
 
-def test_the_queue_limit_applies(serve, dial):
+def test_the_queue_limit_applies(serve, dial, protocol):
     server = serve()
     assert server.put("vhost-limits/%2F/max-queues", {"value": 2})[0] < 300
     client = dial(server.port).log_in()
     client.declare("second")
-    with pytest.raises(Ended, match="limit"):
+    with pytest.raises(Ended, match=protocol.reason("limit", "code 17")):
         client.declare("third")
     assert sorted(queue["name"] for queue in server.get("queues")[1]) == ["q", "second"]
 
 
-def test_the_message_size_limit_applies(serve, dial):
+def test_the_message_size_limit_applies(serve, dial, protocol):
     server = serve("max_message_size=5000")
     client = dial(server.port).log_in()
     publish(client, "q", b"x" * 5000)
-    with pytest.raises(Ended, match="5000"):
+    with pytest.raises(Ended, match=protocol.reason("5000", "code 17")):
         publish(client, "q", b"x" * 5001)
     wait(lambda: ready(server) == 1)
 

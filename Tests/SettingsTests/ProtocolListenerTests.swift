@@ -31,6 +31,18 @@ import Testing
         #expect(optional(try load("web_stomp.tcp.listener = none", plugins: plugins)) == ["stomp 61613"])
     }
 
+    @Test func theStreamProtocolHasItsOwnListenersAndKeys() throws {
+        #expect(optional(try load("stream.advertised_host = lb")) == [])
+        #expect(optional(try load(plugins: "[rabbitmq_stream_management].")) == ["stream 5552"])
+        let configuration = try load(
+            "stream.listeners.tcp.1 = 1", "stream.listeners.ssl.1 = 2", "ssl_options.certfile = c",
+            "ssl_options.keyfile = k", "stream.advertised_tls_port = 443", "stream.frame_max = 0")
+        #expect(optional(configuration) == ["stream 1", "stream 2 tls"] && configuration.warnings.isEmpty)
+        #expect(configuration.broker.stream.advertisedTLS.port == 443 && configuration.broker.stream.frameMax == 0)
+        let invalid = try load("stream.frame_max = 5", plugins: "[rabbitmq_stream].")
+        #expect(optional(invalid) == [] && invalid.warnings.contains { $0.hasSuffix("the stream protocol stays off") })
+    }
+
     @Test func webListenersInheritTheTLSSettings() throws {
         let configuration = try load(
             "web_stomp.ssl.certfile = own", "web_stomp.ssl.port = 2", "stomp.listeners.ssl.1 = 1",

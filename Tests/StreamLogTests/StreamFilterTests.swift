@@ -1,0 +1,32 @@
+import Primitives
+import StreamLog
+import Testing
+
+@Suite struct StreamFilterTests {
+    private func chunkFilter(_ values: [String?], size: Int = 16) -> Bytes {
+        var builder = StreamFilter.Builder(size: size)
+        for value in values {
+            if let value { Bytes(value).withUnsafeBytes { builder.add($0) } } else { builder.addUnfiltered() }
+        }
+        return builder.take()
+    }
+
+    private func wants(_ value: String, unfiltered: Bool = false) -> StreamFilter {
+        StreamFilter(values: [Bytes(value)], matchesUnfiltered: unfiltered)
+    }
+
+    @Test(arguments: [16, 255])
+    func aFilterMatchesItsValuesAndFewOthers(size: Int) {
+        let filter = chunkFilter((0..<10).map { "value-\($0)" }, size: size)
+        let matches = (0..<1_000).filter { wants("value-\($0)").mayMatch(filter) }
+        #expect(filter.count == size && matches.starts(with: 0..<10) && matches.count < 60)
+    }
+
+    @Test func entriesWithoutAValueMatchOnlyOnRequest() {
+        #expect(chunkFilter([nil]).isEmpty)
+        for filter in [chunkFilter([nil]), chunkFilter([nil, "red"]), chunkFilter(["red", nil])] {
+            #expect(wants("blue", unfiltered: true).mayMatch(filter) && !wants("blue").mayMatch(filter))
+        }
+        #expect(!wants("blue", unfiltered: true).mayMatch(chunkFilter(["red"])))
+    }
+}
