@@ -170,7 +170,7 @@ let package = Package(
             name: "FuzzTargets",
             dependencies: [
                 "AMQP", "AMQP10", "Gateway", "LogStore", "Messages", "PeerLink", "Primitives", "QueueClient",
-                "QuorumQueue", "Raft", "Replication", "STOMP", "Settings", "StreamLog", "Topology",
+                "QuorumQueue", "Raft", "Replication", "STOMP", "Settings", "StreamLog", "StreamProtocol", "Topology",
             ], path: "Tests/FuzzTargets", swiftSettings: settings),
 
         .executableTarget(
@@ -223,6 +223,7 @@ let package = Package(
         tests("SimulationTests", ["Simulation", "SimulatorArguments", "Primitives"]),
         tests("STOMPTests", ["STOMP", "Primitives"]),
         tests("StreamLogTests", ["StreamLog", "Primitives"]),
+        tests("StreamProtocolTests", ["StreamProtocol", "Primitives"]),
         tests("TidyTests", []),
         tests("TopologyTests", ["Topology", "Primitives"]),
     ],

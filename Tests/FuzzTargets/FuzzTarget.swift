@@ -11,7 +11,7 @@ package struct FuzzTarget: Sendable {
     package var run: @Sendable (UnsafeRawBufferPointer) -> Void
 
     package static let all: [FuzzTarget] = [
-        .amqp, .amqp10, .peer, .log, .snapshot, .streamlog, .message, .configuration, .stomp, .transport,
+        .amqp, .amqp10, .peer, .log, .snapshot, .streamlog, .message, .configuration, .stomp, .stream, .transport,
     ]
 }
 
