@@ -147,6 +147,7 @@ def test_a_filter_skips_chunks(client, name, unfiltered, expected):
     for value in (text("red"), text("green"), b"\xff\xff", text("blue")):
         client.publish(0, [(0, value + entry(b"x"))], version=2)
         client.confirms(1)
+    assert client.subscribe(0, name, properties={f"filter.{number}": "x" for number in range(1025)}) == 17
     client.subscribe(0, name, properties={"filter.0": "green", "filter.1": "blue", "match-unfiltered": unfiltered})
     assert [client.chunk().offset for _ in expected] == expected
 

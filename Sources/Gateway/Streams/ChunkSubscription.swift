@@ -92,7 +92,7 @@ package final class ChunkSubscription {
             isListed = false
             return false
         }
-        budget -= first.footprint
+        budget -= first.footprint + request.properties.count * max(1, first.lengths.count)
         guard request.filter?.mayMatch(first) ?? true else { return true }
         let chunk = DeliveredChunk.make(first, joining: request.filter == nil ? cursor : nil)
         budget -= max(0, chunk.data.count - first.data.count)

@@ -24,6 +24,8 @@ package protocol StreamAdapter: AnyObject {
 package final class StreamChannel {
     /// The bytes of chunks that one connection may read in one tick of its event loop.
     private static let deliveryBudget = 2 << 20
+    /// A subscription keeps its properties, and tests every chunk against the filter values among them.
+    private static let propertyLimit = (count: 1_024, bytes: 64 << 10)
 
     let channel: GatewayChannel
     /// Nil once the channel has ended.
@@ -52,6 +54,11 @@ package final class StreamChannel {
         let writer = StreamWriter(stream, on: self)
         writers[stream.group] = writer
         return writer
+    }
+
+    func forgetWriter(of stream: QueueRecord) {
+        writers[stream.group] = nil
+        checkMemory()
     }
 
     // MARK: Publishing
@@ -113,6 +120,10 @@ package final class StreamChannel {
             if let limit = channel.broker.configuration.consumersPerChannel, subscriptions.count >= limit {
                 throw .notAllowed("reached maximum (\(limit)) of consumers per channel")
             }
+            let (most, properties) = (StreamChannel.propertyLimit, request.properties)
+            guard properties.count <= most.count,
+                properties.reduce(0, { $0 + $1.name.utf8.count + $1.value.utf8.count }) <= most.bytes
+            else { throw .invalid("a subscription can have \(most.count) properties with \(most.bytes) bytes in all") }
             guard let group = request.group else {
                 return operations.read(stream.name, from: request.position) { [self] result in
                     answer(
@@ -221,8 +232,6 @@ package final class StreamChannel {
         for subscription in subscriptionsInOrder where subscription.stream.group == stream.group {
             unsubscribe(subscription)
         }
-        writers.removeValue(forKey: stream.group)?.close()
-        checkMemory()
         if publishers.count + subscriptions.count < count { adapter?.streamEnded(stream.name, reason: reason) }
     }
 
@@ -232,6 +241,7 @@ package final class StreamChannel {
         sendBatches()
         for publisher in publishers.values { publisher.end() }
         for subscription in subscriptionsInOrder { unsubscribe(subscription) }
+        for writer in writers.values { writer.abandon() }
         (publishers, writers, ready) = ([:], [:], Ring())
         checkMemory()
     }

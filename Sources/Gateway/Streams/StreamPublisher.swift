@@ -5,6 +5,9 @@ import Topology
 /// A publisher of the stream protocol. It collects the entries of one tick into batches, each of which becomes one
 /// chunk. An entry allocates nothing while the publishing IDs are consecutive.
 package final class StreamPublisher {
+    /// Consumers count credit in chunks and start at the last chunk, so a chunk of tiny messages is not filled up.
+    private static let entryLimit = 4_096
+
     package let id: UInt8
     let stream: QueueRecord
     let reference: String
@@ -20,6 +23,7 @@ package final class StreamPublisher {
     private var counts: (sent: UInt64, confirmed: UInt64, errored: UInt64) = (0, 0, 0)
     /// Whether a batch has been sent since the last call of `releaseIdleMemory`.
     private var wasBusy = false
+    private var hasEnded = false
 
     init(_ id: UInt8, reference: String, to stream: QueueRecord, on owner: StreamChannel) {
         (self.id, self.reference, self.stream, self.owner) = (id, reference, stream, owner)
@@ -43,7 +47,7 @@ package final class StreamPublisher {
         _ entry: UnsafeRawBufferPointer, id: UInt64, size: Int, records: Int, filterValue: UnsafeRawBufferPointer?
     ) -> Bool {
         guard size <= sizeLimit else { return false }
-        if !batch.accepts(id: id, size: entry.count) { sendBatch() }
+        if batch.entryCount == StreamPublisher.entryLimit || !batch.accepts(id: id, size: entry.count) { sendBatch() }
         if batch.isEmpty {
             owner.beganBatch(self)
             run = (id, id)
@@ -76,7 +80,8 @@ package final class StreamPublisher {
     func confirm(_ ids: [ClosedRange<UInt64>], records: Int) {
         counts.confirmed += UInt64(records)
         owner.traffic.confirmed += UInt64(records)
-        owner.adapter?.confirm(ids, of: id)
+        // The client may have given the ID to another publisher.
+        if !hasEnded { owner.adapter?.confirm(ids, of: id) }
     }
 
     var unconfirmed: Int { Int(counts.sent - counts.confirmed) }
@@ -92,7 +97,10 @@ package final class StreamPublisher {
     }
 
     /// Discards the entries that have not been sent.
-    func end() { batch.removeAll(keepingCapacity: false) }
+    func end() {
+        hasEnded = true
+        batch.removeAll(keepingCapacity: false)
+    }
 
     var snapshot: StreamPublisherSnapshot {
         var snapshot = StreamPublisherSnapshot(

@@ -26,8 +26,10 @@ final class StreamWriter {
         session = owner.channel.streamSession(for: stream)
         session.onApplied = { [self] in applied(through: $0) }
         session.onRefused = { [self] in joining.removeValue(forKey: $0)?(false) }
-        session.onEnd = { end in
+        session.onEnd = { [self] end in
+            owner.forgetWriter(of: stream)
             owner.end(stream, reason: end == .streamDeleted ? "it was deleted" : "its leader ended the session")
+            abandon()
         }
     }
 
@@ -43,7 +45,7 @@ final class StreamWriter {
 
     /// Adds a consumer to a group.
     ///
-    /// - Parameter done: gets false if the stream has too many group members, or if the writer is closed first.
+    /// - Parameter done: gets false if the stream has too many group members, or if the session ends first.
     func join(_ group: String, consumer: UInt64, partition: UInt32?, _ done: @escaping (Bool) -> Void) {
         let sequence = session.perform(.join(group: group, consumer: consumer, partition: partition))
         if sequence == 0 { done(false) } else { joining[sequence] = done }
@@ -63,8 +65,9 @@ final class StreamWriter {
         }
     }
 
-    func close() {
-        session.close()
+    /// Gives up on the unanswered commands. Their publishers and callbacks would otherwise keep the writer alive.
+    func abandon() {
+        (pending, pendingBytes) = (Ring(), 0)
         for sequence in joining.keys.sorted() { joining.removeValue(forKey: sequence)?(false) }
     }
 }
