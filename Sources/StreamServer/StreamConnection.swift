@@ -162,23 +162,24 @@ package final class StreamConnection: ProtocolAdapter {
         close()
     }
 
-    func close(isOrderly: Bool = false) {
+    /// - Parameter afterClient: whether the socket stays open until the client has read the last frame and closed it.
+    func close(isOrderly: Bool = false, afterClient: Bool = true) {
         let wasOpen = handshake.take() != nil
         input.close()
         session.take()?.channel.end(isOrderly: isOrderly)
         guard !output.hasLostSocket else { return gateway.disconnected() }
         guard wasOpen else { return }
         gateway.close()
-        output.finish(afterClient: true)
+        output.finish(afterClient: afterClient)
     }
 
     /// No Close frame is sent, because client libraries reconnect only when a socket closes unexpectedly.
     package func shutDown(_ reason: String) {
         if handshake != nil { gateway.log("connection closed: \(reason)", level: .warning) }
-        close(isOrderly: true)
+        close(isOrderly: true, afterClient: false)
     }
 
-    package func timedOut(_ timeout: ConnectionTimeout) { close() }
+    package func timedOut(_ timeout: ConnectionTimeout) { close(afterClient: false) }
 
     package func tick(now: Instant) -> Bool {
         if let refusal = input.stall(now: now) { shutDown(refusal.text) }
