@@ -77,7 +77,6 @@ let package = Package(
     ],
     targets: [
         .systemLibrary(name: "CLZ4", pkgConfig: "liblz4", providers: [.apt(["liblz4-dev"])]),
-        .systemLibrary(name: "CLZ4Block", pkgConfig: "liblz4", providers: [.apt(["liblz4-dev"])]),
         .systemLibrary(name: "CPCRE2", pkgConfig: "libpcre2-8", providers: [.apt(["libpcre2-dev"])]),
         .systemLibrary(name: "CCrypto", pkgConfig: "libcrypto", providers: [.apt(["libssl-dev"])]),
         .target(name: "CHeap"),
@@ -89,7 +88,7 @@ let package = Package(
         module("Messages", ["AMQP", "AMQP10", "Primitives"]),
         module("STOMP", ["Primitives"]),
         module("Raft", ["Primitives"]),
-        module("StreamLog", ["CLZ4Block", "Primitives"]),
+        module("StreamLog", ["CLZ4", "Primitives"]),
         module("StreamProtocol", ["Primitives", "StreamLog"]),
         module("QuorumQueue", ["Primitives", "StreamLog", heap]),
         module("QueueClient", ["Primitives", "QuorumQueue", "StreamLog"]),
@@ -159,7 +158,8 @@ let package = Package(
             "Simulation",
             [
                 "AMQP", "AMQPServer", "Gateway", "LogStore", "Messages", "PeerLink", "Primitives", "QueueClient",
-                "QueueHost", "QuorumQueue", "Raft", "Replication", "STOMP", "STOMPServer", "Topology", logging,
+                "QueueHost", "QuorumQueue", "Raft", "Replication", "STOMP", "STOMPServer", "StreamLog",
+                "StreamProtocol", "StreamServer", "Topology", logging,
             ]),
         .executableTarget(
             name: "Simulator",

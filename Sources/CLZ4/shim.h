@@ -1,7 +1,8 @@
-/// The system's liblz4, of which Warren uses the frame format (https://github.com/lz4/lz4/blob/dev/doc/lz4_Frame_format.md).
+/// The system's liblz4. Snapshots use its frame format, and stream files its block format.
 #ifndef WARREN_CLZ4_H
 #define WARREN_CLZ4_H
 
+#include <lz4.h>
 #include <lz4frame.h>
 
 #endif

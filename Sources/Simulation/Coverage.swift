@@ -61,6 +61,12 @@ package enum CoveragePoint: String, CaseIterable, Sendable {
     case stompConfirm = "messages confirmed by STOMP receipts"
     case stompDelivery = "messages delivered over STOMP"
     case stompError = "STOMP connections that ended with an error"
+    case streamConfirm = "messages confirmed by streams"
+    case streamDelivery = "messages delivered from streams"
+    case streamTrim = "streams trimmed by retention"
+    case streamTransfer = "streams fetched with a snapshot"
+    case streamDamage = "stream files damaged"
+    case historyRecord = "acknowledged messages kept in a history"
     case metadataRound = "metadata created and deleted through other nodes"
 }
 

@@ -34,6 +34,11 @@ extension Simulation {
         endureCutLink()
         isDraining = true
         reach("all queues drain, and every request is answered", within: .seconds(30)) { undrained }
+        if let streams {
+            reach("the clients of streams finish", within: .seconds(30)) { streams.unfinishedWork }
+            reach("retention applies", within: .seconds(15)) { streams.checker.excess }
+            reach("all replicas have all records in their files", within: .seconds(30)) { streams.missingRecord }
+        }
         reach("all replicas agree", within: .seconds(5)) { differing }
         reach("no copy passes for late", within: .seconds(5)) { late }
         reach("what rotted is repaired, read or not", within: .seconds(60)) { rotten }

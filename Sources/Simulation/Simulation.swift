@@ -46,6 +46,8 @@ package final class Simulation {
     var truceUntil = Instant.zero
     /// The clients that move to another node when theirs dies.
     private(set) var reconnectingClients: [ReconnectingClient] = []
+    /// Nil unless the run has streams.
+    private(set) var streams: StreamWorkload?
     /// Queues that a lost majority has left without a copy that can go on: an operator deletes them.
     var abandoned: Set<GroupID> = []
     /// No leader is hunted before this moment, so that there is something to disturb.
@@ -81,6 +83,7 @@ package final class Simulation {
         freshQueues = FreshQueues(self)
         leasedQueues = LeasedQueues(self)
         policies = PolicyRounds(self)
+        if options.hasStreams { streams = StreamWorkload(self) }
         reconnectingClients = ReconnectingClient.clients(of: self)
         for _ in 0..<plan.nodes {
             volumes.append(Volume())
@@ -315,6 +318,7 @@ package final class Simulation {
         trace.tell("\(plan)")
         dial()
         for client in reconnectingClients { client.start() }
+        streams?.start()
         scheduler.after(.milliseconds(250)) { [unowned self] in compare() }
         scheduler.after(.milliseconds(800)) { [unowned self] in beginFaults() }
         advance(to: end)

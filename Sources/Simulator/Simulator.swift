@@ -101,7 +101,7 @@ struct Simulator: ParsableCommand {
         return Simulation(
             SimulationOptions(
                 seed: seed, duration: arguments.time.interval, plant: plant, losesRecords: arguments.loseRecords,
-                traceLine: arguments.trace ? printed : listener)
+                hasStreams: arguments.streams, traceLine: arguments.trace ? printed : listener)
         ).run()
     }
 
@@ -127,7 +127,7 @@ struct Simulator: ParsableCommand {
         print("seed \(seed) FAILED: \(reason)")
         print(
             "replay: warren simulate --replay --seed \(seed) --for \(arguments.time)"
-                + (arguments.loseRecords ? " --lose-records" : ""))
+                + (arguments.loseRecords ? " --lose-records" : "") + (arguments.streams ? " --streams" : ""))
         throw ExitCode.failure
     }
 

@@ -16,7 +16,8 @@ package struct BugName: ExpressibleByArgument, Sendable {
         "incarnation-reused", "away-disk-retired", "survivors-not-heard", "own-clock-counts", "old-metadata-trusted",
         "refusal-forgotten", "settled-before-stored", "buried-early", "deletion-not-sealed", "lease-not-sealed",
         "answered-by-one", "histories-merged", "late-connection-opens", "answered-for-main-loop",
-        "receipt-before-confirm", "ack-across-subscriptions",
+        "receipt-before-confirm", "ack-across-subscriptions", "snapshot-forgets-sequences",
+        "snapshot-before-stream-sync", "install-without-records", "trim-too-much", "read-past-gap",
     ]
 
     package static var defaultCompletionKind: CompletionKind { .list(allValueStrings) }

@@ -41,6 +41,9 @@ package struct SimulatorArguments: ParsableArguments {
     @Flag(help: "Let one node's storage lose records permanently, which also costs the node its vote.")
     package var loseRecords = false
 
+    @Flag(help: "Add streams with retention, a queue with a history, and damage to their files.")
+    package var streams = false
+
     @Flag(help: "List the bugs that can be planted.")
     package var listBugs = false
 

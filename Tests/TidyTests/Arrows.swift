@@ -4,7 +4,7 @@ enum Arrows {
     static let order = [
         "CCrypto", "CHeap", "CLZ4", "CPCRE2", "CPlatform", "CRelease", "Primitives", "AMQP", "AMQP10", "Messages",
         "STOMP",
-        "Raft", "CLZ4Block", "StreamLog", "StreamProtocol",
+        "Raft", "StreamLog", "StreamProtocol",
         "QuorumQueue", "QueueClient", "Topology", "LogStore", "PeerLink", "Replication", "QueueHost", "Gateway",
         "AMQPServer", "STOMPServer", "StreamServer",
         "Settings", "History", "CConsoleFiles", "ManagementFormat", "Management",

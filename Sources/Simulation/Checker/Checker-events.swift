@@ -60,8 +60,12 @@ extension Checker {
             fail("snapshot", "\(process.node) in \(group) got from \(from): \(reason)")
         case .snapshotTooLarge(let group): fail("snapshot", "\(process.node): the state of \(group) is too large")
         case .snapshotUnreadable(let group, let reason): fail("snapshot", "\(process.node) in \(group): \(reason)")
-        case .snapshotTaken: totals.snapshotsTaken += 1
-        case .snapshotInstalled(let group, _, _):
+        case .machineReport(let group, let text, _): simulation.trace.tell("\(process.node), \(group): \(text)")
+        case .snapshotTaken(let group, let index):
+            totals.snapshotsTaken += 1
+            simulation.streams?.checker.snapshotDurable(group, at: index, of: process, isInstalled: false)
+        case .snapshotInstalled(let group, let index, _):
+            simulation.streams?.checker.snapshotDurable(group, at: index, of: process, isInstalled: true)
             totals.snapshotsInstalled += 1
             if process.shard.inspector.configurations(of: group).first?.index ?? .zero > .zero {
                 simulation.coverage.add(.installedConfiguration)

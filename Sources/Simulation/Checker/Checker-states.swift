@@ -9,6 +9,7 @@ extension Checker {
     /// Compares the states of replicas that have applied the same entries.
     func compareStates() {
         for process in simulation.processes where process.node != simulation.strays.stranded {
+            simulation.streams?.checker.compareStates(of: process)
             for group in process.shard.replicaGroups {
                 guard let state = process.shard.replicaState(of: group) else { continue }
                 if group == .topology {

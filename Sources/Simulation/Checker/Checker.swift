@@ -430,6 +430,7 @@ final class Checker {
 
     func apply(_ entry: Entry) {
         let group = entry.group
+        if simulation.streams?.checker.apply(entry) == true { return }
         var model =
             models.removeValue(forKey: group)
             ?? QueueModel(group, takesLetters: QueueHabits.takesLetters(topology.queue(group: group)?.name))

@@ -40,6 +40,7 @@ final class Clientele {
         }
         for client in stompClients { client.crash() }
         for user in users { user.nodeDied() }
+        simulation.streams?.crashed(process)
     }
 
     /// Whether every question and every publish was answered.
@@ -84,6 +85,9 @@ final class Clientele {
         return connection.openChannel()
     }
 
+    /// A new socket for a client of another protocol; nil before the node serves clients.
+    func openSocket() -> SimulatedSocket? { isServing ? newSocket() : nil }
+
     /// A socket to any of the event loops. One client in four reads slowly.
     private func newSocket() -> SimulatedSocket {
         let delay = Interval.microseconds(random.oneIn(4) ? random.next(below: 100_000) : 10)
@@ -108,7 +112,7 @@ final class Clientele {
     private var queues: [QueueRecord] {
         // Of some queues others take care, as long as anything happens there.
         process.broker.oldestTopology.queues(vhost: "/").filter {
-            $0.name != Clientele.passing
+            $0.name != Clientele.passing && $0.type != .stream
                 && !LeasedQueues.contains($0)
                 && (simulation.isDraining || !FreshQueues.contains($0) && $0.name != PolicyRounds.queue)
                 && (simulation.isDraining || !RetryCycle.contains($0.name))

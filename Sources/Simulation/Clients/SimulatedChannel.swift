@@ -5,6 +5,7 @@ import Primitives
 struct HeardMethod {
     var method: Method
     var body = Bytes()
+    var headers: FieldTable?
 }
 
 /// A client's end of a channel: puts frames together, and answers to questions.
@@ -73,7 +74,8 @@ final class SimulatedChannel {
         case .method: take(HeardMethod(method: try Method(payload: payload)))
         case .header:
             let header = try ContentHeader(payload: payload)
-            _ = try BasicProperties(decoding: header.properties)
+            let properties = try BasicProperties(decoding: header.properties)
+            pending?.heard.headers = properties.headers
             pending?.size = Int(header.bodySize)
             finishContent()
         case .body:

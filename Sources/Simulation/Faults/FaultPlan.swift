@@ -235,6 +235,7 @@ struct FaultPlan {
         case .oldMetadataTrusted, .deletionNotSealed, .answeredForMainLoop: freshQueues = .milliseconds(50)
         case .answeredByOne: (freshQueues, latency) = (.milliseconds(20), .milliseconds(3))
         case .lateConnectionOpens: (partition, damage) = (.seconds(2), nil)
+        case .readPastGap: damage = .milliseconds(200)
         case .blindTransfer: transfer = transfer ?? .milliseconds(300)
         case .lostRecordsVote: (nodes, move, damage, crash) = (3, nil, damage ?? .seconds(3), .milliseconds(800))
         case .failedSyncRetried: (syncFailure, damage, misdirection) = (.seconds(1), nil, 0)

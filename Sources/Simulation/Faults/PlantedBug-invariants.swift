@@ -6,7 +6,8 @@ extension PlantedBug {
             .snapshotAckBeforeFsync, .termNotPersisted, .relocationBeforeFsync:
             "durable ⊇ acknowledged"
         case .commitOldTermByCounting: "commit rule"
-        case .snapshotForgetsSessions, .snapshotForgetsDeliveries, .dictionaryOrder: "equal states"
+        case .snapshotForgetsSessions, .snapshotForgetsDeliveries, .dictionaryOrder, .snapshotForgetsSequences:
+            "equal states"
         case .liveEntryDropped: "live entries"
         case .footerBeforeData: "log store"
         case .pageCacheTrusted, .directoryNotSynced, .failedSyncRetried: "recovery"
@@ -40,6 +41,9 @@ extension PlantedBug {
         case .historiesMerged: "histories never merge"
         case .answeredByOne, .answeredForMainLoop: "answers hold"
         case .lateConnectionOpens: "older copies"
+        case .snapshotBeforeStreamSync, .installWithoutRecords: "durable stream files"
+        case .trimTooMuch: "stream retention"
+        case .readPastGap: "stream offsets"
         }
     }
 

@@ -5,6 +5,7 @@ import QueueHost
 import QuorumQueue
 import Raft
 import Replication
+import StreamLog
 
 /// A bug that the simulator can put into a cluster, to show that it would find it.
 package enum PlantedBug: String, CaseIterable, Sendable {
@@ -118,6 +119,16 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case receiptBeforeConfirm = "receipt-before-confirm"
     /// A cumulative STOMP ACK also settles the earlier deliveries of the connection's other subscriptions.
     case ackAcrossSubscriptions = "ack-across-subscriptions"
+    /// A stream's snapshot lacks the highest IDs of its publishers.
+    case snapshotForgetsSequences = "snapshot-forgets-sequences"
+    /// A snapshot releases log entries before the stream's files are synced.
+    case snapshotBeforeStreamSync = "snapshot-before-stream-sync"
+    /// A leader's snapshot is installed before the stream's records have been fetched.
+    case installWithoutRecords = "install-without-records"
+    /// Retention by size removes more than the limit requires.
+    case trimTooMuch = "trim-too-much"
+    /// A replica serves the records that follow damaged ones in their place.
+    case readPastGap = "read-past-gap"
 }
 
 extension PlantedBug {
@@ -160,6 +171,18 @@ extension PlantedBug {
 
     /// The corresponding bug of the queues' leaders, if there is one.
     var queueHostBug: QueueHostBug? { self == .leaseNotSealed ? .endsLeasesUnsealed : nil }
+
+    /// The corresponding bug of streams, if there is one.
+    var streamBug: StreamBug? {
+        switch self {
+        case .snapshotForgetsSequences: .forgetsSequences
+        case .snapshotBeforeStreamSync: .snapshotsBeforeSync
+        case .installWithoutRecords: .installsWithoutRecords
+        case .trimTooMuch: .trimsTooMuch
+        case .readPastGap: .readsPastGaps
+        default: nil
+        }
+    }
 
     /// The corresponding bug of the peer links, if there is one.
     var linkBug: LinkBug? { self == .lateConnectionOpens ? .opensLateConnections : nil }

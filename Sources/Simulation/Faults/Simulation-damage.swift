@@ -7,10 +7,12 @@ import Replication
 extension Simulation {
     func beginDamage() {
         chain(plan.damage) { [unowned self] in DiskDamage(self, on: damagedNode).damageAnything() }
+        if let streams { chain(plan.damage.map { $0 * 3 }) { [unowned self] in streams.damage(damagedNode) } }
         chain(plan.diskLoss) { [unowned self] in loseDisk() }
         chain(plan.harmsOneDisk ? .seconds(3) : nil) { [unowned self] in
             guard lostNode == nil, strays.isSettled, votesEverywhere(damagedNode),
                 DiskDamage(self, on: damagedNode).isRepaired,
+                process(damagedNode).flatMap({ streams?.checker.fault(of: $0, isFinal: false) }) == nil,
                 // Another disk may have been put back with this one.
                 plan.disks.copies == nil || voteless == nil
             else { return }

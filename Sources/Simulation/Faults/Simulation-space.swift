@@ -1,6 +1,7 @@
 import LogStore
 import Primitives
 import Replication
+import StreamLog
 
 // What the disks hold once all queues are empty.
 extension Simulation {
@@ -24,7 +25,7 @@ extension Simulation {
         if live - needed > groups * group { return "\(live) live bytes in \(groups) groups that need \(needed)" }
         let size = accounts.reduce(0) { $0 + ($1.isSealed ? $1.size : 0) }
         if size > 3 * segment + 4 * live { return "\(size) bytes of segments for \(live) live ones" }
-        let files = (try? process.disk.list())?.count ?? 0
+        let files = (try? process.disk.list())?.count { StreamFileName($0) == nil } ?? 0
         if files > accounts.count + 6 { return "\(files) files for \(accounts.count) segments" }
         return nil
     }

@@ -5,6 +5,7 @@ import Primitives
 import QueueClient
 import QueueHost
 import Replication
+import StreamLog
 import Topology
 
 /// One process of a node: production's shard, node log, detector and queue clients, with a virtual shell around them.
@@ -32,6 +33,7 @@ final class SimulatedProcess {
     private(set) var clients: Clientele!
     var log: NodeLog<VirtualDisk>
     var reader: EntryReader<VirtualDisk>
+    private lazy var streamFiles = SimulatedStreamFiles(self)
     var liveness: NodeLiveness
     var formation: Formation?
     /// What the handshake of a link tells the peer.
@@ -227,6 +229,7 @@ final class SimulatedProcess {
         if let bug = simulation.plant?.raftBug { shard.plant(bug) }
         if let bug = simulation.plant?.queueBug(of: node) { shard.queues.plant(bug) }
         if let bug = simulation.plant?.queueHostBug { shard.queues.plant(bug) }
+        if let bug = simulation.plant?.streamBug { shard.queues.streams.planted.activeBug = bug }
         if let bug = simulation.plant?.shardBug { shard.plant(bug) }
     }
 
@@ -240,6 +243,8 @@ final class SimulatedProcess {
         }
         for request in output.reads { read(request) }
         for work in output.snapshotWork { perform(work) }
+        // Without streams there is only the search for orphaned files, which must not draw random numbers.
+        if simulation.streams != nil { streamFiles.run(queueOutput.streamJobs) }
         if output.leaderChanges.contains(where: { $0.group == .topology }) { announce() }
         for applied in output.topologyApplied { topologyApplied(applied) }
         for counter in output.topologyExpired { topologyEnded(counter, isDone: false) }

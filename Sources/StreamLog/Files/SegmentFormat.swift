@@ -1,4 +1,4 @@
-import CLZ4Block
+import CLZ4
 import Primitives
 
 /// The first bytes of a segment file. Blocks have their own checksums, so a damaged header loses nothing.

@@ -1,0 +1,143 @@
+import Primitives
+import StreamLog
+import Topology
+
+/// A publisher or consumer of a stream that outlives its node, and then connects to another.
+final class StreamApplication {
+    enum Role {
+        case publisher
+        case consumer
+        /// A member of a single active consumer group.
+        case groupMember
+    }
+
+    private unowned let simulation: Simulation
+    private unowned let workload: StreamWorkload
+    let stream: String
+    let role: Role
+    private let number: UInt64
+    private let speaksAMQP: Bool
+    private var random: SeededRandom
+    private var link: (process: SimulatedProcess, client: any SimulatedStreamClient)?
+    private var published: [MessageStamp] = []
+    /// Names the messages that have to stay in order. Without deduplication, that holds only within a connection.
+    private var line: UInt64
+    /// The numbers of the messages without a confirm, ascending.
+    private var unconfirmed: [UInt64] = []
+    /// The offset after the last message that it received.
+    private(set) var nextOffset: UInt64 = 0
+    var isActiveMember = false
+
+    init(
+        _ simulation: Simulation, _ workload: StreamWorkload, number: UInt64, stream: String, role: Role,
+        speaksAMQP: Bool, seed: UInt64
+    ) {
+        (self.simulation, self.workload, self.number) = (simulation, workload, number)
+        (self.stream, self.role, self.speaksAMQP) = (stream, role, speaksAMQP)
+        random = SeededRandom(seed: seed)
+        line = number
+    }
+
+    /// The name under which a stream deduplicates its messages.
+    var reference: String { "publisher-\(number)" }
+
+    var unfinishedWork: String? {
+        guard link != nil else { return "a client of \(stream) is not connected" }
+        if let first = unconfirmed.first { return "message \(first) of \(reference) to \(stream) is not confirmed" }
+        guard role == .consumer || isActiveMember,
+            let group = simulation.checker.topology.queue(stream, vhost: "/")?.group,
+            let status = workload.checker.models[group]?.status, max(nextOffset, status.firstOffset) < status.nextOffset
+        else { return nil }
+        return
+            "a consumer of \(stream) on \(link?.process.node.description ?? "") is at \(nextOffset) of \(status.nextOffset)"
+    }
+
+    func start() {
+        simulation.scheduler.after(.milliseconds(5 + random.next(below: 120))) { [unowned self] in
+            let processes = simulation.processes
+            if let process = link?.process
+                ?? (processes.isEmpty ? nil : processes[Int(random.next(below: UInt64(processes.count)))])
+            {
+                process.loop(after: .zero) { [unowned self, unowned process] in turn(on: process) }
+            }
+            start()
+        }
+    }
+
+    private func turn(on process: SimulatedProcess) {
+        guard let link else { return connect(to: process) }
+        guard link.process === process else { return }
+        guard link.client.isOpen else { return disconnect() }
+        guard !simulation.isDraining else { return }
+        simulation.countOperation()
+        if random.oneIn(role == .publisher ? 200 : 40) {
+            disconnect()
+            // Reading again from the start reaches the files.
+            if random.oneIn(2) { nextOffset = 0 }
+        } else if role == .publisher && unconfirmed.count < 200 {
+            publish(with: link.client)
+        }
+    }
+
+    private func connect(to process: SimulatedProcess) {
+        guard process.broker.oldestTopology.queue(stream, vhost: "/") != nil else { return }
+        // The stream may have lost its end.
+        if simulation.plan.disks.losesEntries { nextOffset = 0 }
+        let client: (any SimulatedStreamClient)? =
+            speaksAMQP
+            ? process.clients.openChannel().map { SimulatedAMQPStreamClient($0, self) }
+            : process.clients.openSocket().flatMap { SimulatedStreamProtocolClient($0, self) }
+        guard let client else { return }
+        link = (process, client)
+        if !unconfirmed.isEmpty { client.publish(unconfirmed.map { message(published[Int($0) - 1]) }) }
+    }
+
+    private func disconnect() {
+        link?.client.close()
+        link = nil
+        isActiveMember = false
+        // Without deduplication, a message that may have been stored is not sent again.
+        if speaksAMQP { (unconfirmed, line) = ([], line + (1 << 32)) }
+    }
+
+    func crashed(_ process: SimulatedProcess) { if link?.process === process { disconnect() } }
+
+    // MARK: Messages
+
+    /// A body that ends with the stamp. Its size and how well it compresses depend on the message.
+    private func message(_ stamp: MessageStamp) -> (number: UInt64, body: Bytes) {
+        var filler = SeededRandom(seed: stamp.message)
+        let count = Int(filler.next(below: filler.oneIn(50) ? simulation.plan.largestPadding : 100))
+        let padding = (0..<count).map { _ in UInt8(truncatingIfNeeded: number.isMultiple(of: 3) ? filler.next() : 7) }
+        return (stamp.number, Bytes(padding + stamp.body(count: MessageStamp.size).toArray()))
+    }
+
+    private func publish(with client: any SimulatedStreamClient) {
+        // An application that restarts sends some messages again that were confirmed.
+        let repeats = speaksAMQP || !random.oneIn(8) ? 0 : Int(random.next(below: 4))
+        var stamps = Array(published.suffix(repeats))
+        for _ in 0...random.next(below: 4) {
+            let stamp = MessageStamp(
+                message: workload.nextMessage(), publisher: line, number: UInt64(published.count) + 1)
+            published.append(stamp)
+            unconfirmed.append(stamp.number)
+            stamps.append(stamp)
+        }
+        client.publish(stamps.map(message))
+    }
+
+    /// Whether the process belongs to a history that the cluster has left.
+    private var isStranded: Bool { link?.process.node == simulation.strays.stranded }
+
+    func confirmed(_ number: UInt64) {
+        guard let place = unconfirmed.firstIndex(of: number) else { return }
+        unconfirmed.remove(at: place)
+        // A deleted stream confirms what it has not stored.
+        if simulation.abandoned.isEmpty { workload.checker.confirmed(published[Int(number) - 1]) }
+    }
+
+    func received(_ message: Bytes, at offset: UInt64) {
+        if !isStranded { workload.checker.delivered(message, at: offset, expected: nextOffset) }
+        nextOffset = offset + 1
+    }
+}

@@ -1,0 +1,165 @@
+import Primitives
+import QueueHost
+import QuorumQueue
+import Replication
+import StreamLog
+import Topology
+
+/// The invariants of streams and of the histories of queues.
+final class StreamChecker {
+    private unowned let simulation: Simulation
+    private(set) var models: [GroupID: StreamModel] = [:]
+    /// Where each message of a stream is, by its number.
+    private var places: [UInt64: (group: GroupID, offset: UInt64)] = [:]
+    /// The newest message of each publisher in each stream.
+    private var newest: [GroupID: [UInt64: UInt64]] = [:]
+    /// The data directories whose stream files were damaged at some time.
+    var damagedStores: Set<StoreID> = []
+    private var random: SeededRandom
+
+    init(_ simulation: Simulation) {
+        self.simulation = simulation
+        random = SeededRandom(seed: simulation.options.seed ^ 0x57_EA3)
+    }
+
+    private var topology: Topology { simulation.checker.topology }
+    private func fail(_ invariant: String, _ detail: String) { simulation.fail(invariant, detail) }
+
+    // MARK: Committed entries
+
+    /// Follows a committed entry, and returns whether its group is a stream rather than a queue.
+    func apply(_ entry: Entry) -> Bool {
+        let (group, record) = (entry.group, topology.queue(group: entry.group))
+        let isFollowed = entry.index.rawValue == 1 && (record?.type == .stream || record?.name == StreamWorkload.queue)
+        guard var model = models.removeValue(forKey: group) ?? (isFollowed ? StreamModel() : nil) else { return false }
+        let before = model.status.firstOffset
+        let records = model.apply(entry)
+        let isStream = newest[group] != nil || record?.type == .stream
+        if isStream {
+            newest[group] = newest[group] ?? [:]
+            for (offset, message) in records { appended(message, at: offset, in: group) }
+        } else {
+            simulation.coverage.add(.historyRecord, UInt64(records.count))
+        }
+        if model.status.firstOffset > before, before < model.status.nextOffset, let record {
+            checkTrim(model, of: record, at: simulation.latestTime)
+        }
+        models[group] = model
+        return isStream
+    }
+
+    /// Forgets a group whose entries are lost or will be applied again.
+    func forget(_ group: GroupID) {
+        (models[group], newest[group]) = (nil, nil)
+        places = places.filter { $0.value.group != group }
+    }
+
+    private func appended(_ message: Bytes, at offset: UInt64, in group: GroupID) {
+        guard let stamp = MessageStamp(endOf: message) else {
+            return fail("stream contents", "offset \(offset) of \(group) is not a published message")
+        }
+        if stamp.number <= newest[group]?[stamp.publisher] ?? 0 {
+            fail("stream order", "message \(stamp.message) is repeated or out of order at \(offset) of \(group)")
+        }
+        newest[group]?[stamp.publisher] = stamp.number
+        places[stamp.message] = (group, offset)
+    }
+
+    /// The newest chunk that a trim removes must have been beyond a limit.
+    ///
+    /// - Parameter time: the latest time that the leader can have gone by.
+    private func checkTrim(_ model: StreamModel, of record: QueueRecord, at time: WallTime) {
+        let retention = StreamSettings(of: record, in: topology).retention
+        guard model.retained.startIndex > 0, !retention.isUnlimited || record.type == .stream else { return }
+        simulation.coverage.add(.streamTrim)
+        let rest = model.chunks[(model.retained.startIndex - 1)...]
+        let isTooLarge = retention.maxBytes.map { rest.reduce(0) { $0 + $1.byteCount } > $0 } ?? false
+        let isTooOld =
+            retention.maxAge.map { rest[rest.startIndex].time.milliseconds + $0 <= time.milliseconds } ?? false
+        guard !isTooLarge && !isTooOld else { return }
+        fail("stream retention", "\(record.name) was trimmed to \(model.status.firstOffset), within its limits")
+    }
+
+    // MARK: Clients
+
+    func confirmed(_ stamp: MessageStamp) {
+        simulation.coverage.add(.streamConfirm)
+        if places[stamp.message] == nil { fail("confirm after commit", "message \(stamp.message) is in no stream") }
+    }
+
+    /// A consumer has received a message.
+    ///
+    /// - Parameter expected: the offset after its previous message, or the one that it subscribed at.
+    func delivered(_ message: Bytes, at offset: UInt64, expected: UInt64) {
+        simulation.coverage.add(.streamDelivery)
+        guard let stamp = MessageStamp(endOf: message), let place = places[stamp.message], place.offset == offset else {
+            return fail("stream contents", "a consumer got another message at offset \(offset)")
+        }
+        guard offset < expected || offset > max(expected, models[place.group]?.status.firstOffset ?? 0) else { return }
+        fail("stream offsets", "a consumer of \(place.group) got offset \(offset) instead of \(expected)")
+    }
+
+    // MARK: Files
+
+    /// A snapshot releases log entries, so the files must survive a power failure with all of their records.
+    func snapshotDurable(_ group: GroupID, at index: LogIndex, of process: SimulatedProcess, isInstalled: Bool) {
+        guard let model = models[group], Int(index.rawValue) <= model.ends.count, model.machine.stream != nil,
+            process.shard.replicaState(of: group) != nil
+        else { return }
+        if isInstalled { simulation.coverage.add(.streamTransfer) }
+        guard !damagedStores.contains(process.shard.store), !simulation.isSuspect(process.node) else { return }
+        let disk = process.disk.copy()
+        _ = disk.crash(&random)
+        guard let offset = model.firstFault(on: disk, of: group, before: model.ends[Int(index.rawValue) - 1]) else {
+            return
+        }
+        fail("durable stream files", "\(process.node) has a snapshot of \(group) at \(index) without offset \(offset)")
+    }
+
+    /// Describes a record that a node's files lack although its snapshot covers it, or with `isFinal`, any record.
+    func fault(of process: SimulatedProcess, isFinal: Bool) -> String? {
+        for (group, model) in models.sorted(by: { $0.key < $1.key }) where process.shard.replicaState(of: group) != nil
+        {
+            let base = Int(process.shard.inspector.base(of: group).rawValue)
+            let end = isFinal ? .max : model.ends.prefix(base).last ?? 0
+            if let offset = model.firstFault(on: process.disk.copy(), of: group, before: end) {
+                return "\(process.node) lacks offset \(offset) of \(group)"
+            }
+        }
+        return nil
+    }
+
+    func compareStates(of process: SimulatedProcess) {
+        for (group, model) in models.sorted(by: { $0.key < $1.key }) {
+            guard let machine = process.shard.queues.machine(of: group),
+                machine.appliedIndex == model.machine.appliedIndex, machine.stateHash() != model.machine.stateHash()
+            else { continue }
+            fail("equal states", "\(group) of \(process.node) differs at \(machine.appliedIndex)")
+        }
+    }
+
+    /// Describes a stream that holds more than its retention allows, once nothing is published any more.
+    var excess: String? {
+        for (group, model) in models.sorted(by: { $0.key < $1.key }) {
+            guard let record = topology.queue(group: group) else { continue }
+            let (retention, bytes) = (
+                StreamSettings(of: record, in: topology).retention, model.retained.map(\.byteCount)
+            )
+            let isTooLarge = bytes.count > 1 && bytes.reduce(0, +) > retention.maxBytes ?? .max
+            if isTooLarge || retention.maxAge != nil && !bytes.isEmpty {
+                return "\(record.name) holds \(bytes.reduce(0, +)) bytes"
+            }
+        }
+        return nil
+    }
+}
+
+extension MessageStamp {
+    /// Reads the stamp with which the body of a stream's message ends, in any stored format.
+    init?(endOf message: Bytes) {
+        guard message.count >= MessageStamp.size,
+            let stamp = message[message.count - MessageStamp.size..<message.count].withUnsafeBytes({ MessageStamp($0) })
+        else { return nil }
+        self = stamp
+    }
+}

@@ -1,0 +1,121 @@
+import AMQP
+import Primitives
+import QueueHost
+import Replication
+import StreamLog
+import Topology
+
+/// The streams of a run with `SimulationOptions.hasStreams`: their declaration, their clients and the damage to their
+/// files. One stream keeps everything, one has a size limit and one an age limit, and a queue keeps a history.
+final class StreamWorkload {
+    /// The queue with a history.
+    static let queue = "q1"
+
+    private unowned let simulation: Simulation
+    let checker: StreamChecker
+    private var random: SeededRandom
+    private var arguments: [(name: String, table: FieldTable)] = []
+    private var applications: [StreamApplication] = []
+    private let historyBytes: Int64
+    private var lastMessage: UInt64 = 0
+
+    init(_ simulation: Simulation) {
+        self.simulation = simulation
+        checker = StreamChecker(simulation)
+        random = SeededRandom(seed: simulation.options.seed ^ 0x57_0FF5)
+        historyBytes = 1_024 << random.next(below: 12)
+        let limits: [FieldTable] = [
+            ["x-stream-initial-offset": .int64(random.oneIn(2) ? 0 : 1 << 40)],
+            ["x-max-length-bytes": .int64(512 << random.next(below: 7))],
+            ["x-max-age": .string("\(1 + random.next(below: 8))s")],
+        ]
+        for (index, var table) in limits.enumerated() {
+            let name = "stream-\(index)"
+            table["x-queue-type"] = .string("stream")
+            table["x-stream-max-segment-size-bytes"] = .int64(4_096 << random.next(below: 6))
+            if simulation.plan.copies(of: name) == nil { table["x-initial-cluster-size"] = .int64(3) }
+            arguments.append((name, table))
+            var roles: [StreamApplication.Role] = [.publisher, .publisher, .consumer, .consumer]
+            if index == 0 { roles += [.groupMember, .groupMember] }
+            for (place, role) in roles.enumerated() {
+                applications.append(
+                    StreamApplication(
+                        simulation, self, number: UInt64(applications.count), stream: name, role: role,
+                        speaksAMQP: role != .groupMember && place.isMultiple(of: 2), seed: random.next()))
+            }
+        }
+    }
+
+    func start() {
+        for application in applications { application.start() }
+        declare()
+    }
+
+    func nextMessage() -> UInt64 {
+        lastMessage += 1
+        return lastMessage
+    }
+
+    /// Declares what is missing, again and again, because a lost majority may take it away.
+    private func declare() {
+        simulation.scheduler.after(.milliseconds(300)) { [unowned self] in declare() }
+        let processes = simulation.processes
+        guard !processes.isEmpty else { return }
+        let process = processes[Int(random.next(below: UInt64(processes.count)))]
+        process.loop(after: .zero) { [unowned self, unowned process] in
+            let topology = process.shard.topology
+            guard topology.isEnabled(.streams), topology.isBootstrapped else { return }
+            if topology.policy(.user, "history", vhost: "/") == nil {
+                let policy = PolicyRecord(
+                    kind: .user, vhost: "/", name: "history", pattern: "^\(StreamWorkload.queue)$", scope: .queues,
+                    definition: ["history-max-bytes": .int(historyBytes)])
+                _ = process.propose(.putPolicy(policy))
+            }
+            let missing = arguments.filter { topology.queue($0.name, vhost: "/") == nil }
+            guard !missing.isEmpty, let channel = process.clients.openChannel() else { return }
+            for (name, table) in missing {
+                channel.ask(.queueDeclare(QueueDeclare(queue: name, durable: true, arguments: table))) { _ in }
+            }
+            channel.close {}
+        }
+    }
+
+    /// The clients of a process have lost their connections.
+    func crashed(_ process: SimulatedProcess) { for application in applications { application.crashed(process) } }
+
+    // MARK: Damage
+
+    /// Overwrites, loses or makes unreadable a part of one of a node's stream files.
+    func damage(_ node: NodeID) {
+        let disk = simulation.disk(of: node)
+        let names = ((try? disk.list()) ?? []).filter { StreamFileName($0) != nil }
+        guard !names.isEmpty, let store = simulation.volume(of: node).store else { return }
+        let name = names[Int(random.next(below: UInt64(names.count)))]
+        guard let file = disk.find(name), disk.count(of: file) > 0 else { return }
+        checker.damagedStores.insert(store)
+        simulation.coverage.add(.streamDamage)
+        simulation.trace.tell("\(node) has damage in \(name)")
+        let start = Int(random.next(below: UInt64(disk.count(of: file))))
+        let range = start..<min(disk.count(of: file), start + 1 + Int(random.next(below: 1_024)))
+        switch random.next(below: 4) {
+        case 0: disk.lose(name)
+        case 1: disk.makeUnreadable(file, range)
+        case 2: disk.impose(range.map { _ in 0 }, on: file, at: start)
+        default: disk.impose(disk.contents(file, start..<start + 1).map { $0 ^ 0x10 }, on: file, at: start)
+        }
+    }
+
+    // MARK: The final phase
+
+    /// What the applications are still waiting for.
+    var unfinishedWork: String? {
+        if let work = applications.lazy.compactMap(\.unfinishedWork).first { return work }
+        let active = applications.count(where: \.isActiveMember)
+        return active == 1 ? nil : "the consumer group has \(active) active members"
+    }
+
+    /// A record that some replica's files lack.
+    var missingRecord: String? {
+        simulation.processes.lazy.compactMap { self.checker.fault(of: $0, isFinal: true) }.first
+    }
+}
