@@ -56,6 +56,6 @@ package struct FeatureFlagView: ResponseEncodable {
     /// Flags of RabbitMQ by which libraries, NServiceBus for one, tell that a broker is new enough for them.
     static let signs = [
         FeatureFlagView(sign: "quorum_queue", "Queues of type quorum"),
-        FeatureFlagView(sign: "stream_queue", "The features of RabbitMQ 3.9, except streams"),
+        FeatureFlagView(sign: "stream_queue", "Queues of type stream"),
     ]
 }

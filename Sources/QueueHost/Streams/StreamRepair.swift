@@ -3,6 +3,7 @@ import QueueClient
 import QuorumQueue
 import Replication
 import StreamLog
+import Topology
 
 /// Fetches the records that a replica's files lack from the other replicas: damaged ones, and those that a leader's
 /// snapshot covers. Committed records never change, so any replica that has them will do.
@@ -11,7 +12,8 @@ final class StreamRepair {
     static let loop = UInt16.max
     /// The most streams of a node that fetch at once.
     private static let concurrency = 4
-    private static let answerTimeout = Interval.seconds(2)
+    /// A request is lost with its link, so the wait for an answer is short. It adapts to slow links and disks.
+    private static let answerTimeouts = Interval.milliseconds(250)...Interval.seconds(8)
     private static let retryDelay = Interval.milliseconds(100)
     /// Records that no replica has are asked for again at this interval.
     private static let lostRetryDelay = Interval.seconds(5)
@@ -22,7 +24,7 @@ final class StreamRepair {
 
     private enum Phase {
         case idle
-        case asking(NodeID, id: UInt64, from: UInt64, deadline: Instant)
+        case asking(NodeID, id: UInt64, from: UInt64, since: Instant)
         case writing
     }
 
@@ -42,6 +44,7 @@ final class StreamRepair {
     /// The search for gaps continues here. Earlier gaps exist on all replicas.
     private var cursor: UInt64 = 0
     private var retryAt = Instant.zero
+    private var answerTimeout = StreamRepair.answerTimeouts.lowerBound
     /// Fetched records are not synced yet.
     private var isDirty = false
     private var reported = (damage: false, lossEnd: UInt64(0))
@@ -53,10 +56,13 @@ final class StreamRepair {
     private var host: MachineHost { stream.host }
     var isInstalling: Bool { installation != nil }
 
+    /// After a start, the files may have been trimmed further than the machine has got yet.
+    private var isReplaying: Bool { stream.queue.map { $0.replica.isReplaying } ?? false }
+
     /// The records before the end of the files that the files lack.
     var missingCount: UInt64 {
         var (count, start) = (UInt64(0), stream.firstOffset)
-        while let gap = gap(from: start, to: stream.writer.writtenEnd) {
+        while !isReplaying, let gap = gap(from: start, to: stream.writer.writtenEnd) {
             (count, start) = (count + gap.upperBound - gap.lowerBound, gap.upperBound)
         }
         return count
@@ -88,9 +94,11 @@ final class StreamRepair {
 
     /// Takes the next step, if one is due.
     func review() {
-        if case .asking(let peer, _, let offset, let deadline) = phase {
+        if case .asking(let peer, _, let offset, let since) = phase {
+            let deadline = since + answerTimeout
             guard host.now >= deadline || !host.isUp(peer) else { return stream.wake(at: deadline) }
             enter(.idle)
+            setAnswerTimeout(answerTimeout * 2)
             noteRefusal(by: peer, of: offset, lacksUntil: nil)
         }
         guard case .idle = phase else { return }
@@ -102,17 +110,23 @@ final class StreamRepair {
         }
         let end = max(stream.writer.writtenEnd, installation?.end ?? 0)
         guard let gap = gap(from: max(cursor, stream.firstOffset), to: end) else { return finishPass() }
+        guard installation != nil || !isReplaying else { return pause(for: StreamRepair.retryDelay) }
         guard stream.service.fetchCount < StreamRepair.concurrency else {
             installation?.deadline = host.now + StreamRepair.installTimeout
             return pause(for: StreamRepair.retryDelay)
         }
-        if !reported.damage && gap.lowerBound < stream.writer.writtenEnd {
+        if !reported.damage && !isReplaying && gap.lowerBound < stream.writer.writtenEnd {
             reported.damage = true
             host.report(
-                "the stream's files lack offsets \(gap.lowerBound) to \(gap.upperBound - 1); fetching them from other replicas",
+                "the stream's files lack offsets \(gap.lowerBound) to \(gap.upperBound - 1); "
+                    + "fetching them from other replicas",
                 about: stream.group, isFault: true)
         }
         ask(for: gap)
+    }
+
+    private func setAnswerTimeout(_ time: Interval) {
+        answerTimeout = min(max(time, StreamRepair.answerTimeouts.lowerBound), StreamRepair.answerTimeouts.upperBound)
     }
 
     private func pause(for delay: Interval) {
@@ -121,18 +135,20 @@ final class StreamRepair {
     }
 
     private func ask(for gap: Range<UInt64>) {
+        // A new replica knows only the group's first members until it has a snapshot.
+        let leader = host.leaderHint(for: stream.group).node
+        let members = host.peers(in: stream.group) + (host.topology.queue(group: stream.group)?.members ?? [])
+        let peers = Set(members + [leader ?? host.node]).subtracting([host.node]).sorted()
         // Followers are asked first, because the leader has the most to do.
-        let (peers, leader) = (host.peers(in: stream.group), host.leaderHint(for: stream.group).node)
-        let candidates = (peers.filter { $0 != leader } + peers.filter { $0 == leader })
+        let candidates = peers.filter { $0 != leader } + peers.filter { $0 == leader }
         guard let peer = candidates.first(where: { host.isUp($0) && refusals[$0] == nil }) else {
             return giveUp(gap, peers: peers)
         }
         let question = StreamQuestion(
             .fetch(from: gap.lowerBound), from: GatewayID(node: host.node, shard: StreamRepair.loop),
             host.incarnation(of: host.node) ?? Incarnation(0), serial: host.nextRequestID())
-        let deadline = host.now + StreamRepair.answerTimeout
-        enter(.asking(peer, id: question.id, from: gap.lowerBound, deadline: deadline))
-        stream.wake(at: deadline)
+        enter(.asking(peer, id: question.id, from: gap.lowerBound, since: host.now))
+        stream.wake(at: host.now + answerTimeout)
         stream.service.queues.send(.stream(question), group: stream.group, to: peer, now: host.now)
     }
 
@@ -163,7 +179,7 @@ final class StreamRepair {
     }
 
     func receive(_ answer: StreamAnswer, from node: NodeID) {
-        guard case .asking(node, answer.id, let offset, _) = phase else { return }
+        guard case .asking(node, answer.id, let offset, let since) = phase else { return }
         enter(.idle)
         switch answer.reply {
         case .chunks(_, let status) where status.firstOffset > offset:
@@ -171,6 +187,7 @@ final class StreamRepair {
             stream.raiseFirstOffset(to: status.firstOffset)
         case .chunks(let chunks, _)
         where chunks.first.map { $0.firstOffset <= offset && offset < $0.endOffset } ?? false:
+            setAnswerTimeout((host.now - since) * 4)
             insert(chunks, from: offset)
         case .missing(let end): noteRefusal(by: node, of: offset, lacksUntil: end)
         default: noteRefusal(by: node, of: offset, lacksUntil: nil)

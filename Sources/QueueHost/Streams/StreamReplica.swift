@@ -87,6 +87,9 @@ final class StreamReplica {
 
     func applied(_ entry: Entry) {
         guard let (first, appended) = state({ ($0.firstOffset, $0.appended) }) else { return }
+        // A restore moves an empty stream ahead to the offsets of its backup.
+        let start = appended.first?.chunk.firstOffset ?? first
+        if start > writer.nextOffset { writer.restart(at: start) }
         if !appended.isEmpty { writer.add(appended, of: entry) }
         raiseFirstOffset(to: first)
         server.stateChanged()

@@ -12,13 +12,13 @@ final class StreamTrimmer {
     private static let longestWait: UInt64 = 60_000
 
     private unowned let stream: StreamReplica
-    private var isSearching = false
+    private var searchCount = 0
     private var nextSearch = Instant.zero
 
     init(_ stream: StreamReplica) { self.stream = stream }
 
     func review() {
-        guard !isSearching, let queue = stream.queue, queue.replica.isServing, let files = stream.inventory,
+        guard searchCount == 0, let queue = stream.queue, queue.replica.isServing, let files = stream.inventory,
             let oldest = files.firstTime
         else { return }
         let (retention, now) = (stream.settings.retention, stream.host.now)
@@ -28,39 +28,36 @@ final class StreamTrimmer {
         let time = queue.replica.time.milliseconds
         let age = time - min(time, oldest.milliseconds)
         let isTooOld = retention.maxAge.map { age > $0 } ?? false
-        let excess = retention.maxBytes.flatMap { files.dataBytes > $0 ? $0 : nil }
+        // The newest chunk stays even if it is above the size limit.
+        let hasOlderChunks = stream.status.lastChunkOffset > stream.firstOffset
+        let excess = retention.maxBytes.flatMap { files.dataBytes > $0 && hasOlderChunks ? $0 : nil }
         guard isTooOld || excess != nil else {
             if let limit = retention.maxAge { wait(limit - age + 1) }
             return
         }
         guard now >= nextSearch else { return stream.wake(at: nextSearch) }
-        isSearching = true
-        let (term, end) = (queue.replica.term, stream.writer.writtenEnd)
+        nextSearch = now + StreamTrimmer.interval
         let cutoff = WallTime(milliseconds: time - min(time, retention.maxAge ?? 0))
-        stream.submit(isTooOld ? .findTime(cutoff) : .findSize(excess ?? .max)) { [unowned self] result in
-            isSearching = false
-            nextSearch = stream.host.now + StreamTrimmer.interval
-            guard result.failure == nil else { return }
-            // If no chunk is young enough, everything in the files has expired.
-            var offset = min(result.offset ?? (isTooOld ? result.inventory?.ranges.last?.upperBound : nil) ?? 0, end)
-            if stream.service.planted(.trimsTooMuch) && !isTooOld { offset = end }
-            // A single chunk above the size limit stays, and there is no point in asking again soon.
-            guard offset > stream.firstOffset else { return nextSearch = stream.host.now + .seconds(2) }
-            trim(before: offset, in: term)
-            if isTooOld, let excess { trimToSize(excess, end: end, in: term) }
-        }
+        if isTooOld { search(.findTime(cutoff), in: queue.replica.term) }
+        if let excess { search(.findSize(excess), in: queue.replica.term) }
     }
 
-    /// Applies the size limit as well, which a steadily expiring stream would otherwise never get to.
-    private func trimToSize(_ limit: UInt64, end: UInt64, in term: Term) {
-        stream.submit(.findSize(limit)) { [unowned self] result in
-            if let offset = result.offset { trim(before: min(offset, end), in: term) }
+    private func search(_ work: StreamJob.Work, in term: Term) {
+        searchCount += 1
+        let end = stream.writer.writtenEnd
+        stream.submit(work) { [unowned self] result in
+            searchCount -= 1
+            guard result.failure == nil, let ranges = result.inventory?.ranges, let queue = stream.queue,
+                queue.replica.isServing, queue.replica.term == term
+            else { return }
+            // Without a result, every chunk has expired. Records that the files lack stay until a later one goes,
+            // because nothing is known of their size and age.
+            let found = result.offset ?? .max
+            let offset = min(ranges.last { $0.lowerBound < found }.map { min($0.upperBound, found) } ?? 0, end)
+            guard offset > stream.firstOffset else { return }
+            let first = stream.service.planted(.trimsTooMuch) ? end : offset
+            queue.propose { $0.stream(.trim(before: first), isLeaders: true) }
         }
-    }
-
-    private func trim(before offset: UInt64, in term: Term) {
-        guard let queue = stream.queue, queue.replica.isServing, queue.replica.term == term else { return }
-        queue.propose { $0.stream(.trim(before: offset), isLeaders: true) }
     }
 
     private func wait(_ milliseconds: UInt64) {

@@ -61,6 +61,9 @@ final class StreamWriter {
 
     private var now: Instant { stream.host.now }
 
+    /// The offset of the next append.
+    var nextOffset: UInt64 { waiting.last?.chunk.endOffset ?? availableEnd }
+
     /// Continues at an offset before which the files are supposed to hold everything.
     func restart(at offset: UInt64) {
         release()
@@ -224,14 +227,14 @@ final class StreamWriter {
     func persist(then done: @escaping () -> Void) {
         sinceSync = (0, now)
         guard !service.planted(.snapshotsBeforeSync) else { return done() }
-        persisting = (waiting.last?.chunk.endOffset ?? availableEnd, done)
+        persisting = (nextOffset, done)
         write()
     }
 
     private func sync() {
         isBusy = true
         stream.submit(.sync) { [unowned self] result in
-            // A failed write-back may have cost records. The log keeps them until they are repaired or a start replays it.
+            // A failed write-back may have cost records. The log keeps them until they are repaired or replayed.
             let start = max(syncedEnd, stream.firstOffset)
             let gap = result.inventory?.firstGap(in: start..<max(start, persisting?.through ?? 0))
             finishJob(isSuccess: result.failure == nil && gap == nil)

@@ -147,8 +147,8 @@ extension QueueMachine {
 
     // MARK: Coming back
 
-    /// Puts what `scratch.returning` has where it belongs: dead letters among their like, what has failed too often too, the
-    /// rest to its place, at once or later.
+    /// Puts the runs in `scratch.returning` back. Dead letters and messages that have failed too often go to the dead
+    /// letters, and the others to their old positions, at once or after a delay.
     mutating func putBack(_ reason: ReturnReason) {
         var kept: [MessageRun] = []
         swap(&kept, &scratch.returning)

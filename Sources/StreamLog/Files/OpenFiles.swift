@@ -32,8 +32,16 @@ final class OpenFiles<D: ReadableDisk> {
         if let index = files.lastIndex(where: { $0.name == name }) { disk.close(files.remove(at: index).file) }
     }
 
-    /// Reads `count` bytes, or fewer at the end of the file.
+    /// Reads `count` bytes, or fewer at the end of the file. A read is tried three times, because its failure counts as
+    /// damage.
     func read(_ file: D.File, at position: Int, count: Int) throws(DiskFailure) -> Bytes {
+        for _ in 0..<2 {
+            if let bytes = try? readOnce(file, at: position, count: count) { return bytes }
+        }
+        return try readOnce(file, at: position, count: count)
+    }
+
+    private func readOnce(_ file: D.File, at position: Int, count: Int) throws(DiskFailure) -> Bytes {
         var writer = ByteWriter(capacity: count)
         var failure: DiskFailure?
         writer.append(maximum: count) { target in
