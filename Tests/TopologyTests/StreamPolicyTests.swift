@@ -44,10 +44,16 @@ import Topology
     @Test func agesAndHistoryLimitsAreValidated() {
         #expect(policy(["history-max-age": .string("30m"), "history-max-bytes": .int(1)]).problem == nil)
         let invalid: [TopologyArguments] = [
-            ["max-age": .string("1w")], ["history-max-age": .string("0s")], ["history-max-age": .int(5)],
+            ["history-max-age": .string("0s")], ["history-max-age": .int(5)],
             ["history-max-bytes": .int(0)],
         ]
         for definition in invalid { #expect(policy(definition).problem != nil) }
+    }
+
+    @Test func anInvalidAgeThatEarlierReleasesAcceptedHasNoEffect() throws {
+        let old = policy(["max-age": .string("7d")], .streams)
+        #expect(old.problem == nil && old.warnings.count == 1)
+        #expect(try effective(stream, old)["max-age"] == .string("1h"))
     }
 
     @Test func anOperatorLimitsTheAgeOfAHistory() throws {

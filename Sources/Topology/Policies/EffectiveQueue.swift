@@ -16,6 +16,7 @@ extension Topology {
         let own = queue.arguments.fields.compactMap { field -> (String, TopologyValue)? in
             guard let name = PolicySetting.name(ofArgument: field.name) else { return nil }
             guard let value = policy[name], let setting = PolicySetting.named(name) else { return (name, field.value) }
+            if name == "max-age", !value.isAge { return (name, field.value) }
             return (name, isStream ? value : setting.withArgument.merge(field.value, value))
         }
         // Policies may have settings of RabbitMQ's plugins, which must not pass for arguments.

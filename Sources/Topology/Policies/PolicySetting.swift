@@ -8,6 +8,7 @@ struct PolicySetting: Sendable {
         case name
         case integers(ClosedRange<Int64>)
         case words([String])
+        case text
         /// A `StreamAge`.
         case age
     }
@@ -41,6 +42,7 @@ struct PolicySetting: Sendable {
             switch (values, value) {
             case (.name, .string(let name)): name.utf8.count <= TopologyLimit.name
             case (.integers(let range), .int(let number)): range.contains(number)
+            case (.text, .string): true
             case (.age, .string(let age)): StreamAge.milliseconds(age) != nil
             case (.words(let words), .string(let word)): words.contains { $0.hasSameBytes(as: word) }
             default: false
@@ -109,7 +111,8 @@ extension PolicySetting {
             name: "history-max-bytes", values: atLeast1, noun: "history size in bytes", withArgument: .smaller,
             withOperators: .smaller),
         PolicySetting(name: "initial-cluster-size", values: atLeast0, noun: "cluster size"),
-        PolicySetting(name: "max-age", values: .age, noun: "max age"),
+        // Earlier releases accepted any text. A text that is not an age has no effect, and causes a warning.
+        PolicySetting(name: "max-age", values: .text, noun: "max age"),
         PolicySetting(
             name: "max-in-memory-bytes", values: atLeast0, noun: "maximum memory in bytes", withArgument: .smaller,
             withOperators: .smaller),

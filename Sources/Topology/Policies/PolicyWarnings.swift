@@ -9,6 +9,9 @@ extension PolicyRecord {
     }
 
     private func warning(about key: String) -> String? {
+        if key == "max-age", definition[key]?.isAge == false {
+            return "max-age has no effect, because it is not a number followed by one of Y, M, D, h, m and s"
+        }
         let isUnused = PolicySetting.ineffective.contains(key) || PolicySetting.named(key) == nil
         if let queues = queuesExcluded(by: key) {
             return "\(key) " + (isUnused ? "has no effect in Warren, and " : "")

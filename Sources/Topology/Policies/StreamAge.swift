@@ -13,3 +13,7 @@ package enum StreamAge {
         return min(count, (1 << 50) / unit) * unit * 1_000
     }
 }
+
+extension TopologyValue {
+    var isAge: Bool { if case .string(let text) = self { StreamAge.milliseconds(text) != nil } else { false } }
+}
