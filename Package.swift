@@ -107,7 +107,8 @@ let package = Package(
         module(
             "Gateway",
             [
-                "AMQP", "CCrypto", "CRelease", "LogStore", "Messages", "PeerLink", "Primitives", "QueueClient",
+                "AMQP", "CCrypto", "CPlatform", "CRelease", "LogStore", "Messages", "PeerLink", "Primitives",
+                "QueueClient",
                 "QueueHost", "QuorumQueue", "Replication", "StreamLog", "Topology", nioCore, nioHTTP1, nioPosix, nioSSL,
                 nioWebSocket, logging,
             ]),

@@ -50,9 +50,8 @@ package final class Simulation {
     private(set) var streams: StreamWorkload?
     /// Queues that a lost majority has left without a copy that can go on: an operator deletes them.
     var abandoned: Set<GroupID> = []
-    /// No leader is hunted before this moment, so that there is something to disturb.
-    private var nextHunt = Instant.zero
-    private var huntsLeft: UInt64 = 0
+    /// The leaders that are still to be hit in this series, and the earliest start of the next series.
+    private var hunts = (left: UInt64(0), next: Instant.zero)
     /// Faults still happen.
     var hasFaults = true
     /// Clients only consume any more.
@@ -289,16 +288,16 @@ package final class Simulation {
     func leaderAdvanced(_ process: SimulatedProcess, isFirstCommit: Bool) {
         if plant == .changeBeforeBarrier && !isFirstCommit { dismissSomebody(at: process) }
         guard hasFaults, now >= truceUntil, plan.leaderHunt > 0 else { return }
-        if huntsLeft == 0 {
-            guard now >= nextHunt, random.oneIn(plan.leaderHunt) else { return }
+        if hunts.left == 0 {
+            guard now >= hunts.next, random.oneIn(plan.leaderHunt) else { return }
             // Several in a row, then a while for the cluster to work.
-            huntsLeft = 1 + random.next(below: plan.isDivergent ? 12 : 6)
+            hunts.left = 1 + random.next(below: plan.isDivergent ? 12 : 6)
         }
         // Leaders that keep what they append at first to themselves make logs that go apart; one that dies at its first
         // commit leaves it to the others whether that lasts.
         guard random.oneIn(2) || (plan.isDivergent && isFirstCommit) else { return }
-        huntsLeft -= 1
-        if huntsLeft == 0 { nextHunt = now + Interval(nanoseconds: random.next(below: 6_000_000_000)) }
+        hunts.left -= 1
+        if hunts.left == 0 { hunts.next = now + Interval(nanoseconds: random.next(below: 6_000_000_000)) }
         if !isFirstCommit && (plan.isDivergent || random.oneIn(2)) { return mute(process.node) }
         let spread: UInt64 = plan.isDivergent ? 8 : isFirstCommit ? 12 : 18
         let wait = Interval(nanoseconds: random.next(below: 1 << (8 + random.next(below: spread))))

@@ -188,6 +188,7 @@ import Topology
         #expect(refusal("") == "a queue name must be 1 to 255 bytes long")
         #expect(refusal(String(repeating: "q", count: 256)) == "a queue name must be 1 to 255 bytes long")
         #expect(refusal("q", ["x-queue-type": "ring"])?.hasSuffix("invalid value 'ring'") == true)
+        #expect(refusal("q", ["x-queue-type": "stream"])?.hasPrefix("upgrade all nodes first") == true)
         #expect(refusal("q", ["x-max-length": "5"])?.hasPrefix("invalid arg 'x-max-length'") == true)
     }
 }

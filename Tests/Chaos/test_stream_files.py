@@ -14,13 +14,13 @@ from test_members import members, warren
 ARGUMENTS = {"x-queue-type": "stream", "x-stream-max-segment-size-bytes": 500_000}
 
 
-def publish(stream, count, size):
+def publish(stream, count, size, replicas=3):
     """Publishes incompressible messages with confirms, and returns their bodies."""
     bodies = [random.Random(number).randbytes(size) for number in range(count)]
     with connect(1) as connection:
         channel = connection.channel()
         channel.confirm_delivery()
-        channel.queue_declare(stream, durable=True, arguments=ARGUMENTS)
+        channel.queue_declare(stream, durable=True, arguments={**ARGUMENTS, "x-initial-cluster-size": replicas})
         for body in bodies:
             channel.basic_publish("", stream, body)
     return bodies
@@ -127,7 +127,7 @@ def test_a_restored_stream_keeps_its_offsets_and_times(alone, tmp_path):
     path = "queues/%2F/log/chunks"
     publish("log", 0, 0)
     publish("empty", 0, 0)
-    long_ago = datetime.datetime(2020, 1, 1, tzinfo=datetime.timezone.utc)
+    long_ago = datetime.datetime(2020, 1, 1, tzinfo=datetime.UTC)
     part = backup_part(1_000, long_ago, b"old")
     assert exchange(1, path, part[:-1])[0] == 400
     assert [exchange(1, path, part)[0] for _ in range(2)] == [200, 200]
@@ -147,3 +147,18 @@ def test_a_restored_stream_keeps_its_offsets_and_times(alone, tmp_path):
     expected.append((1_061, *publish("log", 1, 10)))
     assert read("log", 3, 62) == expected
     assert read("log", 3, 1, start=long_ago + datetime.timedelta(days=1)) == expected[1:2]
+
+
+def test_a_stream_moves_to_nodes_that_never_had_it_and_back(alone):
+    bodies = publish("log", 240, 50_000, replicas=1)
+
+    def move(source, target):
+        warren("queue", "add-member", "log", target)
+        wait_for(lambda: members("log") == {source: "voter", target: "voter"}, seconds=60, what="the new member")
+        warren("queue", "remove-member", "log", source)
+        wait_for(lambda: not segments(source), seconds=60, what="the old member's files to go")
+        assert read("log", target, len(bodies)) == list(enumerate(bodies))
+
+    move(1, 2)
+    move(2, 3)
+    move(3, 1)

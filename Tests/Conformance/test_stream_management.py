@@ -134,6 +134,8 @@ def test_stored_offsets_and_truncation(http, warren, stream, publish):
     assert http.get(path("stream", "/", stream, "tracking")) == {"offsets": {"billing": 3}, "writers": {}}
     assert http.get(path("stream", "/", stream, "tracking") + "?type=writer") == {"writers": {}}
 
+    for mistake in ({"offset": 10**9}, {"timestamp": 2**42}):
+        assert http.request("POST", log(stream, "truncate"), mistake)[0] == 400
     assert warren("stream", "truncate", stream, "--before", 7).stdout.startswith("Removed 7 messages.")
     assert [one["payload"] for one in http.get(log(stream, "messages"))["messages"]] == ["7", "8", "9"]
     assert http.get(log(stream, "offsets"))["offsets"] == [{"name": "billing", "offset": 3, "offset_lag": 3}]

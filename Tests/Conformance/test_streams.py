@@ -342,6 +342,20 @@ def test_a_history_has_the_acknowledged_messages(broker, channel, fresh, publish
     assert broker.count(name) == 1 and take(channel, name, 1)[0].body == b"waiting"
 
 
+def test_a_history_outlives_a_policy_that_replaces_its_own(warren, channel, fresh, publish, read, policy):
+    name = fresh("queue")
+    policy(name, {"history-max-age": "1h"})
+    channel.queue_declare(name, durable=True, arguments=x(queue_type="quorum"))
+    publish(name, b"kept")
+    channel.basic_ack(get(channel, name).tag)
+    assert read(name, node=1).wait(1)[0].body == b"kept"
+    policy(name, {"max-length": 100})
+    # The count is read at the leader after everything that it has proposed.
+    channel.queue_declare(name, passive=True)
+    policy(name, {"history-max-age": "1h"})
+    assert read(name, node=2).wait(1)[0].body == b"kept"
+
+
 def test_a_queue_without_a_history_ignores_the_offset(queue, publish, read):
     name = queue()
     publish(name, b"live")

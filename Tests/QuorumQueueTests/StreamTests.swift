@@ -1,8 +1,7 @@
 import Primitives
+import QuorumQueue
 import StreamLog
 import Testing
-
-@testable import QuorumQueue
 
 extension Command {
     fileprivate static func own(_ command: StreamCommand) -> Command {
@@ -23,7 +22,8 @@ extension Dialogue {
 }
 
 @Suite struct StreamTests {
-    private let (a, b) = (session(1), session(1, node: 2))
+    private let a = session(1)
+    private let b = session(1, node: 2)
 
     @Test func aStreamAppendsEachMessageOnceAndRefersToNoEntry() {
         var stream = Dialogue()
@@ -46,7 +46,7 @@ extension Dialogue {
         #expect(queue.appended == ["0..<2 of 1", "2..<3 of 1"])
         _ = queue.say(.leaders(.keepHistory(false)), .session(a, 12), .enqueue(1))
         _ = queue.say(.session(a, 13), .settle(consumer: 1, 6...6))
-        #expect(queue.appended.isEmpty && queue.machine.stream?.status.recordCount == 0)
+        #expect(queue.appended.isEmpty && queue.machine.stream?.status.recordCount == 3)
     }
 
     @Test func theConsumersOfAnExpiredSessionLeaveTheirGroups() throws {

@@ -23,7 +23,7 @@ private struct Replica {
             start += body.count
         }
         for var append in state.appended {
-            if case .bodies(let range) = append.source { append.chunk.data = entry.bodies[range] }
+            append.chunk.data = append.data(in: entry.bodies) ?? Bytes()
             chunks.append(append.chunk)
         }
     }
@@ -109,6 +109,26 @@ private func restored(_ state: StreamState) throws -> StreamState {
         #expect(replica.chunks[1].data == Bytes([0, 0, 0, 1, 3, 0, 0, 0, 1, 4]))
         #expect(replica.chunks.allSatisfy { $0.checksum == CRC32.checksum($0.data) })
         #expect(replica.state.sequences.all.map(\.value) == [4, 1])
+    }
+
+    @Test func aCompressedBatchGivesTheSameChunksAsAPlainOne() {
+        func body(_ ids: ClosedRange<UInt8>, isCompressed: Bool) -> [UInt8] {
+            var batch = StreamBatch(reference: Bytes("a"))
+            for id in ids {
+                ([0, 0, 1, 0] + [UInt8](repeating: id, count: 256)).withUnsafeBytes {
+                    batch.append($0, id: UInt64(id), records: 1)
+                }
+            }
+            if isCompressed { batch.compress() }
+            var body = [UInt8](repeating: 0, count: batch.encodedLength)
+            body.withUnsafeMutableBytes { batch.encode(into: $0) }
+            return body
+        }
+        #expect(body(1...20, isCompressed: true).count < body(1...20, isCompressed: false).count / 4)
+        var (plain, compressed) = (Replica(), Replica())
+        plain.publish([1...20, 5...10, 15...40].map { body($0, isCompressed: false) })
+        compressed.publish([1...20, 5...10, 15...40].map { body($0, isCompressed: true) })
+        #expect(compressed.chunks == plain.chunks && plain.chunks.map(\.recordCount) == [20, 20])
     }
 
     @Test func aSubBatchIsNeverSplit() {

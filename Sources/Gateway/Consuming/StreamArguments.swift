@@ -43,6 +43,9 @@ struct StreamArguments {
         guard values.count == wanted.count else {
             throw invalid("x-stream-filter", "expected a string or an array of strings")
         }
+        guard values.count <= StreamFilter.valueLimit else {
+            throw invalid("x-stream-filter", "expected at most \(StreamFilter.valueLimit) strings")
+        }
         filter = values.isEmpty ? nil : StreamFilter(values: values, matchesUnfiltered: matchesUnfiltered)
     }
 

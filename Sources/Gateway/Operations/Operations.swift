@@ -105,7 +105,8 @@ package struct Operations {
     static func checkNotStream(_ record: QueueRecord, for operation: String) throws(Refusal) {
         guard record.type == .stream else { return }
         throw .unsupported(
-            "\(operation) not supported by stream \(TopologyResource.queue(record.name, vhost: record.vhost))")
+            "\(operation) not supported by stream \(TopologyResource.queue(record.name, vhost: record.vhost)); "
+                + "see `warren stream --help`")
     }
 
     /// Names that begin with `amq.` are the broker's.

@@ -1,8 +1,10 @@
+import CPlatform
 import LogStore
 import NIOCore
 import NIOPosix
 import Primitives
 import QueueHost
+import Replication
 import StreamLog
 
 /// Runs the jobs on the files of streams, in order, on a thread that starts with the first job.
@@ -17,6 +19,7 @@ final class StreamFileThread {
     private let thread = NIOThreadPool(numberOfThreads: 1)
     private var isStarted = false
     private var isStopped = false
+    private var lastRead = Instant.zero
 
     init(disk: FileDisk, eventLoop: any EventLoop) {
         files = Files(store: StreamStore(disk: disk))
@@ -30,12 +33,21 @@ final class StreamFileThread {
         isStarted = true
         let (files, loop, finished) = (files, eventLoop, NIOLoopBound(finished, eventLoop: eventLoop))
         for job in jobs {
+            if case .read = job.work { noteRead() }
             thread.submit { state in
                 guard state == .active else { return }
                 let result = job.run(on: files.store)
                 loop.execute { finished.value(job.id, result) }
             }
         }
+    }
+
+    /// A quiet node returns freed memory to the system at once, and a replay would fault every buffer in again.
+    private func noteRead() {
+        let now = Instant.now
+        guard now - lastRead > .milliseconds(200) else { return }
+        lastRead = now
+        warren_keep_free_memory(1)
     }
 
     /// Drops the waiting jobs. Nothing is lost, because the log keeps whatever the files have not synced.

@@ -62,9 +62,14 @@ extension Operations {
     ) {
         withLog(name, .configure, answer) { record, ifGone in
             ask(.resolve(position), of: record, answer, ifGone: ifGone) { reply in
-                guard case .position(let offset, let before) = reply else { return }
-                // The end is fixed now, so a command that is delayed cannot remove newer messages.
-                let end = min(offset, before.nextOffset)
+                guard case .position(let end, let before) = reply else { return }
+                // A mistyped position must not empty the stream.
+                var isBeyondEnd = end > before.nextOffset
+                if case .time(let time) = position { isBeyondEnd = time > broker.node.wallTime }
+                guard !isBeyondEnd else {
+                    let text = "the position is beyond the end of the stream, at offset \(before.nextOffset)"
+                    return answer(.failure(.invalid(text + "; use 'next' to remove all messages")))
+                }
                 perform(.trim(before: end), on: record, answer, ifGone: ifGone) {
                     let status = StreamStatus(
                         firstOffset: end, nextOffset: before.nextOffset,

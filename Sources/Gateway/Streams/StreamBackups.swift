@@ -15,7 +15,12 @@ package enum StreamBackupFailure: Error, Sendable {
     case tooLarge(limit: Int)
 }
 
-extension BrokerLoop {
+/// Saves and restores streams through one event loop.
+package struct StreamBackups {
+    private let broker: BrokerLoop
+
+    package init(_ broker: BrokerLoop) { self.broker = broker }
+
     /// Reads a part of a stream for a backup.
     ///
     /// - Parameter offset: where the part starts, unless retention has removed that record. With nil, the part lies at
@@ -25,7 +30,7 @@ extension BrokerLoop {
         _ answer: @escaping (Result<StreamBackupPart, StreamBackupFailure>) -> Void
     ) {
         func ask(_ request: StreamRequest, _ use: @escaping (StreamReply) -> Void) {
-            streams.ask(request, of: group, timeout: configuration.operationTimeout) { result in
+            broker.streams.ask(request, of: group, timeout: broker.configuration.operationTimeout) { result in
                 switch result {
                 case .success(let reply): use(reply)
                 case .failure(.streamDeleted): answer(.failure(.streamDeleted))
@@ -61,13 +66,13 @@ extension BrokerLoop {
     package func restore(
         _ part: StreamBackupPart, into group: GroupID, _ answer: @escaping (Result<Void, StreamBackupFailure>) -> Void
     ) {
-        if let alarm = alarms.reason { return answer(.failure(.alarm(alarm))) }
-        let limit = configuration.maxMessageSize
+        if let alarm = broker.alarms.reason { return answer(.failure(.alarm(alarm))) }
+        let limit = broker.configuration.maxMessageSize
         // A chunk holds one large message with its properties, or the small messages of one log entry.
         guard part.chunks.allSatisfy({ $0.data.count <= limit + EntryHeader.sizeLimit }) else {
             return answer(.failure(.tooLarge(limit: limit)))
         }
-        guard let handle = existing(group) else { return answer(.failure(.streamDeleted)) }
+        guard let handle = broker.existing(group) else { return answer(.failure(.streamDeleted)) }
         handle.open { StreamRestoration(handle, $0, answer) }.send(part)
     }
 }

@@ -68,6 +68,7 @@ package final class StreamPublisher {
     func sendBatch() {
         guard !batch.isEmpty else { return }
         batch.filter = filter.take()
+        batch.compress()
         let records = UInt64(batch.recordCount)
         counts.sent += records
         owner.traffic.received += records

@@ -111,10 +111,14 @@ package final class StreamSession: QueueUser {
         for waiter in waiters { waiter.done() }
     }
 
-    /// Ends the session after its commands, which removes its consumers from their groups. No callback follows.
+    /// Ends the session after its commands, which removes its consumers from their groups. Only the callbacks of
+    /// `whenCommitted` follow, unless the channel has ended.
     package func close() {
+        let waiters = waiting
         forget()
         handle.close(id)
+        guard !channel.hasEnded else { return }
+        for waiter in waiters { channel.broker.node.schedule(after: .zero, waiter.done) }
     }
 
     private func forget() {

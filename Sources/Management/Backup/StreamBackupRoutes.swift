@@ -47,7 +47,7 @@ struct StreamBackupRoutes {
         let result: Result<StreamBackupPart, StreamBackupFailure> = try await view.ask(within: NodeView.changeLimit) {
             broker, done in
             guard let loop = broker.loop else { return done(.success(.failure(.unavailable))) }
-            loop.backUp(stream: stream.group, from: offset) { done(.success($0)) }
+            StreamBackups(loop).backUp(stream: stream.group, from: offset) { done(.success($0)) }
         }
         var writer = ByteWriter()
         try result.mapError { $0.response(about: stream) }.get().encode(into: &writer)
@@ -64,7 +64,7 @@ struct StreamBackupRoutes {
         let result: Result<Void, StreamBackupFailure> = try await view.ask(within: NodeView.changeLimit) {
             broker, done in
             guard let loop = broker.loop else { return done(.success(.failure(.unavailable))) }
-            loop.restore(part, into: stream.group) { done(.success($0)) }
+            StreamBackups(loop).restore(part, into: stream.group) { done(.success($0)) }
         }
         try result.mapError { $0.response(about: stream) }.get()
         return Restored(messages: part.offsets.count)

@@ -137,7 +137,8 @@ final class StreamRepair {
     private func ask(for gap: Range<UInt64>) {
         // A new replica knows only the group's first members until it has a snapshot.
         let leader = host.leaderHint(for: stream.group).node
-        let members = host.peers(in: stream.group) + (host.topology.queue(group: stream.group)?.members ?? [])
+        let known = installation == nil ? host.peers(in: stream.group) : []
+        let members = known + (host.topology.queue(group: stream.group)?.members ?? [])
         let peers = Set(members + [leader ?? host.node]).subtracting([host.node]).sorted()
         // Followers are asked first, because the leader has the most to do.
         let candidates = peers.filter { $0 != leader } + peers.filter { $0 == leader }
@@ -159,8 +160,8 @@ final class StreamRepair {
         refusals = [:]
         let since = stuckSince ?? host.now
         stuckSince = since
-        let isLost = peers.allSatisfy { answers[$0] != nil }
         let isLostOnLeader = leader == host.node || leader.flatMap { answers[$0] } != nil
+        let isLost = isLostOnLeader && peers.allSatisfy { answers[$0] != nil }
         guard isLost || isLostOnLeader && host.now - since >= StreamRepair.absenceTimeout else {
             return pause(for: StreamRepair.retryDelay)
         }
@@ -200,7 +201,7 @@ final class StreamRepair {
         guard let gap = gap(from: offset, to: end), gap.lowerBound == offset else { return }
         enter(.writing)
         let wanted = Array(chunks.prefix { $0.firstOffset < gap.upperBound })
-        stream.submit(.insert(wanted, stream.settings.segments)) { [unowned self] result in
+        stream.submit(.insert(wanted, stream.segmentLimits)) { [unowned self] result in
             enter(.idle)
             guard result.failure == nil else { return pause(for: .seconds(1)) }
             (refusals, isDirty, stuckSince) = ([:], true, nil)

@@ -24,6 +24,8 @@ final class StreamReplica {
     private var cachedSettings: (generation: UInt64, settings: StreamSettings)?
     private var timerDeadline = Instant.distantFuture
     private var hasEnded = false
+    /// The role after the last entry.
+    private var role: StreamState.Role?
     /// The failure that was logged last; nil after a successful write.
     private var reportedFailure: DiskFailure?
 
@@ -52,6 +54,10 @@ final class StreamReplica {
         let settings = host.topology.queue(group: group).map { StreamSettings(of: $0, in: host.topology) }
         cachedSettings = (generation, settings ?? StreamSettings())
         return settings ?? StreamSettings()
+    }
+
+    var segmentLimits: SegmentLimits {
+        settings.segmentLimits(least: service.queues.configuration.snapshotThreshold / 16)
     }
 
     var summary: StreamSummary? {
@@ -86,12 +92,16 @@ final class StreamReplica {
     }
 
     func applied(_ entry: Entry) {
-        guard let (first, appended) = state({ ($0.firstOffset, $0.appended) }) else { return }
+        guard let (first, appended, role) = state({ ($0.firstOffset, $0.appended, $0.role) }) else { return }
         // A restore moves an empty stream ahead to the offsets of its backup.
         let start = appended.first?.chunk.firstOffset ?? first
         if start > writer.nextOffset { writer.restart(at: start) }
         if !appended.isEmpty { writer.add(appended, of: entry) }
         raiseFirstOffset(to: first)
+        if role != self.role {
+            self.role = role
+            setNeedsReview()
+        }
         server.stateChanged()
     }
 

@@ -9,12 +9,18 @@ final class StreamResponder {
     /// A replica that lacks a range is sent this much at a time.
     private static let fetchSize = 4 << 20
 
+    /// Gateways do not withdraw the requests of consumers that have left, so both kinds of backlog are bounded. A
+    /// refused request is repeated after a pause.
+    private static let limits = (reading: 64, waiting: 65_536)
+
     private unowned let stream: StreamReplica
     /// Reads and watches that cannot be answered yet, oldest first.
     private var waiting: [(question: StreamQuestion, expiry: Instant)] = []
     /// What the waiting requests were last compared with.
     private var seen = (end: UInt64(0), groups: UInt64(0))
     private var lastRead: Instant?
+    /// The reads of the files that are under way.
+    private var readCount = 0
 
     init(_ stream: StreamReplica) { self.stream = stream }
 
@@ -32,7 +38,9 @@ final class StreamResponder {
     /// Answers a request, now or later. For those that need the leader, a quorum has confirmed this one.
     func answer(_ question: StreamQuestion) {
         guard !answersNow(question) else { return }
-        guard !stream.repair.isInstalling else { return refuse(question) }
+        guard !stream.repair.isInstalling, waiting.count < StreamResponder.limits.waiting else {
+            return refuse(question)
+        }
         waiting.append((question, now + StreamRequest.pollTime))
         stream.wake(at: waiting[0].expiry)
     }
@@ -75,9 +83,15 @@ final class StreamResponder {
             send(chunks, from: offset, to: question)
             return true
         }
+        guard readCount < StreamResponder.limits.reading else {
+            refuse(question)
+            return true
+        }
+        readCount += 1
         // Files may hold more than this replica has applied, from before a restart.
         let end = stream.writer.writtenEnd
         stream.submit(.read(from: offset, byteLimit: byteLimit)) { [unowned self] result in
+            readCount -= 1
             guard offset >= stream.firstOffset else { return answer(question) }
             var chunks = Array(result.chunks.prefix { $0.endOffset <= end })
             // A reader with a small share of its gateway's memory must not hold whole blocks.
@@ -122,7 +136,7 @@ final class StreamResponder {
             stream.submit(.findTime(time)) { [unowned self] result in
                 guard result.failure == nil, let files = result.inventory else { return refuse(question) }
                 // Records that are missing at the end of the files may qualify too.
-                let held = files.ranges.last?.upperBound ?? 0
+                let held = max(files.ranges.last?.upperBound ?? 0, stream.firstOffset)
                 let offset = min(result.offset ?? (held < end ? held : .max), inMemory)
                 reply(.position(max(offset, status.firstOffset), status), to: question)
             }

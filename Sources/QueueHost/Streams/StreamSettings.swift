@@ -11,7 +11,7 @@ package struct StreamSettings: Sendable {
     /// `formerHistory` for a queue that is to keep no history.
     package private(set) var role = StreamState.Role.formerHistory
     package private(set) var retention = StreamRetention()
-    private(set) var segments = SegmentLimits(bytes: Int(StreamSettings.largestSegment))
+    private var requestedSegment = StreamSettings.largestSegment
 
     /// The settings while the metadata does not have the stream's record.
     init() {}
@@ -28,10 +28,16 @@ package struct StreamSettings: Sendable {
         }
         retention.maxBytes = number(isStream ? "max-length-bytes" : "history-max-bytes")
         role = isStream ? .stream : retention.isUnlimited ? .formerHistory : .history
-        // Files are deleted whole, so each holds at most an eighth of what is retained.
-        let bytes = min(number("stream-max-segment-size-bytes") ?? .max, (retention.maxBytes ?? .max) / 8)
-        segments = SegmentLimits(
-            bytes: Int(max(StreamSettings.smallestSegment, min(bytes, StreamSettings.largestSegment))),
+        requestedSegment = number("stream-max-segment-size-bytes") ?? requestedSegment
+    }
+
+    /// Files are deleted whole, so each holds at most an eighth of what is retained.
+    ///
+    /// - Parameter least: the smallest size that the stream can ask for, because every file costs memory and a sync.
+    func segmentLimits(least: Int) -> SegmentLimits {
+        let share = max((retention.maxBytes ?? .max) / 8, StreamSettings.smallestSegment)
+        return SegmentLimits(
+            bytes: Int(min(max(requestedSegment, UInt64(least)), share, StreamSettings.largestSegment)),
             duration: retention.maxAge.map { max($0 / 8, 1_000) })
     }
 }

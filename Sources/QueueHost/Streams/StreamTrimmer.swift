@@ -11,13 +11,20 @@ final class StreamTrimmer {
     /// The longest wait for a message to expire, after which the clock is read again.
     private static let longestWait: UInt64 = 60_000
 
+    /// How long a history outlives its policy. Any other policy with a higher priority ends it, often by mistake.
+    private static let graceTime = Interval.seconds(3_600)
+
     private unowned let stream: StreamReplica
     private var searchCount = 0
     private var nextSearch = Instant.zero
+    /// When this replica first saw that the queue keeps no history any more.
+    private var abandonedSince: Instant?
 
     init(_ stream: StreamReplica) { self.stream = stream }
 
     func review() {
+        guard stream.state({ $0.role }) != .formerHistory else { return reviewAbandoned() }
+        abandonedSince = nil
         guard searchCount == 0, let queue = stream.queue, queue.replica.isServing, let files = stream.inventory,
             let oldest = files.firstTime
         else { return }
@@ -40,6 +47,17 @@ final class StreamTrimmer {
         let cutoff = WallTime(milliseconds: time - min(time, retention.maxAge ?? 0))
         if isTooOld { search(.findTime(cutoff), in: queue.replica.term) }
         if let excess { search(.findSize(excess), in: queue.replica.term) }
+    }
+
+    private func reviewAbandoned() {
+        let (status, now) = (stream.status, stream.host.now)
+        let since = abandonedSince ?? now
+        abandonedSince = since
+        guard status.recordCount > 0, let queue = stream.queue, queue.replica.isServing else { return }
+        let due = max(since + StreamTrimmer.graceTime, nextSearch)
+        guard now >= due else { return stream.wake(at: due) }
+        nextSearch = now + StreamTrimmer.interval
+        queue.propose { $0.stream(.trim(before: status.nextOffset), isLeaders: true) }
     }
 
     private func search(_ work: StreamJob.Work, in term: Term) {

@@ -20,7 +20,7 @@ final class StreamWriter {
     /// Applying pauses while this many appends wait, unless writes fail: a full disk needs the next trim.
     private static let waitingLimit = (slow: 4_096, failing: 262_144)
     /// Snapshots, each of which syncs the files, are at least this far apart in bytes or in time.
-    private static let syncSpacing = (bytes: 64 << 20, time: Interval.milliseconds(500))
+    private static let syncSpacing = (bytes: 32 << 20, time: Interval.milliseconds(500))
 
     private unowned let stream: StreamReplica
     private unowned let service: StreamService
@@ -44,6 +44,8 @@ final class StreamWriter {
     private var persisting: (through: UInt64, done: () -> Void)?
     /// The log still holds the records from this offset on.
     private var syncedEnd: UInt64 = 0
+    /// A sync that has found records missing is not repeated before this.
+    private var syncAt = Instant.zero
     private var sinceSync = (bytes: 0, time: Instant.zero)
     private var source = EntrySource()
 
@@ -164,16 +166,19 @@ final class StreamWriter {
     private func write() {
         guard !isBusy else { return }
         if isFailing && now < writeAt { return stream.wake(at: writeAt) }
-        if let persisting, writtenEnd >= persisting.through { return sync() }
+        let end = persisting.flatMap { $0.through > writtenEnd ? $0.through : nil }
+        if persisting != nil && end == nil {
+            if now >= syncAt { return sync() }
+            stream.wake(at: syncAt)
+        }
         guard bytes.unwritten > 0 else { return }
-        let isPressing = persisting != nil || isOverBudget || source.failures > 0
+        let isPressing = end != nil || isOverBudget || source.failures > 0
         guard isPressing || bytes.unwritten >= StreamWriter.batch.bytes || now >= writeAt else {
             return stream.wake(at: writeAt)
         }
         // A restart replays the log from the snapshot's offset, so a write has to begin exactly there.
-        let end = persisting?.through ?? .max
-        let chunks = (writtenCount..<recent.count).lazy.map { self.recent[$0] }.prefix { $0.firstOffset < end }
-        let (batch, limits, generation) = (Array(chunks), stream.settings.segments, generation)
+        let chunks = (writtenCount..<recent.count).lazy.map { self.recent[$0] }.prefix { $0.firstOffset < end ?? .max }
+        let (batch, limits, generation) = (Array(chunks), stream.segmentLimits, generation)
         isBusy = true
         // Records that were fetched for a leader's snapshot must not be discarded.
         let isBehindFetched = writtenEnd < stream.repair.fetchedEnd
@@ -237,8 +242,9 @@ final class StreamWriter {
             // A failed write-back may have cost records. The log keeps them until they are repaired or replayed.
             let start = max(syncedEnd, stream.firstOffset)
             let gap = result.inventory?.firstGap(in: start..<max(start, persisting?.through ?? 0))
-            finishJob(isSuccess: result.failure == nil && gap == nil)
-            if !isFailing, let (through, done) = persisting.take() {
+            finishJob(isSuccess: result.failure == nil)
+            if gap != nil { syncAt = now + StreamWriter.batch.delay }
+            if !isFailing, gap == nil, let (through, done) = persisting.take() {
                 syncedEnd = max(syncedEnd, through)
                 done()
             }
@@ -275,7 +281,9 @@ extension StreamAppend {
     fileprivate func chunk(from entry: Entry, in queue: HostedQueue) -> StreamChunk? {
         var chunk = chunk
         switch source {
-        case .bodies(let range): chunk.data = entry.bodies[range]
+        case .bodies, .compressed:
+            guard let data = data(in: entry.bodies) else { return nil }
+            chunk.data = data
         case .messages(let ordinals):
             let table = queue.table(of: entry)
             let messages = ordinals.compactMap { table[$0] }

@@ -112,6 +112,8 @@ public enum Command: Hashable, Sendable {
 /// A command of the `StreamLog` module within a queue's log.
 public struct EmbeddedStreamCommand: Hashable, Sendable {
     package let command: StreamCommand
+
+    package init(command: StreamCommand) { self.command = command }
 }
 
 /// What has to hold for a queue to be deleted.

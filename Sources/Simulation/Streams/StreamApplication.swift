@@ -49,7 +49,7 @@ final class StreamApplication {
             let status = workload.checker.models[group]?.status, max(nextOffset, status.firstOffset) < status.nextOffset
         else { return nil }
         return
-            "a consumer of \(stream) on \(link?.process.node.description ?? "") is at \(nextOffset) of \(status.nextOffset)"
+            "a consumer of \(stream) is at \(nextOffset) of \(status.nextOffset)"
     }
 
     func start() {
@@ -107,7 +107,7 @@ final class StreamApplication {
     /// A body that ends with the stamp. Its size and how well it compresses depend on the message.
     private func message(_ stamp: MessageStamp) -> (number: UInt64, body: Bytes) {
         var filler = SeededRandom(seed: stamp.message)
-        let count = Int(filler.next(below: filler.oneIn(50) ? simulation.plan.largestPadding : 100))
+        let count = Int(filler.next(below: filler.oneIn(20) ? max(simulation.plan.largestPadding, 2_048) : 100))
         let padding = (0..<count).map { _ in UInt8(truncatingIfNeeded: number.isMultiple(of: 3) ? filler.next() : 7) }
         return (stamp.number, Bytes(padding + stamp.body(count: MessageStamp.size).toArray()))
     }

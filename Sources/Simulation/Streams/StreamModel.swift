@@ -39,7 +39,7 @@ struct StreamModel {
             let source = entries[Int(append.index.rawValue) - 1]
             var chunk = append.chunk
             switch append.source {
-            case .bodies(let range): chunk.data = source.bodies[range]
+            case .bodies, .compressed: chunk.data = append.data(in: source.bodies) ?? Bytes()
             case .messages(let ordinals):
                 let table = MessageTable(source)
                 let bodies = ordinals.compactMap { table[$0] }.map { source.bodies[$0.range] }

@@ -6,10 +6,14 @@ package import Primitives
 ///
 ///     00 00 01, u8 length and reference, u8 length and filter, u16 entries, u32 records, u32 CRC-32 of the data,
 ///     u64 publishing ID of each entry if there is a reference, data
+///
+/// With the format 3 instead of 1, the data is a u32 size and an LZ4 block that expands to that size.
 package struct StreamBatch: ~Copyable {
     /// The size at which a batch is complete. A single entry may be larger.
     package static let targetSize = 256 << 10
-    private static let format: UInt8 = 1
+    fileprivate static let formats: (plain: UInt8, compressed: UInt8) = (1, 3)
+    /// The sizes of data that are compressed. The upper bound also limits what a replica has to expand at once.
+    fileprivate static let compressedSizes = (1 << 10)...(4 << 20)
 
     /// The name under which the stream deduplicates, at most 255 bytes; empty for none.
     package let reference: Bytes
@@ -20,6 +24,8 @@ package struct StreamBatch: ~Copyable {
     private var ids = ByteWriter()
     private var lastID: UInt64 = 0
     private var data = ByteWriter()
+    private var compressed: Bytes?
+    private var compressor = BlockCompressor()
 
     package init(reference: Bytes) {
         precondition(reference.count <= 255)
@@ -54,16 +60,25 @@ package struct StreamBatch: ~Copyable {
         }
         ids.removeAll()
         data.removeAll()
-        (entryCount, recordCount, filter) = (0, 0, Bytes())
+        (entryCount, recordCount, filter, compressed) = (0, 0, Bytes(), nil)
     }
 
-    package var encodedLength: Int { 15 + reference.count + filter.count + ids.count + data.count }
+    /// Compresses a complete batch if that pays, because every replica has to sync the batch to its log.
+    package mutating func compress() {
+        guard StreamBatch.compressedSizes.contains(data.count) else { return }
+        var compressor = compressor
+        compressed = data.withUnsafeBytes { compressor.compress($0) }
+        self.compressor = compressor
+    }
+
+    private var headLength: Int { (compressed == nil ? 15 : 19) + reference.count + filter.count + ids.count }
+    package var encodedLength: Int { headLength + (compressed?.count ?? data.count) }
 
     /// Fills a buffer of `encodedLength` bytes.
     package func encode(into body: UnsafeMutableRawBufferPointer) {
-        var head = ByteWriter(capacity: encodedLength - data.count)
+        var head = ByteWriter(capacity: headLength)
         head.write(UInt16(0))
-        head.write(StreamBatch.format)
+        head.write(compressed == nil ? StreamBatch.formats.plain : StreamBatch.formats.compressed)
         head.write(UInt8(reference.count))
         head.write(reference)
         head.write(UInt8(filter.count))
@@ -72,26 +87,30 @@ package struct StreamBatch: ~Copyable {
         head.write(UInt32(recordCount))
         head.write(data.withUnsafeBytes { CRC32.checksum($0) })
         ids.withUnsafeBytes { head.write($0) }
+        if compressed != nil { head.write(UInt32(data.count)) }
         head.withUnsafeBytes { body.copyMemory(from: $0) }
         let rest = UnsafeMutableRawBufferPointer(rebasing: body[head.count...])
-        data.withUnsafeBytes { rest.copyMemory(from: $0) }
+        guard let compressed else { return data.withUnsafeBytes { rest.copyMemory(from: $0) } }
+        compressed.withUnsafeBytes { rest.copyMemory(from: $0) }
     }
 
     /// Whether an enqueued body is a batch rather than an envelope.
     static func isBatch(_ body: UnsafeRawBufferPointer) -> Bool {
-        body.count >= 3 && body[0] == 0 && body[1] == 0 && body[2] == format
+        body.count >= 3 && body[0] == 0 && body[1] == 0 && (body[2] == formats.plain || body[2] == formats.compressed)
     }
 }
 
 /// An encoded `StreamBatch`, read in place.
 struct DecodedBatch {
     let reference: Bytes
-    /// Without offset, time and epoch.
+    /// Without offset, time and epoch. Its data is as the body has it.
     let chunk: StreamChunk
+    /// The size of the data if that is compressed.
+    let expandedSize: Int?
     private let ids: Bytes
 
     init(_ body: Bytes) throws(DecodingFailure) {
-        (reference, chunk, ids) = try body.withUnsafeBytes { buffer throws(DecodingFailure) in
+        (reference, chunk, ids, expandedSize) = try body.withUnsafeBytes { buffer throws(DecodingFailure) in
             var reader = ByteReader(buffer)
             func slice(_ count: Int) throws(DecodingFailure) -> Bytes {
                 try reader.skip(count)
@@ -103,11 +122,14 @@ struct DecodedBatch {
             let (entries, records) = (Int(try reader.read(UInt16.self)), Int(try reader.read(UInt32.self)))
             let checksum = try reader.read(UInt32.self)
             let ids = try slice(reference.isEmpty ? 0 : 8 * entries)
-            guard entries >= 1, records >= entries, reader.remaining >= 4 * entries else { throw .invalid("batch") }
+            let size = buffer[2] == StreamBatch.formats.compressed ? Int(try reader.read(UInt32.self)) : nil
+            guard entries >= 1, records >= entries, size ?? reader.remaining >= 4 * entries,
+                size.map({ StreamBatch.compressedSizes.contains($0) }) ?? true
+            else { throw .invalid("batch") }
             var chunk = StreamChunk(
                 entries: try slice(reader.remaining), entryCount: entries, recordCount: records, checksum: checksum)
             (chunk.filter, chunk.referenceLength) = (filter.compacted(), UInt8(reference.count))
-            return (reference, chunk, ids)
+            return (reference, chunk, ids, size)
         }
     }
 

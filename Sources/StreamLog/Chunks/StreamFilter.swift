@@ -42,6 +42,9 @@ package struct StreamFilter: Sendable {
 
     /// Whether the reader also wants messages without a filter value.
     package let matchesUnfiltered: Bool
+    /// The most values that a reader may ask for. Each chunk and envelope is compared with all of them.
+    package static let valueLimit = 1_024
+
     private let values: [Bytes]
     private let hashes: [UInt64]
 

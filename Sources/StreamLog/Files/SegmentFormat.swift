@@ -1,4 +1,3 @@
-import CLZ4
 import Primitives
 
 /// The first bytes of a segment file. Blocks have their own checksums, so a damaged header loses nothing.
@@ -85,44 +84,27 @@ struct BlockHeader {
     }
 
     private func expand(_ stored: Bytes) -> Bytes? {
-        guard expandedSize > 0 else { return stored }
-        let payload = stored.transformed(capacity: expandedSize) { LZ4_decompress_safe($0, $1, $2, $3) }
-        return payload.count == expandedSize ? payload : nil
+        expandedSize > 0 ? BlockCompressor.expand(stored, to: expandedSize) : stored
     }
 }
 
-/// Encodes the blocks of one stream, and stops trying to compress for a while if the data is incompressible.
+/// Encodes the blocks of one stream.
 struct BlockEncoder {
     static let targetSize = 256 << 10
     private static let smallestCompressed = 256
-    private static let longestBackoff = 64
 
-    private var backoff = 0
-    private var blocksToSkip = 0
+    private var compressor = BlockCompressor()
 
     mutating func encode(_ chunks: ArraySlice<StreamChunk>, offsets: Range<UInt64>) -> (BlockHeader, payload: Bytes) {
         var writer = ByteWriter(capacity: chunks.reduce(0) { $0 + $1.footprint })
         for chunk in chunks { chunk.encode(into: &writer) }
         let plain = writer.take()
-        guard let compressed = compress(plain) else {
+        guard plain.count >= Self.smallestCompressed,
+            let compressed = plain.withUnsafeBytes({ compressor.compress($0) })
+        else {
             return (BlockHeader(payload: plain, expandedSize: 0, offsets: offsets), plain)
         }
         return (BlockHeader(payload: compressed, expandedSize: plain.count, offsets: offsets), compressed)
-    }
-
-    /// Returns nil unless compression saves at least an eighth.
-    private mutating func compress(_ plain: Bytes) -> Bytes? {
-        guard plain.count >= Self.smallestCompressed else { return nil }
-        guard blocksToSkip == 0 else {
-            blocksToSkip -= 1
-            return nil
-        }
-        let compressed = plain.transformed(capacity: plain.count - plain.count / 8) {
-            LZ4_compress_default($0, $1, $2, $3)
-        }
-        backoff = compressed.isEmpty ? min(2 * backoff + 1, Self.longestBackoff) : 0
-        blocksToSkip = backoff
-        return compressed.isEmpty ? nil : compressed
     }
 }
 
@@ -132,21 +114,5 @@ extension Bytes {
         self[position..<position + MemoryLayout<T>.size].withUnsafeBytes {
             T(littleEndian: $0.loadUnaligned(as: T.self))
         }
-    }
-
-    /// Returns the output of an LZ4 block function, which is empty if the function fails.
-    fileprivate func transformed(
-        capacity: Int, by function: (UnsafePointer<CChar>?, UnsafeMutablePointer<CChar>, Int32, Int32) -> Int32
-    ) -> Bytes {
-        var writer = ByteWriter(capacity: capacity)
-        writer.append(maximum: capacity) { target in
-            withUnsafeBytes { source in
-                let produced = function(
-                    source.baseAddress?.assumingMemoryBound(to: CChar.self), target.assumingMemoryBound(to: CChar.self),
-                    Int32(source.count), Int32(capacity))
-                return Swift.max(0, Int(produced))
-            }
-        }
-        return writer.take()
     }
 }

@@ -17,7 +17,7 @@ package enum StreamCommand: Hashable, Sendable {
     /// Makes a new queue group a stream, and has no effect afterwards. Every session starts with it, so no message can
     /// arrive before it.
     case create(initialOffset: UInt64)
-    /// Starts or stops appending a queue's acknowledged messages to its history. Stopping discards the history.
+    /// Starts or stops appending a queue's acknowledged messages to its history.
     case keepHistory(Bool)
     /// Removes the records before an offset.
     case trim(before: UInt64)

@@ -6,6 +6,8 @@ package struct StreamAppend: Sendable {
     package enum Source: Sendable {
         /// A range of the entry's bodies. `chunk` lacks only its data.
         case bodies(Range<Int>)
+        /// The same for an LZ4 block of `size` bytes, whose last `kept` bytes are the data.
+        case compressed(Range<Int>, size: Int, kept: Int)
         /// Ordinals of a queue's messages. `chunk` lacks its data and lengths.
         case messages(Range<Int>)
     }
@@ -14,6 +16,16 @@ package struct StreamAppend: Sendable {
     /// The entry that holds the messages.
     package let index: LogIndex
     package var source: Source
+
+    /// Returns the chunk's data from the bodies of its entry; nil for `messages`.
+    package func data(in bodies: Bytes) -> Bytes? {
+        switch source {
+        case .bodies(let range): bodies[range]
+        case .compressed(let range, let size, let kept):
+            BlockCompressor.expand(bodies[range], to: size).map { $0[size - kept..<size] }
+        case .messages: nil
+        }
+    }
 }
 
 /// The deliberate bugs that the simulator can plant in streams.
@@ -38,7 +50,8 @@ package struct StreamState: Sendable {
         case stream = 0
         /// The acknowledged messages of a queue are appended.
         case history = 1
-        /// A queue keeps no history now. The offsets continue if it keeps one again.
+        /// A queue keeps no history now. Its records stay until the leader trims them, and the offsets continue if it
+        /// keeps one again.
         case formerHistory = 2
     }
 
@@ -118,18 +131,24 @@ package struct StreamState: Sendable {
     private mutating func appendBatch(_ body: Bytes, endingAt end: Int, of index: LogIndex) {
         guard let batch = try? DecodedBatch(body) else { return }
         var chunk = batch.chunk
+        var kept = batch.expandedSize ?? chunk.data.count
         if !batch.reference.isEmpty {
             let lastID = batch.id(of: chunk.entryCount - 1)
             if let highest = sequences[batch.reference], batch.id(of: 0) <= highest {
                 guard lastID > highest else { return duplicateCount += UInt64(chunk.recordCount) }
+                if let size = batch.expandedSize {
+                    guard let data = BlockCompressor.expand(chunk.data, to: size) else { return }
+                    chunk.data = data
+                }
                 chunk = chunk.dropping { entry, _ in batch.id(of: entry) <= highest }
+                kept = chunk.data.count
                 duplicateCount += UInt64(batch.chunk.recordCount - chunk.recordCount)
             }
             sequences.set(batch.reference, to: lastID)
         }
-        let range = end - chunk.data.count..<end
         chunk.data = Bytes()
-        append(chunk, index, .bodies(range))
+        guard let size = batch.expandedSize else { return append(chunk, index, .bodies(end - kept..<end)) }
+        append(chunk, index, .compressed(end - batch.chunk.data.count..<end, size: size, kept: kept))
     }
 
     /// Ignores a chunk that does not continue the restore, so that a repeated request stores nothing twice.
@@ -167,7 +186,6 @@ package struct StreamState: Sendable {
         switch (command, session) {
         case (.keepHistory(let isKept), _) where role != .stream:
             role = isKept ? .history : .formerHistory
-            if !isKept { firstOffset = nextOffset }
         case (.trim(let offset), _): firstOffset = max(firstOffset, min(offset, nextOffset))
         case (.storeOffset(let name, let offset), _): storedOffsets.set(Bytes(name), to: offset)
         case (.deleteOffset(let name), _): storedOffsets.remove(Bytes(name))

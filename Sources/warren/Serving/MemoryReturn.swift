@@ -43,7 +43,8 @@ struct MemoryReturn {
             warren_release_program()
         }
         seconds += 1
-        if isQuiet != wasQuiet { warren_keep_free_memory(isQuiet ? 0 : 1) }
+        // The reader of stream files may have turned this on, too.
+        if isQuiet || wasQuiet { warren_keep_free_memory(isQuiet ? 0 : 1) }
         wasQuiet = isQuiet
         guard trimming.isDue(resident: resident, load: load) || (isQuiet && nextTrimming <= .now) else { return }
 

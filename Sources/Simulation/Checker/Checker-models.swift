@@ -1,0 +1,27 @@
+import Primitives
+import QuorumQueue
+import Topology
+
+extension Checker {
+    /// Applies a committed entry of a queue or a stream to its model.
+    func apply(_ entry: Entry) {
+        let group = entry.group
+        if simulation.streams?.checker.apply(entry) == true { return }
+        var model =
+            models.removeValue(forKey: group)
+            ?? QueueModel(group, takesLetters: QueueHabits.takesLetters(topology.queue(group: group)?.name))
+        let takesLetters = model.takesLetters
+        if takesLetters { letterGroups.insert(group) }
+        model.apply(entry) { message($0, in: group, takesLetters: takesLetters) }
+        if entry.index.rawValue % 256 == 0 { model.compareAll() }
+        simulation.trace.tell(
+            "\(group), \(topology.queue(group: group)?.name ?? "deleted"), \(entry.index): \(entry.commands)")
+        if let fault = model.fault { fail(fault.invariant, fault.detail) }
+        checkType(model, of: group)
+        if entry.header.timestamp > simulation.latestTime {
+            let lead = entry.header.timestamp.milliseconds - simulation.latestTime.milliseconds
+            fail("the cluster's time", "\(entry.index) of \(group) is \(lead) ms ahead of all clocks but one")
+        }
+        models[group] = model
+    }
+}

@@ -1,0 +1,45 @@
+import CLZ4
+import Primitives
+
+/// Compresses blocks with LZ4, and stops trying for a while if the data is incompressible.
+struct BlockCompressor {
+    private static let longestBackoff = 64
+
+    private var backoff = 0
+    private var blocksToSkip = 0
+
+    /// Returns nil unless compression saves at least an eighth.
+    mutating func compress(_ plain: UnsafeRawBufferPointer) -> Bytes? {
+        guard blocksToSkip == 0 else {
+            blocksToSkip -= 1
+            return nil
+        }
+        let compressed = Self.transform(plain, capacity: plain.count - plain.count / 8) {
+            LZ4_compress_default($0, $1, $2, $3)
+        }
+        backoff = compressed.isEmpty ? min(2 * backoff + 1, Self.longestBackoff) : 0
+        blocksToSkip = backoff
+        return compressed.isEmpty ? nil : compressed
+    }
+
+    /// Returns nil unless the block expands to exactly `size` bytes.
+    static func expand(_ block: Bytes, to size: Int) -> Bytes? {
+        let plain = block.withUnsafeBytes { transform($0, capacity: size) { LZ4_decompress_safe($0, $1, $2, $3) } }
+        return plain.count == size ? plain : nil
+    }
+
+    /// Returns the output of an LZ4 block function, which is empty if the function fails.
+    private static func transform(
+        _ source: UnsafeRawBufferPointer, capacity: Int,
+        by function: (UnsafePointer<CChar>?, UnsafeMutablePointer<CChar>, Int32, Int32) -> Int32
+    ) -> Bytes {
+        var writer = ByteWriter(capacity: capacity)
+        writer.append(maximum: capacity) { target in
+            let produced = function(
+                source.baseAddress?.assumingMemoryBound(to: CChar.self), target.assumingMemoryBound(to: CChar.self),
+                Int32(source.count), Int32(capacity))
+            return max(0, Int(produced))
+        }
+        return writer.take()
+    }
+}

@@ -1,0 +1,69 @@
+"""Messages of stream protocol publishers, as an AMQP 0-9-1 consumer gets them."""
+import gzip
+import socket
+import struct
+
+import pytest
+import rstream
+from conftest import OFFSET
+from stream_wire import StreamWire, entry, text
+
+
+@pytest.fixture
+def publish(name, management):
+    """Publishes entries as one chunk of the new stream `name`."""
+    client = StreamWire(socket.create_connection(("127.0.0.1", 5552 + OFFSET), timeout=30))
+    assert client.log_in() == client.create(name) == client.declare_publisher(0, name) == 1
+
+    def store(*entries, version=1):
+        client.publish(0, list(enumerate(entries)), version)
+        client.confirms(len(entries))
+
+    yield store
+    client.stream.close()
+    management().delete(f"queues/%2F/{name}")
+
+
+@pytest.fixture
+def read(connect, name):
+    """Returns the offset, the body and the properties of the first deliveries, which come one at a time."""
+    def consume(count, offset="first", **arguments):
+        channel = connect(2).channel()
+        channel.basic_qos(prefetch_count=1)
+        deliveries = channel.consume(name, arguments={"x-stream-offset": offset, **arguments}, inactivity_timeout=20)
+        found = []
+        for _ in range(count):
+            method, properties, body = next(deliveries)
+            assert (method.exchange, method.routing_key) == ("", name)
+            channel.basic_ack(method.delivery_tag)
+            found.append((properties.headers["x-stream-offset"], body, properties))
+        return found
+
+    return consume
+
+
+def sub_batch(*messages, compressed=False):
+    data = b"".join(map(entry, messages))
+    packed = gzip.compress(data) if compressed else data
+    return struct.pack(">BHII", 0x90 if compressed else 0x80, len(messages), len(data), len(packed)) + packed
+
+
+def test_sections_become_properties_and_other_bytes_become_the_body(publish, read):
+    message = rstream.AMQPMessage(
+        body=b"body", properties=rstream.Properties(message_id="id"), application_properties={"count": 7})
+    publish(entry(bytes(message)), entry(b"not AMQP"))
+    (_, body, properties), (_, raw, _) = read(2)
+    assert (body, properties.message_id, properties.headers["count"], raw) == (b"body", "id", 7, b"not AMQP")
+
+
+@pytest.mark.parametrize("start", [0, 1, 4])
+def test_plain_sub_batches_are_unpacked_and_compressed_ones_are_skipped(publish, read, start):
+    publish(sub_batch(b"0", b"1", b"2"), sub_batch(b"3", b"4", compressed=True), entry(b"5"), sub_batch(b"6"))
+    wanted = [(offset, b"%d" % offset) for offset in (0, 1, 2, 5, 6) if offset >= start]
+    assert [message[:2] for message in read(len(wanted), start)] == wanted
+
+
+def test_a_filter_skips_chunks(publish, read):
+    for colour in ("red", "green", "red", "green"):
+        publish(text(colour) + entry(colour.encode()), version=2)
+    assert [message[:2] for message in read(2, **{"x-stream-filter": "green"})] == [(1, b"green"), (3, b"green")]
