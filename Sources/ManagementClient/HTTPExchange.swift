@@ -62,6 +62,9 @@ struct HTTPExchange: Sendable {
                 promise.fail(HTTPExchangeFailure.cancelled)
             }
         } catch {
+            if error is HTTPParserError {
+                throw .broken("it does not speak HTTP; the management port is usually 15672")
+            }
             throw error as? HTTPExchangeFailure ?? .broken(HTTPExchangeFailure.reason(error))
         }
     }

@@ -99,6 +99,7 @@ final class STOMPSubscriptions {
             let number = parts.count == 2 ? Int64(parts[1]) : nil
             var value = FieldValue.string(offset)
             if let number, parts[0] == "offset" { value = .int64(number) }
+            if let plain = Int64(offset) { value = .int64(plain) }
             if let number, parts[0] == "timestamp" { value = .timestamp(UInt64(clamping: number)) }
             arguments["x-stream-offset"] = value
         }

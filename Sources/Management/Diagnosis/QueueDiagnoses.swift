@@ -194,6 +194,14 @@ extension QueueFacts {
             return Limit(Int(clamping: value), policy: policies.first { $0.definition[name] == .int(value) }?.name)
         }
         (maxLength, maxLengthBytes, messageTTL) = (limit("max-length"), limit("max-length-bytes"), limit("message-ttl"))
+        func source(_ policy: String?) -> String { policy.map { " (policy '\($0)')" } ?? "" }
+        if queue.type == .stream, case .string(let age)? = arguments["max-age"], StreamAge.milliseconds(age) != nil {
+            let policy = policies.first { $0.definition["max-age"] == .string(age) }
+            retention.append("after \(age)" + source(policy?.name))
+        }
+        if queue.type == .stream, let bytes = maxLengthBytes {
+            retention.append("beyond \(Words.count(bytes.value, "byte", "bytes"))" + source(bytes.policy))
+        }
         if case .string(let overflow)? = arguments["overflow"] {
             refusesWhenFull = overflow.hasPrefix("reject-publish")
         }

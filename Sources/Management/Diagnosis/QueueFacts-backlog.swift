@@ -67,7 +67,9 @@ extension QueueFacts {
         guard ready >= least.messages, Double(ready) >= taken * least.seconds else { return nil }
         let isPrefetchOne = !consumers.isEmpty && consumers.allSatisfy { $0.prefetch == 1 }
         let who =
-            consumerCount == 0 ? "Clients that use basic.get" : Words.count(consumerCount, "consumer", "consumers")
+            consumerCount == 0
+            ? "Clients that use basic.get, or consumers that have just left,"
+            : Words.count(consumerCount, "consumer", "consumers")
         let flow =
             "\(who)\(isPrefetchOne ? " with a prefetch of 1" : "") \(consumerCount == 1 ? "processes" : "process") "
             + "\(Words.rate(taken)) while publishers send \(Words.rate(rates.published))"

@@ -29,7 +29,9 @@ extension QueueFacts {
     /// Describes a stream that has no problem.
     func calmStream(lags: [UInt64]) -> String {
         let flow = rates.published > 0 ? " and receives \(Words.rate(rates.published))" : ""
-        let state = "The stream holds \(Words.count(ready, "message", "messages"))\(flow)"
+        let state =
+            "The stream holds \(Words.count(ready, "message", "messages"))\(flow)"
+            + (retention.isEmpty ? "" : ". Retention removes messages " + retention.joined(separator: " and "))
         guard let worst = lags.max() else { return state }
         return "\(state). \(Words.count(lags.count, "consumer is", "consumers are")) keeping up"
             + (worst == 0 ? "" : ", with a lag of at most \(Words.count(worst, "message", "messages"))")

@@ -79,6 +79,8 @@ package struct QueueFacts: Sendable {
     package var consumerLags: [UInt64]?
     /// The number of messages that a replica of the stream or history lacks, by its node.
     package var incompleteReplicas: [String: UInt64] = [:]
+    /// The limits of a stream's retention, each with the policy that sets it.
+    package var retention: [String] = []
 
     package var maxLength: Limit?
     package var maxLengthBytes: Limit?

@@ -55,6 +55,9 @@ extension QueueCommand {
             for (text, time) in [(since, start), (until, end)] where time == nil {
                 if let text { throw ValidationError("'\(text)' is not a time. Examples: \(LocalClock.examples).") }
             }
+            if let start, start > clock.now {
+                throw ValidationError("--since (\(clock.text(start))) is in the future.")
+            }
             if let start, let end, end <= start {
                 throw ValidationError("--until (\(clock.text(end))) must be later than --since (\(clock.text(start))).")
             }

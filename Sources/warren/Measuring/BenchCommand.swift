@@ -106,19 +106,7 @@ struct BenchCommand: MeasuringCommand {
             valueName: "load"))
     var only: [String] = []
 
-    @Option(help: ArgumentHelp("Addresses of another broker to measure with the same load.", valueName: "url[,url…]"))
-    var compare: AMQPAddresses?
-
-    @Option(help: ArgumentHelp("STOMP addresses of the other broker.", valueName: "host:port[,host:port…]"))
-    var compareStomp: HostPortAddresses?
-
-    @Option(help: ArgumentHelp("Stream protocol addresses of the other broker.", valueName: "host:port[,host:port…]"))
-    var compareStreamProtocol: HostPortAddresses?
-
-    @Option(
-        name: .customLong("compare-pid"), parsing: .upToNextOption,
-        help: "IDs of the other broker's server processes.")
-    var comparedProcesses: [Int32] = []
+    @OptionGroup var other: ComparedBrokerOptions
 
     @Option(help: "Number of runs of each load on each broker.")
     var runs = 1
@@ -134,18 +122,20 @@ struct BenchCommand: MeasuringCommand {
     @Option(help: ArgumentHelp("Write a throughput chart of a comparison to this file.", valueName: "file"))
     var svg: String?
 
-    private var isSingle: Bool { !suite && compare == nil && runs == 1 }
+    private var isSingle: Bool { !suite && other.compare == nil && runs == 1 }
 
     func validate() throws {
         if suite && isDescribingLoad {
             throw ValidationError("--suite defines its own loads; the only load option that it accepts is --seconds.")
         }
         if !only.isEmpty && !suite { throw ValidationError("--only requires --suite.") }
-        if !comparedProcesses.isEmpty && compare == nil { throw ValidationError("--compare-pid requires --compare.") }
-        if (compareStomp != nil) != (compare != nil && stomp != nil) {
+        if !other.comparedProcesses.isEmpty && other.compare == nil {
+            throw ValidationError("--compare-pid requires --compare.")
+        }
+        if (other.compareStomp != nil) != (other.compare != nil && stomp != nil) {
             throw ValidationError("A comparison over STOMP requires --stomp, --compare and --compare-stomp.")
         }
-        if (compareStreamProtocol != nil) != (compare != nil && streamProtocol != nil) {
+        if (other.compareStreamProtocol != nil) != (other.compare != nil && streamProtocol != nil) {
             throw ValidationError(
                 "A comparison over the stream protocol requires --stream-protocol, --compare and "
                     + "--compare-stream-protocol.")
@@ -176,10 +166,11 @@ struct BenchCommand: MeasuringCommand {
             ComparedBroker(
                 addresses: amqp.addresses, stompAddresses: options.stompAddresses,
                 streamAddresses: options.streamAddresses, processes: processes),
-            with: compare.map {
+            with: other.compare.map {
                 ComparedBroker(
-                    addresses: $0.addresses, stompAddresses: compareStomp?.settings(like: $0) ?? [],
-                    streamAddresses: compareStreamProtocol?.settings(like: $0) ?? [], processes: comparedProcesses)
+                    addresses: $0.addresses, stompAddresses: other.compareStomp?.settings(like: $0) ?? [],
+                    streamAddresses: other.compareStreamProtocol?.settings(like: $0) ?? [],
+                    processes: other.comparedProcesses)
             },
             scenarios: scenarios, runs: runs, seconds: seconds)
         MeasuringOutput.print("Starting \(comparison.runCount.counted("run")):")
@@ -227,6 +218,23 @@ struct BenchCommand: MeasuringCommand {
         options.label = label
         return options
     }
+}
+
+/// The broker that a benchmark is compared with.
+struct ComparedBrokerOptions: ParsableArguments {
+    @Option(help: ArgumentHelp("Addresses of another broker to measure with the same load.", valueName: "url[,url…]"))
+    var compare: AMQPAddresses?
+
+    @Option(help: ArgumentHelp("STOMP addresses of the other broker.", valueName: "host:port[,host:port…]"))
+    var compareStomp: HostPortAddresses?
+
+    @Option(help: ArgumentHelp("Stream protocol addresses of the other broker.", valueName: "host:port[,host:port…]"))
+    var compareStreamProtocol: HostPortAddresses?
+
+    @Option(
+        name: .customLong("compare-pid"), parsing: .upToNextOption,
+        help: "IDs of the other broker's server processes.")
+    var comparedProcesses: [Int32] = []
 }
 
 /// A comma-separated list of `host:port`.
