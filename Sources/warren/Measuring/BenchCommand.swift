@@ -48,9 +48,8 @@ struct BenchCommand: MeasuringCommand {
     @Option(help: "Number of queues. They are declared for the run and deleted afterwards.")
     var queues = 1
 
-    @Option(
-        help: "The x-queue-type of the queues; empty to omit it. (default: quorum, or stream with --stream-protocol)")
-    var queueType: String?
+    @Option(help: "The x-queue-type of the queues; empty to omit it. With --stream-protocol, the default is stream.")
+    var queueType = "quorum"
 
     @Option(help: "Number of publishers, each with its own connection.")
     var publishers = 1
@@ -200,7 +199,7 @@ struct BenchCommand: MeasuringCommand {
         options.stompAddresses = stomp?.settings(like: amqp) ?? []
         options.streamAddresses = streamProtocol?.settings(like: amqp) ?? []
         options.queues = queues
-        options.queueType = queueType ?? (streamProtocol == nil ? "quorum" : "stream")
+        options.queueType = streamProtocol != nil && queueType == "quorum" ? "stream" : queueType
         options.publishers = publishers
         options.consumers = consumers
         options.bodySize = size
