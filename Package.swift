@@ -118,6 +118,9 @@ let package = Package(
         module("STOMPServer", ["AMQP", "CCrypto", "Gateway", "Messages", "Primitives", "STOMP", "Topology", logging]),
         module(
             "StreamServer", ["AMQP", "Gateway", "Primitives", "StreamLog", "StreamProtocol", "Topology", logging]),
+        module(
+            "Links",
+            ["AMQP", "AMQPServer", "Gateway", "Primitives", "Topology", nioCore, nioPosix, nioSSL, logging]),
         module("AMQPClient", ["AMQP", "Primitives", nioCore, nioPosix, nioSSL]),
         module(
             "Bench",

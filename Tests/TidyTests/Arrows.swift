@@ -6,7 +6,7 @@ enum Arrows {
         "STOMP",
         "Raft", "StreamLog", "StreamProtocol",
         "QuorumQueue", "QueueClient", "Topology", "LogStore", "PeerLink", "Replication", "QueueHost", "Gateway",
-        "AMQPServer", "STOMPServer", "StreamServer",
+        "AMQPServer", "STOMPServer", "StreamServer", "Links",
         "Settings", "History", "CConsoleFiles", "ManagementFormat", "Management",
         "ManagementClient", "AMQPClient", "Bench", "FaultProbes", "SimulatorArguments", "warren", "Simulation",
         "Simulator",
@@ -32,7 +32,7 @@ enum Arrows {
         "AMQPServer", "STOMPServer", "Settings", "History", "StreamLog", "StreamProtocol", "StreamServer",
     ]
     /// Pure but for the files in their `Shell` folder.
-    static let pureCore: Set = ["LogStore", "PeerLink", "Replication", "Gateway"]
+    static let pureCore: Set = ["LogStore", "PeerLink", "Replication", "Gateway", "Links"]
 
     /// Libraries of a target; for one with a pure core, those of the core.
     static let libraries: [String: Set<String>] = [
@@ -43,6 +43,7 @@ enum Arrows {
         "AMQPServer": ["Logging"],
         "STOMPServer": ["Logging"],
         "StreamServer": ["Logging"],
+        "Links": ["Logging"],
         "Management": [
             "Foundation", "HTTPTypes", "Hummingbird", "HummingbirdCore", "NIOCore", "NIOFoundationCompat", "NIOHTTP1",
             "NIOPosix",
@@ -68,6 +69,7 @@ enum Arrows {
         "LogStore": ["Glibc", "Musl", "Synchronization"],
         "PeerLink": ["Glibc", "Musl", "Logging", "NIOCore", "NIOPosix", "Synchronization"],
         "Replication": ["Glibc", "Musl", "Logging", "NIOCore", "NIOPosix", "Synchronization"],
+        "Links": ["NIOCore", "NIOPosix", "NIOSSL"],
         "Gateway": ["NIOCore", "NIOHTTP1", "NIOPosix", "NIOSSL", "NIOWebSocket", "Synchronization"],
     ]
 

@@ -76,6 +76,8 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
     case virtualHostHistory = "virtual_host_history"
     /// Streams, and the histories of quorum queues.
     case streams = "streams"
+    /// Shovels and federation.
+    case links = "shovels_and_federation"
 
     /// From which level on it is there.
     package var level: FeatureLevel {
@@ -90,7 +92,7 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
         case .queueTypes: FeatureLevel(known: 9)
         case .conditionalChanges, .deadLettersBeforeDeletion: FeatureLevel(known: 10)
         case .partialPartitions, .storeHistories, .queueBacklogBytes, .pausedDeliveries, .untypedQueuePolicies,
-            .virtualHostHistory, .streams:
+            .virtualHostHistory, .streams, .links:
             FeatureLevel(known: 11)
         }
     }
@@ -119,6 +121,7 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
         case .untypedQueuePolicies: "Policies for classic queues apply to queues that were declared without a type"
         case .virtualHostHistory: "The history records the traffic of each virtual host"
         case .streams: "Streams are available, and quorum queues can keep a history of acknowledged messages"
+        case .links: "Shovels and federation links run, and queues drop the messages that a link sends twice"
         case .pausedDeliveries: "Messages for a client that is not reading stay on their queue's leader"
         case .conditionalChanges: "Concurrent changes to one object through different nodes do not overwrite each other"
         }

@@ -108,6 +108,8 @@ package enum TopologyChange: Hashable, Sendable {
     case topicPermissionsCleared(user: String, vhost: String)
     /// What is left of the limits behind the change.
     case limitsChanged(UsageOwner, UsageLimits)
+    /// A shovel or a federation upstream was set or deleted, or links have moved to other nodes.
+    case linksChanged
     /// A new member, or new addresses of one.
     case nodeRegistered(NodeRecord)
     /// A node was taken out of the cluster.

@@ -95,7 +95,7 @@ struct Routing: Sendable {
         case .bindingCreated(let binding): update(binding.vhost) { $0.bind(binding) }
         case .bindingDeleted(let binding): update(binding.vhost) { $0.unbind(binding) }
         case .userCreated, .userChanged, .userDeleted, .permissionsSet, .permissionsCleared, .topicPermissionsSet,
-            .topicPermissionsCleared, .limitsChanged, .nodeRegistered, .nodeForgotten, .storeReplaced,
+            .topicPermissionsCleared, .limitsChanged, .linksChanged, .nodeRegistered, .nodeForgotten, .storeReplaced,
             .storeRetired, .nodeIncarnation,
             .queueMembersChanged, .queueLeft, .featureLevelRaised, .replaced, .policySet, .policyCleared:
             break

@@ -47,6 +47,7 @@ extension TopologyState {
             guard let removed = users[user]?.permissions.removeValue(forKey: key) else { continue }
             changes.append(.permissionsCleared(user: removed.user, vhost: name))
         }
+        deleteLinks(of: name, &changes)
         changes.append(.virtualHostDeleted(name))
         return .done
     }
@@ -147,8 +148,11 @@ extension TopologyState {
     }
 
     /// Nothing follows from it but what a reader of the parameters makes of them.
-    mutating func setParameter(_ name: String, _ value: TopologyValue?) -> TopologyOutcome {
+    mutating func setParameter(_ name: String, _ value: TopologyValue?, _ changes: inout [TopologyChange])
+        -> TopologyOutcome
+    {
         guard !name.isEmpty else { return .invalid("empty parameter name") }
+        if LinkParameter.isReserved(name) { changes.append(.linksChanged) }
         parameters[Bytes(name)] = value.map { GlobalParameter(name: name, value: $0) }
         return .done
     }

@@ -63,7 +63,7 @@ extension TopologyState {
         case .clearTopicPermissions(let user, let vhost, let exchange):
             clearTopicPermissions(user: user, vhost: vhost, exchange: exchange, &changes)
         case .setLimit(let limit, let owner, let value): setLimit(limit, of: owner, value, &changes)
-        case .setParameter(let name, let value): setParameter(name, value)
+        case .setParameter(let name, let value): setParameter(name, value, &changes)
         case .putPolicy(let record): putPolicy(record, &changes)
         case .deletePolicy(let kind, let vhost, let name): deletePolicy(kind, vhost: vhost, name: name, &changes)
         case .declareExchange(let record): declareExchange(record, at: time, &changes)

@@ -1,0 +1,43 @@
+package import Primitives
+
+/// The address of one end of a link, and how to log in there.
+package struct LinkURI: Hashable, Sendable {
+    /// The options of an `amqps` address. The paths name files on the node that runs the link.
+    package struct TLS: Hashable, Sendable {
+        package var authoritiesFile: String?
+        package var certificateFile: String?
+        package var keyFile: String?
+        package var keyPassword: String?
+        package var verifiesPeer = true
+        /// The name to ask for and to expect, if it is not the host's.
+        package var serverName: String?
+
+        package init() {}
+    }
+
+    /// Nil for this cluster, which a link reaches without a socket.
+    package var host: String?
+    package var port = 5672
+    package var tls: TLS?
+    /// Nil stands for `guest` at another broker. In this cluster it stands for all permissions in the virtual host.
+    package var user: String?
+    package var password: String?
+    /// Nil if the URI has no path. A shovel then uses `/`, and a federation link its own virtual host.
+    package var vhost: String?
+    /// Whether to log in with the client certificate.
+    package var usesExternalLogin = false
+    /// In seconds; 0 for none.
+    package var heartbeat: UInt16 = 10
+    package var frameMax: UInt32 = 131_072
+    package var connectionTimeout = Interval.seconds(10)
+    /// The URI without user, password and query. Only this form may appear in logs, headers and the status.
+    package var redacted: String
+
+    package init(host: String?, vhost: String?, redacted: String) {
+        (self.host, self.vhost, self.redacted) = (host, vhost, redacted)
+    }
+}
+
+extension LinkURI: CustomStringConvertible {
+    package var description: String { redacted }
+}

@@ -1,0 +1,60 @@
+package import AMQP
+package import Primitives
+
+/// A shovel's parameter after validation.
+package struct ShovelDefinition: Hashable, Sendable {
+    package enum Source: Hashable, Sendable {
+        case queue(String)
+        case exchange(String, key: String)
+    }
+
+    package enum Target: Hashable, Sendable {
+        case queue(String)
+        /// A message keeps its own exchange or routing key where this has nil.
+        case exchange(String?, key: String?)
+    }
+
+    /// When the shovel deletes itself.
+    package enum DeleteAfter: Hashable, Sendable {
+        case never
+        /// When it has moved as many messages as were ready when it started.
+        case queueLength
+        case count(UInt64)
+    }
+
+    /// Not empty, like `targetURIs`.
+    package var sourceURIs: [LinkURI]
+    package var targetURIs: [LinkURI]
+    /// `amqp091` or `local`, as the status reports it. Both use the same code.
+    package var sourceProtocol = "amqp091"
+    package var targetProtocol = "amqp091"
+    package var source: Source
+    package var target: Target
+    /// Used only for a queue that does not exist yet, like `targetQueueArguments`.
+    package var sourceQueueArguments = FieldTable()
+    package var targetQueueArguments = FieldTable()
+    /// Whether a missing queue is an error instead of being declared.
+    package var isSourcePredeclared = false
+    package var isTargetPredeclared = false
+    package var consumerArguments = FieldTable()
+    /// Empty to let the source choose one.
+    package var consumerTag = ""
+    /// At least 1.
+    package var prefetch: UInt16 = 1_000
+    /// Nil if the shovel does not reconnect.
+    package var reconnectDelay: Interval? = .seconds(5)
+    package var deleteAfter = DeleteAfter.never
+    package var deleteAfterDuration: Interval?
+    package var addsForwardHeaders = false
+    package var addsTimestampHeader = false
+    /// The properties that replace those of each message. It has no headers.
+    package var publishProperties = BasicProperties()
+    /// Whether a Warren target recognizes redeliveries of another broker by their content (`dest-deduplicate`).
+    package var deduplicatesByContent = true
+    /// Whether the shovel is protected from `DELETE /api/shovels`.
+    package var isInternal = false
+
+    package init(sourceURIs: [LinkURI], source: Source, targetURIs: [LinkURI], target: Target) {
+        (self.sourceURIs, self.source, self.targetURIs, self.target) = (sourceURIs, source, targetURIs, target)
+    }
+}
