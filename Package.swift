@@ -203,6 +203,7 @@ let package = Package(
         tests("SettingsTests", ["Settings", "Gateway", "Primitives", "Replication", "Topology"]),
         tests("FuzzTests", ["FuzzTargets"], exclude: ["Corpus"]),
         tests("HistoryTests", ["History", "Primitives"]),
+        tests("LinksTests", ["AMQP", "Links", "Primitives", "Topology"]),
         tests("LogStoreTests", ["LogStore", "Primitives"], optimized),
         tests(
             "ManagementTests",

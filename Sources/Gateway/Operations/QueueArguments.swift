@@ -1,4 +1,4 @@
-import AMQP
+package import AMQP
 import Primitives
 import Topology
 
@@ -96,5 +96,12 @@ extension FieldValue {
     func exchangeName(for argument: String, in resource: TopologyResource) throws(Refusal) -> String {
         if let text { return text }
         throw .invalid("invalid type '\(typeName)' for arg '\(argument)' in \(resource)")
+    }
+}
+
+extension FieldTable {
+    /// The name of the first argument whose type or value a `queue.declare` would refuse.
+    package var invalidQueueArgument: String? {
+        fields.first { ArgumentRule.all[$0.name]?.problem($0.value) != nil }?.name
     }
 }

@@ -11,6 +11,8 @@ package struct LinkURI: Hashable, Sendable {
         package var verifiesPeer = true
         /// The name to ask for and to expect, if it is not the host's.
         package var serverName: String?
+        /// False for `server_name_indication=disable`, which also accepts a certificate for any name.
+        package var usesServerName = true
 
         package init() {}
     }

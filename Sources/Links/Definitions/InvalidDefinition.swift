@@ -1,0 +1,7 @@
+/// Why the definition of a shovel or a federation upstream is refused.
+package struct InvalidDefinition: Error, Hashable, CustomStringConvertible {
+    /// One line for the user. It never contains a URI or a part of one, because that might be a credential.
+    package let description: String
+
+    package init(_ description: String) { self.description = description }
+}

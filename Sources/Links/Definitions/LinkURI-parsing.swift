@@ -1,0 +1,222 @@
+import Primitives
+package import Topology
+
+extension LinkURI {
+    private typealias Part = ArraySlice<UInt8>
+
+    private static let maximumLength = 8_192
+    private static let maximumListLength = 64
+    /// Connection settings that RabbitMQ refuses in a query. It ignores the names that it does not know.
+    private static let refusedQueryKeys: Set = [
+        "username", "virtual_host", "host", "port", "node", "ssl_options", "auth_mechanisms", "client_properties",
+        "socket_options",
+    ]
+
+    /// Parses `amqp[s]://[user[:password]@][host[:port]][/vhost][?query]` by RabbitMQ's rules.
+    ///
+    /// Unlike RabbitMQ, it refuses an unescaped `@` in the path or the query. Such a URI may have an unescaped `/` or
+    /// `?` in its password, and then a part of the password would be shown as the host or the virtual host.
+    package init(parsing text: String) throws(InvalidDefinition) {
+        guard text.utf8.count <= Self.maximumLength else {
+            throw InvalidDefinition("the URI is longer than \(Self.maximumLength) bytes")
+        }
+        let bytes = Array(text.utf8)[...]
+        guard bytes.allSatisfy({ $0 >= 0x20 && $0 != 0x7F }) else {
+            throw InvalidDefinition("the URI contains a control character")
+        }
+        let (schemeBytes, afterScheme) = Self.split(bytes, at: ":")
+        let scheme = String(decoding: schemeBytes, as: UTF8.self).lowercased()
+        guard scheme == "amqp" || scheme == "amqps", let afterScheme, afterScheme.starts(with: "//".utf8) else {
+            throw InvalidDefinition("the URI must start with amqp:// or amqps://")
+        }
+        let (beforeQuery, query) = Self.split(afterScheme.dropFirst(2), at: "?")
+        let (authority, path) = Self.split(beforeQuery, at: "/")
+        let at = UInt8(ascii: "@")
+        guard !afterScheme[authority.endIndex...].contains(at) else {
+            throw InvalidDefinition(
+                "the URI has an @ after a / or ?: write / and ? in a password as %2F and %3F, and @ elsewhere as %40")
+        }
+        let loginEnd = authority.lastIndex(of: at)
+        let address = loginEnd.map { authority[($0 + 1)...] } ?? authority
+        let shown = String(decoding: beforeQuery[address.startIndex...], as: UTF8.self)
+        self.init(host: nil, vhost: nil, redacted: "\(scheme)://\(shown)")
+
+        if scheme == "amqps" { (port, tls) = (5671, TLS()) }
+        try readAddress(address)
+        if let loginEnd, loginEnd > authority.startIndex {
+            let (name, secret) = Self.split(authority[..<loginEnd], at: ":")
+            user = try Self.decode(name)
+            if let secret { password = try Self.decode(secret) }
+        }
+        if let path { try readPath(path) }
+        for parameter in (query ?? []).split(separator: UInt8(ascii: "&")) {
+            guard case (let key, let value?) = Self.split(parameter, at: "=") else { continue }
+            try readParameter(String(decoding: key, as: UTF8.self), Self.decode(value))
+        }
+        if tls?.keyFile != nil && tls?.certificateFile == nil {
+            throw InvalidDefinition("the URI has a keyfile but no certfile")
+        }
+        // An end in this cluster has no socket to encrypt.
+        if host == nil { tls = nil }
+    }
+
+    /// Parses the value of a key that holds one URI or a list of them. The result is not empty.
+    package static func list(_ value: TopologyValue, key: String) throws(InvalidDefinition) -> [LinkURI] {
+        let values = if case .list(let values) = value { values } else { [value] }
+        guard (1...maximumListLength).contains(values.count) else {
+            throw InvalidDefinition("'\(key)' must have between 1 and \(maximumListLength) URIs")
+        }
+        var uris: [LinkURI] = []
+        for value in values {
+            guard case .string(let text) = value else {
+                throw InvalidDefinition("'\(key)' must be a URI or a list of URIs")
+            }
+            do {
+                uris.append(try LinkURI(parsing: text))
+            } catch {
+                let position = values.count > 1 ? " (entry \(uris.count + 1))" : ""
+                throw InvalidDefinition("'\(key)'\(position) is invalid: \(error)")
+            }
+        }
+        return uris
+    }
+
+    private mutating func readAddress(_ address: Part) throws(InvalidDefinition) {
+        let invalidHost = InvalidDefinition("the URI's host is not a host name or an IP address")
+        var (name, digits) = Self.split(address, at: ":")
+        var punctuation = "-._"
+        if address.first == UInt8(ascii: "[") {
+            guard case (let inside, let rest?) = Self.split(address.dropFirst(), at: "]"),
+                inside.contains(UInt8(ascii: ":")), rest.isEmpty || rest.first == UInt8(ascii: ":")
+            else { throw invalidHost }
+            (name, digits, punctuation) = (inside, rest.dropFirst(), "-._:%")
+        }
+        if let digits, !digits.isEmpty {
+            guard let number = UInt16(String(decoding: digits, as: UTF8.self)), number > 0 else {
+                throw InvalidDefinition("the URI's port must be a number between 1 and 65535")
+            }
+            guard !name.isEmpty else { throw InvalidDefinition("the URI has a port but no host") }
+            port = Int(number)
+        }
+        guard !name.isEmpty else { return }
+        let decoded = try Self.decode(name)
+        guard decoded.utf8.count <= 255, decoded.isAlphanumeric(or: punctuation) else { throw invalidHost }
+        host = decoded
+    }
+
+    /// An empty path counts as none, because no virtual host has an empty name.
+    private mutating func readPath(_ path: Part) throws(InvalidDefinition) {
+        guard !path.contains(UInt8(ascii: "/")) else {
+            throw InvalidDefinition("a / in the URI's virtual host must be written as %2F")
+        }
+        let name = try Self.decode(path)
+        guard name.utf8.count <= 255 else { throw InvalidDefinition("the URI's virtual host is longer than 255 bytes") }
+        if !name.isEmpty { vhost = name }
+    }
+
+    private mutating func readParameter(_ key: String, _ value: String) throws(InvalidDefinition) {
+        switch key {
+        case "heartbeat": heartbeat = try Self.number(value, key: key)
+        // A link uses few channels, so the limit has no effect.
+        case "channel_max": _ = try Self.number(value, key: key) as UInt16
+        case "frame_max":
+            let size: UInt32 = try Self.number(value, key: key)
+            guard size == 0 || size >= 4_096 else {
+                throw InvalidDefinition("the URI's frame_max must be 0 or at least 4096")
+            }
+            if size > 0 { frameMax = size }
+        case "connection_timeout":
+            let milliseconds: UInt32 = try Self.number(value, key: key)
+            if milliseconds > 0 { connectionTimeout = .milliseconds(UInt64(milliseconds)) }
+        case "auth_mechanism":
+            switch value.lowercased() {
+            case "external": usesExternalLogin = true
+            case "plain", "amqplain": break
+            default: throw InvalidDefinition("the URI's auth_mechanism must be plain, amqplain or external")
+            }
+        case _ where Self.refusedQueryKeys.contains(key):
+            throw InvalidDefinition("'\(key)' cannot be set in the query of a URI")
+        default: if tls != nil { try readTLSParameter(key, value) }
+        }
+    }
+
+    private mutating func readTLSParameter(_ key: String, _ value: String) throws(InvalidDefinition) {
+        func require(_ allowed: String...) throws(InvalidDefinition) {
+            guard !allowed.contains(value) else { return }
+            throw InvalidDefinition("the URI's \(key) must be \(allowed.joined(separator: " or "))")
+        }
+        func path() throws(InvalidDefinition) -> String {
+            guard !value.isEmpty, value.utf8.allSatisfy({ $0 >= 0x20 }) else {
+                throw InvalidDefinition("the URI's \(key) must be the path of a file")
+            }
+            return value
+        }
+        switch key {
+        case "cacertfile": tls?.authoritiesFile = try path()
+        case "certfile": tls?.certificateFile = try path()
+        case "keyfile": tls?.keyFile = try path()
+        case "password": tls?.keyPassword = value
+        case "verify":
+            try require("verify_peer", "verify_none")
+            tls?.verifiesPeer = value == "verify_peer"
+        case "server_name_indication":
+            guard (1...255).contains(value.utf8.count), value.isAlphanumeric(or: "-._") else {
+                throw InvalidDefinition("the URI's server_name_indication must be a host name or disable")
+            }
+            tls?.usesServerName = value != "disable"
+            tls?.serverName = value == "disable" ? nil : value
+        // The remaining options are checked as in RabbitMQ, but have no effect.
+        case "fail_if_no_peer_cert": try require("true", "false")
+        case "customize_hostname_check": try require("https")
+        case "depth": _ = try Self.number(value, key: key) as UInt8
+        default: break
+        }
+    }
+
+    private static func number<Number: FixedWidthInteger>(
+        _ value: String, key: String
+    ) throws(InvalidDefinition) -> Number {
+        guard let number = Number(value) else {
+            throw InvalidDefinition("the URI's \(key) must be a number between 0 and \(Number.max)")
+        }
+        return number
+    }
+
+    /// The bytes before and after the first separator. The second part is nil if there is no separator.
+    private static func split(_ part: Part, at separator: Unicode.Scalar) -> (Part, Part?) {
+        guard let index = part.firstIndex(of: UInt8(ascii: separator)) else { return (part, nil) }
+        return (part[..<index], part[(index + 1)...])
+    }
+
+    /// Replaces the percent escapes.
+    private static func decode(_ part: Part) throws(InvalidDefinition) -> String {
+        var bytes: [UInt8] = []
+        var rest = part
+        while let byte = rest.popFirst() {
+            guard byte == UInt8(ascii: "%") else {
+                bytes.append(byte)
+                continue
+            }
+            let digits = rest.prefix(2).compactMap { Character(Unicode.Scalar($0)).hexDigitValue }
+            guard digits.count == 2 else {
+                throw InvalidDefinition("a % in the URI must be followed by two hexadecimal digits; write % as %25")
+            }
+            bytes.append(UInt8(digits[0] * 16 + digits[1]))
+            rest = rest.dropFirst(2)
+        }
+        // A zero byte would end a path early, and separates the fields of a PLAIN login.
+        guard !bytes.contains(0), let text = String(validating: bytes, as: UTF8.self) else {
+            throw InvalidDefinition("the URI's percent escapes must encode UTF-8 text without zero bytes")
+        }
+        return text
+    }
+}
+
+extension String {
+    /// Whether the string has only ASCII letters, digits and the given punctuation.
+    func isAlphanumeric(or punctuation: String) -> Bool {
+        utf8.allSatisfy {
+            (0x30...0x39).contains($0) || (0x61...0x7A).contains($0 | 0x20) || punctuation.utf8.contains($0)
+        }
+    }
+}

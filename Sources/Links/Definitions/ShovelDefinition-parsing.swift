@@ -1,0 +1,163 @@
+import AMQP
+import Gateway
+import Primitives
+package import Topology
+
+extension ShovelDefinition {
+    private static let keys: Set = [
+        "ack-mode", "reconnect-delay", "internal", "internal_owner",
+        "src-protocol", "src-uri", "src-queue", "src-queue-args", "src-exchange", "src-exchange-key", "src-predeclared",
+        "src-consumer-args", "src-consumer-name", "src-prefetch-count", "src-delete-after", "src-delete-after-duration",
+        "dest-protocol", "dest-uri", "dest-queue", "dest-queue-args", "dest-exchange", "dest-exchange-key",
+        "dest-predeclared", "dest-add-forward-headers", "dest-add-timestamp-header", "dest-publish-properties",
+        "dest-deduplicate",
+        // The names that RabbitMQ used before 3.7.
+        "prefetch-count", "delete-after", "add-forward-headers", "add-timestamp-header", "publish-properties",
+    ]
+
+    /// Validates the value of a `shovel` parameter by RabbitMQ's rules.
+    package init(_ value: TopologyValue) throws(InvalidDefinition) {
+        // This comes first, because such a shovel also has keys that are unknown here.
+        for key in ["src-protocol", "dest-protocol"] {
+            guard case .table(let table) = value, table[key] == .string("amqp10") else { continue }
+            throw InvalidDefinition("'\(key)' is amqp10, but shovels support only amqp091 and local")
+        }
+        let fields = try DefinitionFields(value, of: "the shovel's definition", keys: Self.keys)
+        self.init(
+            sourceURIs: try fields.uris("src-uri"), source: try Self.source(fields),
+            targetURIs: try fields.uris("dest-uri"), target: try Self.target(fields))
+        try readSourceOptions(fields)
+        try readTargetOptions(fields)
+        try readLifetime(fields)
+        guard !isEndlessLoop else {
+            throw InvalidDefinition(
+                "the source and the destination are the same queue, so 'src-delete-after' must be queue-length or "
+                    + "a number")
+        }
+    }
+
+    /// Forms send an empty name for the alternative that was not chosen.
+    private static func source(_ fields: DefinitionFields) throws(InvalidDefinition) -> Source {
+        let (queue, exchange) = (try fields.name("src-queue") ?? "", try fields.name("src-exchange") ?? "")
+        let key = try fields.name("src-exchange-key") ?? ""
+        guard queue.isEmpty != exchange.isEmpty else {
+            throw InvalidDefinition("exactly one of 'src-queue' and 'src-exchange' is required")
+        }
+        return queue.isEmpty ? .exchange(exchange, key: key) : .queue(queue)
+    }
+
+    private static func target(_ fields: DefinitionFields) throws(InvalidDefinition) -> Target {
+        let (exchange, key) = (try fields.name("dest-exchange"), try fields.name("dest-exchange-key"))
+        guard let queue = try fields.name("dest-queue"), !queue.isEmpty else { return .exchange(exchange, key: key) }
+        guard exchange?.isEmpty ?? true else {
+            throw InvalidDefinition("only one of 'dest-queue' and 'dest-exchange' may be set")
+        }
+        return .queue(queue)
+    }
+
+    private mutating func readSourceOptions(_ fields: DefinitionFields) throws(InvalidDefinition) {
+        sourceProtocol = try fields.choice("src-protocol", among: ["amqp091", "local"]) ?? sourceProtocol
+        sourceQueueArguments = try Self.queueArguments(fields, key: "src-queue-args")
+        isSourcePredeclared = try fields.flag("src-predeclared") ?? false
+        consumerArguments = try fields.arguments("src-consumer-args")
+        consumerTag = try fields.name("src-consumer-name") ?? ""
+        // RabbitMQ takes 0 as no limit, but the prefetch is what bounds a link's memory.
+        if let count = try fields.count(fields.key("src-prefetch-count", formerly: "prefetch-count")), count > 0 {
+            prefetch = UInt16(clamping: count)
+        }
+    }
+
+    private mutating func readTargetOptions(_ fields: DefinitionFields) throws(InvalidDefinition) {
+        func key(_ name: String) -> String { fields.key("dest-" + name, formerly: name) }
+        targetProtocol = try fields.choice("dest-protocol", among: ["amqp091", "local"]) ?? targetProtocol
+        targetQueueArguments = try Self.queueArguments(fields, key: "dest-queue-args")
+        isTargetPredeclared = try fields.flag("dest-predeclared") ?? false
+        addsForwardHeaders = try fields.flag(key("add-forward-headers")) ?? false
+        addsTimestampHeader = try fields.flag(key("add-timestamp-header")) ?? false
+        deduplicatesByContent = try fields.flag("dest-deduplicate") ?? true
+        let propertiesKey = key("publish-properties")
+        if let value = fields[propertiesKey] { publishProperties = try Self.properties(value, key: propertiesKey) }
+    }
+
+    private mutating func readLifetime(_ fields: DefinitionFields) throws(InvalidDefinition) {
+        if let delay = try fields.seconds("reconnect-delay") {
+            reconnectDelay = delay.nanoseconds == 0 ? nil : max(delay, .milliseconds(100))
+        }
+        let acknowledgement = try fields.choice("ack-mode", among: ["on-confirm", "on-publish", "no-ack"])
+        let key = fields.key("src-delete-after", formerly: "delete-after")
+        switch fields[key] {
+        case nil, .string("never")?: deleteAfter = .never
+        case .string("queue-length")?: deleteAfter = .queueLength
+        case let value?:
+            guard let count = value.asCount else {
+                throw InvalidDefinition("'\(key)' must be never, queue-length or a whole number, 0 or more")
+            }
+            guard acknowledgement != "no-ack" else {
+                throw InvalidDefinition("'\(key)' cannot be a number if 'ack-mode' is no-ack")
+            }
+            deleteAfter = .count(count)
+        }
+        if let duration = try fields.seconds("src-delete-after-duration") {
+            guard duration.nanoseconds > 0 else {
+                throw InvalidDefinition("'src-delete-after-duration' must be more than 0")
+            }
+            deleteAfterDuration = max(duration, .seconds(60))
+        }
+        isInternal = try fields.flag("internal") ?? false
+        if let owner = fields["internal_owner"] {
+            _ = try DefinitionFields(owner, of: "'internal_owner'", keys: ["name", "kind", "virtual_host"])
+        }
+    }
+
+    private static func queueArguments(_ fields: DefinitionFields, key: String) throws(InvalidDefinition) -> FieldTable
+    {
+        let arguments = try fields.arguments(key)
+        if let name = arguments.invalidQueueArgument {
+            throw InvalidDefinition("'\(key)' has an invalid value for '\(name)'")
+        }
+        return arguments
+    }
+
+    private static func properties(_ value: TopologyValue, key: String) throws(InvalidDefinition) -> BasicProperties {
+        let fields = try DefinitionFields(
+            value, of: "'\(key)'",
+            keys: [
+                "content_type", "content_encoding", "delivery_mode", "priority", "correlation_id", "reply_to",
+                "expiration", "message_id", "timestamp", "type", "user_id", "app_id", "cluster_id",
+            ])
+        var properties = BasicProperties()
+        properties.contentType = try fields.name("content_type")
+        properties.contentEncoding = try fields.name("content_encoding")
+        properties.correlationID = try fields.name("correlation_id")
+        properties.replyTo = try fields.name("reply_to")
+        properties.messageID = try fields.name("message_id")
+        properties.type = try fields.name("type")
+        properties.userID = try fields.name("user_id")
+        properties.appID = try fields.name("app_id")
+        properties.clusterID = try fields.name("cluster_id")
+        properties.timestamp = try fields.count("timestamp")
+        properties.expiration = try fields.count("expiration").map { String($0) }
+        if let mode = try fields.count("delivery_mode") {
+            guard mode == 1 || mode == 2 else { throw InvalidDefinition("'delivery_mode' must be 1 or 2") }
+            properties.deliveryMode = UInt8(mode)
+        }
+        if let priority = try fields.count("priority") {
+            guard priority <= 255 else { throw InvalidDefinition("'priority' must be at most 255") }
+            properties.priority = UInt8(priority)
+        }
+        return properties
+    }
+
+    /// Whether the shovel would publish to its own source queue in this cluster forever.
+    private var isEndlessLoop: Bool {
+        guard deleteAfter == .never, case .queue(let queue) = source else { return false }
+        switch target {
+        case .queue(let name), .exchange(""?, key: let name?): if !name.hasSameBytes(as: queue) { return false }
+        case .exchange: return false
+        }
+        return sourceURIs.contains { from in
+            from.host == nil
+                && targetURIs.contains { $0.host == nil && ($0.vhost ?? "/").hasSameBytes(as: from.vhost ?? "/") }
+        }
+    }
+}
