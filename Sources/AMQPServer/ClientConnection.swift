@@ -80,8 +80,11 @@ package final class ClientConnection: ProtocolAdapter {
                 offset = ProtocolHeader.octets.count
                 stage = .handshake
                 let configuration = broker.configuration
-                let cluster = broker.node.topology.clusterName ?? configuration.clusterName
-                send(.connectionStart(handshake.start(configuration: configuration, cluster: cluster)), channel: 0)
+                let start = handshake.start(
+                    configuration: configuration,
+                    cluster: broker.node.topology.announcedName(configured: configuration.clusterName),
+                    federationName: broker.node.topology.federationName(configured: configuration.clusterName))
+                send(.connectionStart(start), channel: 0)
             }
         }
         do throws(AMQPError) {

@@ -77,7 +77,11 @@ package struct Handshake: Sendable {
     }
 
     /// The first method of the dialogue.
-    package func start(configuration: BrokerConfiguration, cluster: String) -> ConnectionStart {
+    ///
+    /// - Parameter federationName: the cluster's name in federation, which Warren's links prefer to `cluster_name`.
+    package func start(configuration: BrokerConfiguration, cluster: String, federationName: String? = nil)
+        -> ConnectionStart
+    {
         let capabilities: FieldTable = [
             "publisher_confirms": true, "exchange_exchange_bindings": true, "basic.nack": true,
             "consumer_cancel_notify": true, "connection.blocked": true, "consumer_priorities": true,
@@ -96,6 +100,7 @@ package struct Handshake: Sendable {
         if let build = configuration.build {
             properties["build"] = .string(build.rawValue)
             properties["warren_version"] = .string(NodeBroker.version)
+            if let federationName, federationName != cluster { properties["federation_name"] = .string(federationName) }
         }
         return ConnectionStart(
             versionMajor: 0, versionMinor: 9, serverProperties: properties,

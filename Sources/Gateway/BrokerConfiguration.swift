@@ -13,7 +13,7 @@ package struct BrokerConfiguration: Sendable {
     /// `version` of the server properties: `x.y.z`, since clients parse it to tell what a RabbitMQ server can do.
     package var version = "4.3.0"
     /// `cluster_name` of the server properties.
-    package var clusterName = "warren"
+    package var clusterName = Topology.defaultClusterName
     /// Largest frame offered to clients, in bytes, all of it counted; at least 8,192.
     package var frameMax: UInt32 = 131_072
     /// Highest channel number offered to clients.

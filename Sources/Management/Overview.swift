@@ -23,7 +23,9 @@ struct Overview {
         var rabbitmq_version = Overview.rabbitMQVersion
         var cluster_name: String
         var default_queue_type: String
-        var exchange_types = ExchangeType.allCases.map { ExchangeKind(name: $0.rawValue, description: $0.summary) }
+        var exchange_types = ExchangeType.allCases.filter { $0 != .federationUpstream }.map {
+            ExchangeKind(name: $0.rawValue, description: $0.summary)
+        }
         var object_totals: Objects
         var queue_totals: JSON
         var message_stats: JSON
@@ -135,6 +137,7 @@ extension ExchangeType {
         case .localRandom: "Routes each message to a random queue on the publisher's node"
         case .delayedMessage: "Routes like another exchange type, after the delay in the x-delay header"
         case .recentHistory: "Routes to all bound queues, and sends the most recent messages to each new binding"
+        case .federationUpstream: "Routes the messages that may travel to the downstream of a federation link"
         }
     }
 }

@@ -8,6 +8,7 @@ extension ClientMessage {
         case status = 3
         case flow = 4
         case stream = 5
+        case demand = 6
     }
 
     /// Writes a tag (u8), the gateway (u16 node, u16 shard) and the message's fields: counters as varints, byte strings
@@ -31,6 +32,9 @@ extension ClientMessage {
             for session in request.sessions { session.encode(into: &writer) }
         case .status(_, let requestID):
             begin(.status, into: &writer)
+            writer.writeVarint(requestID)
+        case .demand(_, let requestID):
+            begin(.demand, into: &writer)
             writer.writeVarint(requestID)
         case .flow(let message):
             begin(.flow, into: &writer)
@@ -66,6 +70,8 @@ extension ClientMessage {
                 message = .resume(try ResumeRequest(gateway, decoding: &reader))
             case .status:
                 message = .status(gateway: gateway, requestID: try reader.readVarint())
+            case .demand:
+                message = .demand(gateway: gateway, requestID: try reader.readVarint())
             case .flow:
                 message = .flow(try FlowMessage(gateway, decoding: &reader))
             case .stream:

@@ -10,6 +10,9 @@ public enum ClientMessage: Sendable {
     case resume(ResumeRequest)
     /// Asks for the queue's counts; needs no attachment.
     case status(gateway: GatewayID, requestID: UInt64)
+    /// Like `status`, but the answer counts only the consumers that wait for a message, and the request does not count
+    /// as a use of the queue. It is sent only when all nodes know the feature `links`.
+    case demand(gateway: GatewayID, requestID: UInt64)
     /// Pauses or continues deliveries. It is sent only when all nodes know the feature `pausedDeliveries`.
     case flow(FlowMessage)
     /// Reads a stream, at its leader or another replica. It is sent only when all nodes know the feature `streams`.
@@ -20,7 +23,7 @@ public enum ClientMessage: Sendable {
         switch self {
         case .commands(let message): message.gateway
         case .resume(let request): request.gateway
-        case .status(let gateway, _): gateway
+        case .status(let gateway, _), .demand(let gateway, _): gateway
         case .flow(let message): message.gateway
         case .stream(let question): question.gateway
         }

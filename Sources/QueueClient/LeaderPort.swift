@@ -61,7 +61,7 @@ public struct LeaderPort: Sendable {
             attach(request)
             if isCaughtUp { answerResumes(term, machine) }
         // The host answers, as only it can have a quorum confirm that the counts are a leader's.
-        case .status, .stream: break
+        case .status, .demand, .stream: break
         }
         return .none
     }
@@ -75,7 +75,7 @@ public struct LeaderPort: Sendable {
         case .commands(let commands): epoch = commands.epoch
         case .resume(let request): epoch = request.epoch
         case .flow(let flow): epoch = flow.epoch
-        case .status, .stream: epoch = 0
+        case .status, .demand, .stream: epoch = 0
         }
         out.append((message.gateway, .notLeader(epoch: epoch, term: term, hint: hint)))
     }
@@ -216,5 +216,12 @@ extension LeaderMessage {
         .status(
             requestID: requestID, ready: UInt64(machine.listedMessages),
             unacknowledged: UInt64(machine.messagesUnacknowledged), consumers: UInt64(machine.consumerCount))
+    }
+
+    /// The answer to a request for a queue's demand.
+    package static func demand(requestID: UInt64, of machine: borrowing QueueMachine) -> LeaderMessage {
+        .status(
+            requestID: requestID, ready: UInt64(machine.listedMessages),
+            unacknowledged: UInt64(machine.messagesUnacknowledged), consumers: UInt64(machine.waitingConsumerCount))
     }
 }

@@ -201,10 +201,12 @@ extension QueueClient {
     }
 
     /// Asks for the queue's counts; answered by an event, as soon as there is a leader.
-    /// - Parameter requestID: not in use by another request of this client.
-    public mutating func status(requestID: UInt64) {
+    /// - Parameters:
+    ///   - requestID: not in use by another request of this client.
+    ///   - isDemand: whether to send ``ClientMessage/demand(gateway:requestID:)``.
+    public mutating func status(requestID: UInt64, isDemand: Bool = false) {
         guard !isGone else { return }
-        statuses.append(PendingStatus(requestID: requestID, isSent: false))
+        statuses.append(PendingStatus(requestID: requestID, isSent: false, isDemand: isDemand))
     }
 
     /// Gives a status request up; there will be no event.

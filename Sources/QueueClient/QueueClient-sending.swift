@@ -55,7 +55,11 @@ extension QueueClient {
         defer {
             for place in statuses.indices where !statuses[place].isSent {
                 statuses[place].isSent = true
-                out.append((leader, .status(gateway: gateway, requestID: statuses[place].requestID)))
+                let id = statuses[place].requestID
+                let request: ClientMessage =
+                    statuses[place].isDemand
+                    ? .demand(gateway: gateway, requestID: id) : .status(gateway: gateway, requestID: id)
+                out.append((leader, request))
             }
         }
         switch phase {

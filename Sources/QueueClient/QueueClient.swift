@@ -111,6 +111,7 @@ public struct QueueClient: ~Copyable, Sendable {
     struct PendingStatus: Sendable {
         var requestID: UInt64
         var isSent: Bool
+        var isDemand: Bool
     }
 
     struct Watch: Sendable {

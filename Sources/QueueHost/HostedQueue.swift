@@ -179,6 +179,10 @@ final class HostedQueue: HostedMachine {
             beginRead(.counts(gateway, requestID: requestID))
             return
         }
+        if case .demand(let gateway, let requestID) = message {
+            // A stale answer only makes a link start or stop late, so no quorum confirms it.
+            return service.deliver([(gateway, .demand(requestID: requestID, of: machine))], group: replica.group)
+        }
         let service = service
         service.refreshRules(of: self)
         var answers: [(GatewayID, LeaderMessage)] = []

@@ -272,6 +272,8 @@ final class FakeCluster {
         for (_, message) in inbox {
             if case .status(let gateway, let requestID) = message {
                 out.append((gateway, .status(requestID: requestID, of: queue.machine)))
+            } else if case .demand(let gateway, let requestID) = message {
+                out.append((gateway, .demand(requestID: requestID, of: queue.machine)))
             } else if case .propose(let batch) = queue.port.receive(message, machine: queue.machine, into: &out) {
                 append(.commands, batch, group, queue)
             }

@@ -215,7 +215,6 @@ import Topology
         #expect(
             read.kept == [
                 "vhost 'v': protected_from_deletion has no effect in Warren",
-                "policy 'f' in vhost 'v': federation-upstream-set has no effect in Warren",
                 "parameter 's' in vhost 'v': the component shovel has no effect in Warren",
             ])
         var topology = try topology(text)

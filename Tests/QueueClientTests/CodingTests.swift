@@ -39,7 +39,7 @@ private let clientMessages: [ClientMessage] = [
                         ResumedConsumer(number: 0, received: 0), ResumedConsumer(number: 7, received: 1 << 50),
                     ]),
             ])),
-    .status(gateway: gateway, requestID: 77),
+    .status(gateway: gateway, requestID: 77), .demand(gateway: gateway, requestID: 78),
     .flow(
         FlowMessage(
             gateway: gateway, epoch: 1 << 40, number: 4,

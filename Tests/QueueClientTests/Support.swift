@@ -128,6 +128,7 @@ func describe(_ message: ClientMessage) -> String {
     case .commands(let message):
         return "#\(message.number) b\(message.batchID & 0xffff_ffff) " + describe(message.batch)
     case .status(_, let requestID): return "status \(requestID)"
+    case .demand(_, let requestID): return "demand \(requestID)"
     case .stream: return "stream"
     case .flow(let message):
         return "#\(message.number) "

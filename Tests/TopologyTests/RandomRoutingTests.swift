@@ -25,7 +25,7 @@ import Topology
                         case .fanout: true
                         case .topic: RandomRoutingTests.matches(pattern, key)
                         case .headers, .consistentHash, .modulusHash, .random, .localRandom, .recentHistory,
-                            .delayedMessage:
+                            .delayedMessage, .federationUpstream:
                             false
                         }
                     guard isMatch else { continue }

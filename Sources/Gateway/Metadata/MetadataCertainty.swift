@@ -74,7 +74,7 @@ extension Topology {
         guard let exchange = exchange(binding.source, vhost: binding.vhost) else { return false }
         switch exchange.routingType {
         case .consistentHash, .modulusHash, .random, .localRandom: return true
-        case .direct, .fanout, .topic, .headers, .recentHistory, .delayedMessage:
+        case .direct, .fanout, .topic, .headers, .recentHistory, .delayedMessage, .federationUpstream:
             return exchange.alternate != nil || effectivePolicy(of: exchange)["alternate-exchange"] != nil
         }
     }

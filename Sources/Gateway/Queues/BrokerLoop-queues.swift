@@ -15,6 +15,13 @@ extension BrokerLoop {
         handle.requestCounts(deadline: now + configuration.countsTimeout, answer)
     }
 
+    /// Like `counts(of:_:)`, but counts only the consumers of priority 0 or more that can take a message. It writes
+    /// nothing to the log and does not keep the queue from expiring. It requires the feature `links`.
+    package func demand(of record: QueueRecord, _ answer: @escaping (CountsAnswer) -> Void) {
+        guard let handle = existing(record.group) else { return answer(.queueGone) }
+        handle.requestCounts(deadline: now + configuration.countsTimeout, isDemand: true, answer)
+    }
+
     /// What must not happen later than its asker waits for it is said to a queue only once that answers.
     func whenAnswered(
         by record: QueueRecord, while isAwaited: @escaping () -> Bool, _ action: @escaping () -> Void

@@ -134,11 +134,11 @@ final class QueueHandle {
     // MARK: Counts
 
     /// Asks the leader.
-    func requestCounts(deadline: Instant, _ answer: @escaping (CountsAnswer) -> Void) {
+    func requestCounts(deadline: Instant, isDemand: Bool = false, _ answer: @escaping (CountsAnswer) -> Void) {
         guard !client.isGone else { return answer(.queueGone) }
         let request = broker.nextNumber()
         countRequests[request] = CountRequest(deadline: deadline, answer: answer)
-        client.status(requestID: request)
+        client.status(requestID: request, isDemand: isDemand)
         markDirty()
     }
 

@@ -37,7 +37,8 @@ extension DefinitionsReader {
         }
         record.definition = TopologyArguments(settings.filter { !strange.contains($0.name) })
         if let problem = record.problemOfWords {
-            record.definition = TopologyArguments(settings.filter { isGood($0.name, $0.value) })
+            record.definition = TopologyArguments(
+                settings.filter { !strange.contains($0.name) && isGood($0.name, $0.value) })
             guard record.problemOfWords == nil else { throw Refusals.validationFailed(problem) }
             refuse(Refusals.validationFailed(problem))
         }

@@ -153,6 +153,7 @@ extension ExchangeType {
         switch self {
         case .localRandom: .localRandomExchanges
         case .recentHistory: .recentHistoryExchanges
+        case .federationUpstream: .links
         case .direct, .fanout, .topic, .headers, .consistentHash, .modulusHash, .random, .delayedMessage: nil
         }
     }

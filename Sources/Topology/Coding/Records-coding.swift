@@ -91,6 +91,7 @@ extension ExchangeType {
         case .delayedMessage: 8
         case .localRandom: 9
         case .recentHistory: 10
+        case .federationUpstream: 11
         }
     }
 }

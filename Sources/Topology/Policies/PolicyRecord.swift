@@ -65,6 +65,7 @@ extension PolicyRecord {
         if pattern.utf8.count > TopologyLimit.text { return "pattern must not exceed \(TopologyLimit.text) bytes" }
         if !PermissionPattern.isValid(pattern) { return "pattern should be regular expression but is invalid" }
         let unknown = definition.fields.filter { field in
+            if FederationPolicy.keys.contains(field.name) { return kind == .operator }
             guard let setting = PolicySetting.named(field.name) else { return true }
             return kind == .operator && !setting.isForOperators
         }
@@ -75,10 +76,10 @@ extension PolicyRecord {
         for field in definition.fields {
             if let problem = PolicySetting.named(field.name)?.problem(field.value) { return problem }
         }
-        return delayProblem
+        return federationProblem ?? delayProblem
     }
 
-    /// Settings that mean nothing here, such as those of RabbitMQ's federation. They have no effect.
+    /// The keys that an import keeps without validating them: unknown ones, and those of federation.
     package var strangeSettings: [String] {
         definition.fields.map(\.name).filter { PolicySetting.named($0) == nil }
     }

@@ -9,6 +9,7 @@ extension PolicyRecord {
     }
 
     private func warning(about key: String) -> String? {
+        if FederationPolicy.keys.contains(key) { return federationWarning(about: key) }
         if key == "max-age", definition[key]?.isAge == false {
             return "max-age has no effect, because it is not a number followed by one of Y, M, D, h, m and s"
         }

@@ -10,7 +10,8 @@ extension ExchangeRecord {
             ?? resource.difference("auto_delete", received: "\(other.autoDelete)", current: "\(autoDelete)")
             ?? resource.difference("internal", received: "\(other.isInternal)", current: "\(isInternal)")
             ?? resource.difference(
-                ["alternate-exchange", "x-delayed-type"], received: other.arguments, current: arguments)
+                ["alternate-exchange", "x-delayed-type"] + (type == .federationUpstream ? ["x-max-hops"] : []),
+                received: other.arguments, current: arguments)
     }
 }
 

@@ -21,6 +21,8 @@ package enum ExchangeType: String, Hashable, Sendable, CaseIterable {
     /// As the type in its argument `x-delayed-type`. Messages wait in the queues as long as their header `x-delay`
     /// says, as they do behind every exchange.
     case delayedMessage = "x-delayed-message"
+    /// To all that is bound, unless `FederationFilter` stops the message. Federation links declare it upstream.
+    case federationUpstream = "x-federation-upstream"
 }
 
 /// An exchange: what `exchange.declare` asks for and what the topology keeps.
@@ -71,7 +73,8 @@ package struct ExchangeRecord: Hashable, Sendable {
     /// Why its type does not take the arguments, in RabbitMQ's words; nil for a good one.
     package var problem: String? {
         if let problem = arguments.problem { return problem }
-        guard routingType != .delayedMessage else {
+        if type == .federationUpstream { return hopLimitProblem }
+        guard routingType != .delayedMessage, routingType != .federationUpstream else {
             return "Invalid argument, 'x-delayed-type' must be an existing exchange type"
         }
         if routingType == .recentHistory { return historyProblem }
@@ -82,6 +85,14 @@ package struct ExchangeRecord: Hashable, Sendable {
         case (nil, let other?): return "Unsupported property: \(other.text)"
         case (let other?, nil): return "Unsupported header: \(other.text)"
         case (_?, _?): return "hash-header and hash-property are mutually exclusive"
+        }
+    }
+
+    private var hopLimitProblem: String? {
+        switch arguments["x-max-hops"] {
+        case .int?: nil
+        case nil: "Argument x-max-hops missing"
+        default: "Argument x-max-hops must be of type long"
         }
     }
 

@@ -17,7 +17,9 @@ struct HeadersRule: Sendable {
         default: return nil
         }
         fields = arguments.fields.filter { field in
-            withX ? !field.name.hasSameBytes(as: "x-match") : !field.name.utf8.starts(with: "x-".utf8)
+            guard withX else { return !field.name.utf8.starts(with: "x-".utf8) }
+            // Federation adds its argument to the bindings that it propagates, and no message has such a header.
+            return !field.name.hasSameBytes(as: "x-match") && field.name != FederationFilter.bindingArgument
         }
     }
 

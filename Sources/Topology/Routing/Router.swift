@@ -14,6 +14,7 @@ final class Router: @unchecked Sendable {
         case choosing(ChoosingTable)
         /// The messages are remembered in the queue of this name.
         case history(DestinationSet, Bytes)
+        case federation(DestinationSet, FederationFilter)
     }
 
     private struct Exchange: Sendable {
@@ -65,6 +66,7 @@ extension Router {
             case .random: .choosing(ChoosingTable(.random))
             case .localRandom: .choosing(ChoosingTable(.localRandom))
             case .recentHistory: .history(DestinationSet(), Bytes(record.historyQueue ?? ""))
+            case .federationUpstream: .federation(DestinationSet(), FederationFilter(record.arguments))
             }
         nextSerial &+= 1
         let exchange = Exchange(serial: nextSerial, table: table, alternate: alternate.map { Bytes($0) })
@@ -129,7 +131,7 @@ extension Router.Table {
             if let target = queues[key] { buffer.targets.append(target) }
         case .direct(let keys): _ = keys.withValue(key) { set in buffer.append(set) }
         case .topic(let trie): trie.match(key, into: &buffer)
-        case .fanout, .headers, .choosing, .history: break
+        case .fanout, .headers, .choosing, .history, .federation: break
         }
     }
 
@@ -151,6 +153,9 @@ extension Router.Table {
         case .history(var set, let queue):
             if isNew { set.insert(destination) } else { set.remove(destination) }
             self = .history(set, queue)
+        case .federation(var set, let filter):
+            if isNew { set.insert(destination) } else { set.remove(destination) }
+            self = .federation(set, filter)
         case .topic(var trie):
             if isNew {
                 trie.insert(binding.routingKey, destination)
@@ -230,6 +235,9 @@ extension Router {
             if headers("x-recent-history-no-store") != .bool(true), let group = queue.withUnsafeBytes({ queues[$0] }) {
                 buffer.histories.append(group)
             }
+        case .federation(let set, let filter):
+            buffer.dependsOnHeaders = true
+            if filter.passes(headers(FederationFilter.routeHeader)) { buffer.append(set) }
         case .topic(let trie):
             trie.match(key, into: &buffer)
             isUnique = buffer.targets.count - targets < 2

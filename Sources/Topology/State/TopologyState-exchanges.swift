@@ -104,7 +104,8 @@ extension ExchangeType {
         case .localRandom:
             let key = String(decoding: binding.routingKey)
             return key.isEmpty ? nil : "Non empty binding '\(key)' key not permitted"
-        case .direct, .fanout, .topic, .modulusHash, .random, .recentHistory, .delayedMessage: return nil
+        case .direct, .fanout, .topic, .modulusHash, .random, .recentHistory, .delayedMessage, .federationUpstream:
+            return nil
         }
     }
 }

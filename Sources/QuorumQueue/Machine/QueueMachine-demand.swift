@@ -1,0 +1,10 @@
+extension QueueMachine {
+    /// The consumers that would take a message now. Those with a negative priority are left out, because federation
+    /// links consume with one: two queues that federate each other must not pass messages back and forth.
+    package var waitingConsumerCount: Int {
+        consumers.indices.count { slot in
+            !consumers[slot].isGone && consumers[slot].isEligible && consumers[slot].options.priority >= 0
+                && !consumers[slot].options.takesDeadLetters && (activeSlot ?? slot) == slot
+        }
+    }
+}
