@@ -129,6 +129,9 @@ public struct HeaderValue {
         return UnsafeRawBufferPointer(rebasing: raw[5...])
     }
 
+    /// The type letter and the value, as they were received.
+    package var encoded: UnsafeRawBufferPointer { raw }
+
     /// Whether it is a byte array rather than a string.
     package var isByteArray: Bool { raw.first == FieldLetter.bytes }
 

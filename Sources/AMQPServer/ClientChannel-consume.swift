@@ -26,6 +26,11 @@ extension ClientChannel: Subscriber {
         options.isExclusive = consume.exclusive
         options.arguments = consume.arguments
         options.supportsCancellation = connection.capabilities.consumerCancelNotify
+        if connection.capabilities.links, let link = consume.arguments[LinkFrame.consumerArgument]?.integer {
+            options.link = UInt64(bitPattern: link)
+            // Whoever knows the number can replace the consumer, so it is not listed with the arguments.
+            options.arguments[LinkFrame.consumerArgument] = nil
+        }
         ask(BasicConsume.id) {
             $0.subscribe(to: name, options, for: self, $1)
         } reply: { [self] subscription in
@@ -35,9 +40,12 @@ extension ClientChannel: Subscriber {
 
     func deliver(_ run: inout DeliveryRun) {
         let (output, frameMax, isRedelivered) = (output, connection.tuning.frameMax, run.isRedelivered)
-        let tag = run.subscription.tagBytes
+        let (tag, isLink) = (run.subscription.tagBytes, connection.capabilities.links)
         tag.withUnsafeBytes { consumerTag in
             while let delivery = run.next() {
+                if isLink, let identity = run.identity {
+                    LinkFrame.mark(identity, mayRepeat: isRedelivered).encode(channel: number, into: &output.bytes)
+                }
                 output.bytes.write(
                     DeliveryFrames(
                         channel: number, consumerTag: consumerTag, deliveryTag: delivery.tag,

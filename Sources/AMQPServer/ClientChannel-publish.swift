@@ -33,6 +33,9 @@ extension ClientChannel {
         let scan = try PropertyScan(header.properties)
         try asking(for: BasicPublish.id) { () throws(Refusal) in
             try publisher.describe(scan, header.properties, bodySize: Int(header.bodySize))
+            guard let mark = linkMark else { return }
+            linkMark = nil
+            try publisher.mark(fingerprint: mark.fingerprint, mayRepeat: mark.mayRepeat)
         }
         if isComplete { try finishPublish(UnsafeRawBufferPointer(start: nil, count: 0)) }
     }

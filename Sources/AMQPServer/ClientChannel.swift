@@ -33,6 +33,8 @@ final class ClientChannel {
     var content = ContentProgress()
     /// The beginning of a body that comes in several frames.
     var body = ByteWriter()
+    /// What a link has said about its next message.
+    var linkMark: (fingerprint: UInt64, mayRepeat: Bool)?
 
     /// The queue that an empty name stands for.
     var recentQueue = ""
@@ -121,6 +123,9 @@ final class ClientChannel {
                 try content.method(hasContent: false)
                 let ack = try BasicAck(payload: payload)
                 try acknowledge(tag: ack.deliveryTag, multiple: ack.multiple, .settle, method: BasicAck.id)
+            case let id? where id.classID == LinkFrame.classID && connection.capabilities.links:
+                try content.method(hasContent: false)
+                try perform(try LinkFrame(payload: payload))
             default:
                 let method = try Method(payload: payload)
                 try content.method(hasContent: false)

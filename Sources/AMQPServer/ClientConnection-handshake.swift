@@ -1,6 +1,7 @@
 import AMQP
 import Gateway
 import Primitives
+import Topology
 
 /// From `connection.start` to `connection.open`: what the handshake machine leaves to be checked.
 extension ClientConnection {
@@ -18,7 +19,8 @@ extension ClientConnection {
         case .open(let vhost):
             try asking(for: ConnectionOpen.id) { () throws(Refusal) in try gateway.open(vhost) }
             stage = .open
-            send(.connectionOpenOk(ConnectionOpenOk()), channel: 0)
+            let servesLink = capabilities.links && broker.node.topology.isEnabled(.links)
+            send(.connectionOpenOk(ConnectionOpenOk(knownHosts: servesLink ? LinkFrame.capability : "")), channel: 0)
         }
     }
 

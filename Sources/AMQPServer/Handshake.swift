@@ -20,6 +20,8 @@ package struct ClientCapabilities: Hashable, Sendable {
     package var consumerCancelNotify = false
     /// It wants to hear when the broker stops reading from it.
     package var connectionBlocked = false
+    /// It is a shovel or a federation link of Warren, and understands ``LinkFrame``.
+    package var links = false
 
     package init() {}
 
@@ -28,6 +30,7 @@ package struct ClientCapabilities: Hashable, Sendable {
         authenticationFailureClose = table["authentication_failure_close"]?.boolean ?? false
         consumerCancelNotify = table["consumer_cancel_notify"]?.boolean ?? false
         connectionBlocked = table["connection.blocked"]?.boolean ?? false
+        links = table[LinkFrame.capability]?.boolean ?? false
     }
 }
 

@@ -55,8 +55,7 @@ package final class BrokerLoop {
         let sabotage: Sabotage?
     #endif
     package var mail = GatewayMail()
-    /// Changes of the topology that must happen and could not be proposed yet.
-    var cleanups: [TopologyCommand] = []
+    package var metadataWork = MetadataWork()
 
     var flushing = Flushing()
     package internal(set) var listeners: [Listener] = []
@@ -273,7 +272,7 @@ package final class BrokerLoop {
     func nextSerial() -> UInt64 { gateway.serial(nextNumber()) }
 
     /// For choices that nobody foresees.
-    func randomNumber() -> UInt64 { random.next() }
+    package func randomNumber() -> UInt64 { random.next() }
 
     /// A name nobody has, as RabbitMQ generates them: the prefix and 22 letters or digits.
     package func uniqueName(_ prefix: String) -> String {

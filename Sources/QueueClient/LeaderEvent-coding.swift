@@ -11,6 +11,7 @@ extension LeaderEvent {
         case deliver = 6
         case consumerGone = 7
         case held = 8
+        case positions = 9
     }
 
     func encode(into writer: inout ByteWriter) {
@@ -42,6 +43,10 @@ extension LeaderEvent {
         case .consumerGone(let session, let consumer):
             LeaderEvent.begin(.consumerGone, session, into: &writer)
             writer.writeVarint(UInt64(consumer))
+        case .positions(let session, let consumer, let offset):
+            LeaderEvent.begin(.positions, session, into: &writer)
+            writer.writeVarint(UInt64(consumer))
+            writer.write(offset)
         case .held(let session, let consumer, let through):
             LeaderEvent.begin(.held, session, into: &writer)
             writer.writeVarint(UInt64(consumer))
@@ -71,6 +76,9 @@ extension LeaderEvent {
         case .consumerGone:
             guard let consumer = UInt32(exactly: try reader.readVarint()) else { throw .invalid("consumer number") }
             self = .consumerGone(session: session, consumer: consumer)
+        case .positions:
+            guard let consumer = UInt32(exactly: try reader.readVarint()) else { throw .invalid("consumer number") }
+            self = .positions(session: session, consumer: consumer, offset: try reader.read())
         case .held:
             guard let consumer = UInt32(exactly: try reader.readVarint()) else { throw .invalid("consumer number") }
             let through = try reader.readVarint()

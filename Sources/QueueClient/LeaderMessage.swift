@@ -105,4 +105,7 @@ public enum LeaderEvent: Sendable {
     case consumerGone(session: UInt64, consumer: UInt32)
     /// The leader holds back the deliveries up to this number, because the consumer is paused.
     case held(session: UInt64, consumer: UInt32, through: UInt64)
+    /// Precedes each `deliver` for a link's consumer: a message's position in the queue is its delivery number plus
+    /// `offset`, modulo 2⁶⁴.
+    case positions(session: UInt64, consumer: UInt32, offset: UInt64)
 }

@@ -124,6 +124,13 @@ extension Attachment {
         precondition(bodies.count == Int(delivery.count))
         room.total += bodies.bytes.count
         room.message += bodies.bytes.count
+        if delivery.isForLink {
+            let first = Position(index: delivery.index, ordinal: Int(delivery.firstOrdinal)).rawValue
+            events.append(
+                .positions(
+                    session: delivery.consumer.session.number, consumer: delivery.consumer.number,
+                    offset: first &- delivery.firstNumber))
+        }
         events.append(
             .deliver(
                 session: delivery.consumer.session.number, consumer: delivery.consumer.number,

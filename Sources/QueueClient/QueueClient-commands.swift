@@ -162,6 +162,14 @@ extension QueueClient {
         return sequence
     }
 
+    /// Begins a round of a link that publishes through the session.
+    public mutating func begin(_ round: LinkRound, in session: SessionID) {
+        guard let place = open(session) else { return }
+        settleNow(place)
+        _ = begin(place, size: 0)
+        encoder.link(round)
+    }
+
     /// Shows messages that wait, which stay there: the outcome says how many, and they come as deliveries of consumer 0
     /// that need no answer. None come again when the leader is lost meanwhile.
     @discardableResult

@@ -143,6 +143,8 @@ extension QueueClient {
         case .deliver(let number, let consumer, let first, let history, let bodies):
             deliver(number, consumer, first, history, bodies, into: &events)
         case .consumerGone(let number, let consumer): gone(consumer, of: number, into: &events)
+        case .positions(let number, let consumer, let offset):
+            events.append(.positions(id(number), consumer: consumer, offset: offset))
         case .held(let number, let consumer, let through): noteHeld(consumer, of: number, through: through)
         }
     }

@@ -6,4 +6,10 @@ package enum QueueBug: Hashable, Sendable {
     case repeatsNewest
     /// A command for a session that is not open opens the session.
     case opensUnknownSessions
+    /// A message that a link sends again is stored again.
+    case storesRepeatsOfLinks
+    /// After refusing a message of a link, the queue accepts the link's next ones.
+    case letsLinksOvertake
+    /// A link's old consumer keeps its messages when the link attaches again.
+    case keepsOldLinkConsumers
 }

@@ -38,11 +38,13 @@ public struct Delivery: Hashable, Sendable {
     public var count: UInt16
     /// What became of these messages before; the same for all of the run.
     public var history: MessageHistory
+    /// Whether the consumer is a link's, which is told the messages' positions.
+    public var isForLink: Bool
 
     /// A delivery with all its fields.
     public init(
         consumer: ConsumerID, firstNumber: UInt64, index: LogIndex, firstOrdinal: UInt16, count: UInt16,
-        history: MessageHistory
+        history: MessageHistory, isForLink: Bool = false
     ) {
         self.consumer = consumer
         self.firstNumber = firstNumber
@@ -50,6 +52,7 @@ public struct Delivery: Hashable, Sendable {
         self.firstOrdinal = firstOrdinal
         self.count = count
         self.history = history
+        self.isForLink = isForLink
     }
 
     /// The delivery number of the last.

@@ -23,6 +23,8 @@ package protocol ConnectionTransport: AnyObject {
     func closeAfterClient()
     /// The subject of the client's verified certificate, if it presented one.
     var certificateSubject: CertificateSubject? { get }
+    /// Set for a connection from within this process that needs no login.
+    var principal: Principal? { get }
 }
 
 extension ConnectionTransport {
@@ -33,6 +35,7 @@ extension ConnectionTransport {
     }
     package func closeAfterClient() { close() }
     package var certificateSubject: CertificateSubject? { nil }
+    package var principal: Principal? { nil }
     package var waitingBytes: Int { 0 }
 }
 

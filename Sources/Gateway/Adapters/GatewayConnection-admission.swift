@@ -12,6 +12,7 @@ extension GatewayConnection {
     /// - Parameter done: called once, immediately or later, unless the connection closes first. The text of a refusal
     ///   is in the log, and is not for the client.
     package func logIn(_ credentials: Credentials, _ done: @escaping (Refusal?) -> Void) {
+        guard !logInByTransport() else { return done(nil) }
         broker.authenticate(credentials, from: endpoints.peerHost, isLoopback: endpoints.isLoopback) { [self] result in
             guard phase == .handshake else { return }
             switch result {
@@ -26,6 +27,7 @@ extension GatewayConnection {
 
     /// Authenticates the client as the user that its TLS certificate names. `done` is called as for `logIn`.
     package func logInByCertificate(_ done: @escaping (Refusal?) -> Void) {
+        guard !logInByTransport() else { return done(nil) }
         guard let subject = certificateSubject else {
             return done(refusal("", "connection peer presented no TLS (x.509) certificate"))
         }
@@ -36,6 +38,12 @@ extension GatewayConnection {
             }
         guard let name else { return done(refusal("", "the certificate's subject does not contain a user name")) }
         logIn(.certificate(user: name), done)
+    }
+
+    private func logInByTransport() -> Bool {
+        guard let trusted = output.transport.principal else { return false }
+        principal = trusted
+        return true
     }
 
     /// Replaces the principal of an open connection by the one that a new secret proves, which must have the same name.

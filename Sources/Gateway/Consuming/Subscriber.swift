@@ -44,6 +44,8 @@ package struct SubscriptionOptions {
     package var arguments = FieldTable()
     /// Whether the client can be told that its subscription has ended. If not, a timeout fails the channel.
     package var supportsCancellation = false
+    /// The shovel or federation link that consumes; 0 for other consumers. See ``ConsumerOptions/link``.
+    package var link: UInt64 = 0
 
     package init(tag: String, acknowledgement: Acknowledgement) {
         self.tag = tag
@@ -98,6 +100,10 @@ package struct DeliveryRun: ~Copyable {
         propertiesRoom = subscription.channel.connection.propertiesRoom
         count = bodies.endIndex
     }
+
+    /// Identifies the message that `next` returned last among all messages of the cluster's queues, across requeues and
+    /// failovers. It is nil unless the subscription is a link's.
+    package var identity: UInt64? { subscription.positionOffset.map { $0 &+ firstNumber &+ UInt64(index) &- 1 } }
 
     /// Returns the next delivery, skipping messages that the client must not get now.
     package mutating func next() -> OutgoingMessage? {

@@ -58,6 +58,7 @@ package final class Subscription: QueueConsumer {
     private var redeliveredCount: UInt64 = 0
     var acknowledgedCount: UInt64 = 0
     var pace = ConsumerPace()
+    var positionOffset: UInt64?
     /// Auto-acknowledged deliveries that are in the output and not settled.
     private var written: ClosedRange<UInt64>?
 
@@ -105,7 +106,8 @@ package final class Subscription: QueueConsumer {
         }
         bodies.bytes.withUnsafeBytes { bytes in
             var run = DeliveryRun(
-                self, firstNumber: firstNumber, isClassic ? history.uncounted : history, bodies, bytes: bytes)
+                self, firstNumber: firstNumber, isClassic || options.link != 0 ? history.uncounted : history, bodies,
+                bytes: bytes)
             subscriber.deliver(&run)
         }
         output.didWrite()

@@ -58,9 +58,10 @@ package final class SubscriptionTable {
             throw exclusiveUse(of: queue.name)
         }
         let subscription = try register(queue, options, for: subscriber, answer)
-        let consumer = ConsumerOptions(
+        var consumer = ConsumerOptions(
             prefetch: subscription.outstandingLimit, autoAck: subscription.isAutoAck, exclusive: options.isExclusive,
             priority: priority, tag: options.tag)
+        if topology.isEnabled(.links) { consumer.link = options.link }
         let session = channel.session(for: queue.group)
         subscription.session = session
         subscription.consumer = session.attach(subscription, consumer) { [self, channel] result in

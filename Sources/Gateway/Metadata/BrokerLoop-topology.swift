@@ -1,6 +1,18 @@
 import Primitives
 package import Topology
 
+/// Follows the metadata on one event loop.
+package protocol TopologyObserver: AnyObject {
+    func topologyChanged(_ changes: [TopologyChange])
+}
+
+/// The work that an event loop does for the metadata, besides its clients' requests.
+package struct MetadataWork {
+    /// Changes that must happen and could not be proposed yet.
+    var cleanups: [TopologyCommand] = []
+    package var observer: (any TopologyObserver)?
+}
+
 // What changes of the metadata mean for the clients.
 extension BrokerLoop {
     /// The local copy of the topology has changed so.
@@ -24,6 +36,7 @@ extension BrokerLoop {
         }
         streams.metadataChanged()
         announce(changes)
+        metadataWork.observer?.topologyChanged(changes)
     }
 
     private func endForbiddenConsumers(where isConcerned: (GatewayConnection) -> Bool) {

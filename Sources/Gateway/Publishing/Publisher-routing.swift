@@ -1,6 +1,7 @@
 import AMQP
 import Messages
 import Primitives
+import QuorumQueue
 import Topology
 
 // Routing of the messages that the route cache does not cover.
@@ -30,7 +31,9 @@ extension Publisher {
         let access = channel.access
         let (topology, vhost) = (access.topology, access.vhost)
         let headers = try headerTable()
-        let extraKeys = try Publisher.extraKeys(headers)
+        // A link that names one queue moves a message that has been routed already.
+        let isMoved = linkRound != nil && head.withParts { exchange, _, _ in exchange.isEmpty }
+        let extraKeys = isMoved ? [] : try Publisher.extraKeys(headers)
         let routing = try head.withParts { exchange, key, _ throws(Refusal) in
             try broker.route(
                 to: String(decoding: exchange, as: UTF8.self), in: vhost, key: key, otherKeys: extraKeys,

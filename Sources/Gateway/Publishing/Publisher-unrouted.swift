@@ -1,5 +1,6 @@
 import Messages
 package import Primitives
+import QuorumQueue
 import Topology
 
 // A node's copy of the metadata may be behind: where it knows no way for a message, there may be one since a moment.
@@ -41,6 +42,9 @@ extension Publisher {
         case .transactional:
             throw .unavailable("the message cannot be routed, because the cluster's metadata has no leader")
         case .unconfirmed: store([], body)
+        case .confirming where linkRound != nil:
+            // No queue would know of a mere refusal, so the link's next message could overtake this one.
+            throw .unavailable("the message cannot be routed, because the cluster's metadata has no leader")
         case .confirming:
             let tag = ledger.publish(targets: 1)
             refuse(tag...tag, .unavailable)

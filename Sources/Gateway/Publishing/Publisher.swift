@@ -45,6 +45,8 @@ package final class Publisher {
     /// could disconnect its publishers.
     package var refusesForDeletedTransientQueues = true
     var publish = PublishState()
+    /// Set if the client is a shovel or a federation link.
+    var linkRound: LinkRound?
     var head = EnvelopeHead()
     var room = BodyRoom.none
     var routes = RouteCache()

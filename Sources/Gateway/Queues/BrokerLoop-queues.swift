@@ -71,15 +71,15 @@ extension BrokerLoop {
     /// Proposes a change again and again until it is made.
     private func cleanUp(_ command: TopologyCommand, completion: @escaping () -> Void = {}) {
         node.propose(command) { [self] result in
-            if case .failure = result { cleanups.append(command) }
+            if case .failure = result { metadataWork.cleanups.append(command) }
             completion()
         }
     }
 
     func retryCleanups() {
-        guard !cleanups.isEmpty else { return }
-        let due = cleanups
-        cleanups.removeAll()
+        guard !metadataWork.cleanups.isEmpty else { return }
+        let due = metadataWork.cleanups
+        metadataWork.cleanups.removeAll()
         for command in due { cleanUp(command) }
     }
 

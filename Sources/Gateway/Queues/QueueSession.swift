@@ -9,6 +9,8 @@ import Topology
 protocol QueueConsumer: AnyObject {
     /// Envelopes, numbered from `firstNumber` on.
     func deliver(firstNumber: UInt64, _ history: MessageHistory, _ bodies: MessageBodies)
+    /// For a link's consumer: a message's position in the queue is its delivery number plus this, modulo 2⁶⁴.
+    var positionOffset: UInt64? { get set }
     /// The queue was deleted, or has given the consumer up.
     func endedByQueue()
 }
@@ -50,6 +52,8 @@ final class QueueSession: QueueUser {
     private var silentUntil = Instant.zero
     /// Commands with somebody waiting, in order of their sequence numbers.
     private var waiting = Ring<Waiting>()
+    /// The round of the channel's link that the queue was last told of.
+    private var round: LinkRound?
 
     init(handle: QueueHandle, channel: GatewayChannel, id: SessionID) {
         self.handle = handle
@@ -76,6 +80,7 @@ final class QueueSession: QueueUser {
     /// Stores the publisher's message, head and body. `tag` is its publish number, 0 where nobody waits for it.
     @inline(__always)
     func publish(_ publisher: Publisher, _ body: UnsafeRawBufferPointer, tag: UInt64) {
+        if publisher.publish.options.isLinked && round != publisher.linkRound { beginRound(publisher.linkRound) }
         let sequence = handle.client.publish(id, publisher.publish.options, publisher.head, body)
         handle.markDirty()
         if tag != 0 {
@@ -89,6 +94,20 @@ final class QueueSession: QueueUser {
         }
         if body.count >= LargeBodies.least { handle.noteUnanswered() }
         if handle.client.isBlocked { publisher.block(on: handle) }
+    }
+
+    private func beginRound(_ next: LinkRound?) {
+        round = next
+        if let next { handle.client.begin(next, in: id) }
+    }
+
+    /// Has the queue forget the fingerprints of the link's round. Returns false if the session has begun no round.
+    func forgetRound() -> Bool {
+        guard var forgetting = round else { return false }
+        forgetting.forgets = true
+        handle.client.begin(forgetting, in: id)
+        handle.markDirty()
+        return true
     }
 
     func beginGroup(commands: Int, bytes: Int) { handle.client.beginGroup(id, commands: commands, bytes: bytes) }
@@ -257,6 +276,11 @@ final class QueueSession: QueueUser {
             get.answer(.message(number: unused.removeFirst(), history, body, remaining: get.remaining))
         }
         if !unused.isEmpty { requeue(consumer, ClosedRange(unused), .unused) }
+    }
+
+    func locate(_ consumer: UInt32, offset: UInt64) {
+        // The group's number tells the queue from an earlier one of the same name.
+        consumers[consumer]?.positionOffset = offset &+ handle.group.rawValue &* 0x9E37_79B9_7F4A_7C15
     }
 
     func consumerGone(_ consumer: UInt32) { consumers.removeValue(forKey: consumer)?.endedByQueue() }

@@ -21,6 +21,7 @@ enum CommandTag: UInt8 {
     case serve = 16
     case look = 17
     case stream = 18
+    case link = 19
     case gatewayDown = 32
     case gatewayUp = 33
     case gatewayExpired = 34
@@ -73,6 +74,8 @@ public enum Command: Hashable, Sendable {
     case seal(SealConditions)
     /// A session's command for the stream. All nodes have to know the feature `streams`.
     case stream(EmbeddedStreamCommand)
+    /// The session publishes for a link from here on. All nodes have to know the feature `links`.
+    case link(LinkRound)
     case gatewayDown(NodeID)
     case gatewayUp(NodeID, Incarnation)
     case gatewayExpired(NodeID)

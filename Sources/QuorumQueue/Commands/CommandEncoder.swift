@@ -90,6 +90,7 @@ public struct CommandEncoder: ~Copyable, Sendable {
             if let id = options.publishingID {
                 headers.write(id.publisher)
                 headers.writeVarint(id.number)
+                if options.isLinked { headers.write((options.mayRepeat ? 1 : 0) as UInt8) }
             }
         }
         headers.write(checksum)
@@ -163,6 +164,12 @@ public struct CommandEncoder: ~Copyable, Sendable {
     public mutating func seal(_ conditions: SealConditions) {
         sessionCommand(.seal)
         headers.write(conditions.rawValue)
+    }
+
+    /// Begins a round of a link that publishes through the session.
+    public mutating func link(_ round: LinkRound) {
+        sessionCommand(.link)
+        round.encode(into: &headers)
     }
 
     /// Leader: nothing is heard of a node; its sessions get no deliveries for now.

@@ -62,6 +62,7 @@ public struct CommandReader {
             return .seal(SealConditions(rawValue: conditions))
         case .reviveDeadLetters: return .reviveDeadLetters
         case .purgeDeadLetters: return .purgeDeadLetters
+        case .link: return .link(try LinkRound(decoding: &reader))
         case .stream, .leaderStream:
             let embedded = EmbeddedStreamCommand(command: try StreamCommand(decoding: &reader))
             return tag == .stream ? .stream(embedded) : .leaderStream(embedded)
@@ -78,7 +79,8 @@ public struct CommandReader {
 
     private mutating func readEnqueue() throws(DecodingFailure) -> EnqueueRun {
         let flags = try reader.read(UInt8.self)
-        guard flags < 128 else { throw .invalid("enqueue flags") }
+        // A link's message always has a publishing id, and is kept.
+        guard flags < 128 || flags & 48 == 48 else { throw .invalid("enqueue flags") }
         let count = Int(try reader.read(UInt16.self))
         guard (1...EntryHeader.commandLimit).contains(count) else { throw .invalid("enqueue count") }
         let length = Int(try reader.read(UInt32.self))
@@ -89,7 +91,9 @@ public struct CommandReader {
         if flags & 8 != 0 { options.headLength = try reader.readVarint32("head's length") }
         if flags & 16 != 0 {
             guard count == 1 else { throw .invalid("enqueue count") }
-            options.publishingID = PublishingID(publisher: try reader.read(), number: try reader.readVarint())
+            let id = PublishingID(publisher: try reader.read(), number: try reader.readVarint())
+            options.publishingID = id
+            if flags >= 128 { options.setLink(id.publisher, fingerprint: id.number, mayRepeat: try readFlag()) }
         }
         if flags & 32 != 0 { options.isKept = true }
         if flags & 64 != 0 { options.isDeadLetter = true }

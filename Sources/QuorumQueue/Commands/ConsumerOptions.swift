@@ -16,6 +16,9 @@ public struct ConsumerOptions: Hashable, Sendable {
     /// Whether it gets the queue's dead letters instead of its messages, to publish them elsewhere. One at a time does,
     /// and it does not count as a consumer of the queue.
     public var takesDeadLetters: Bool
+    /// The shovel or federation link that consumes; 0 for other consumers. The consumer replaces earlier ones of the
+    /// same link, and is told the positions of its messages. All nodes have to know the feature `links`.
+    public var link: UInt64 = 0
 
     /// Options; one that is left out has its default.
     public init(
@@ -30,29 +33,36 @@ public struct ConsumerOptions: Hashable, Sendable {
         self.takesDeadLetters = takesDeadLetters
     }
 
-    /// As they stand in a command header: 1 autoAck, 2 exclusive, 4 takesDeadLetters.
-    var flags: UInt8 { (autoAck ? 1 : 0) | (exclusive ? 2 : 0) | (takesDeadLetters ? 4 : 0) }
+    /// As they stand in a command header: 1 autoAck, 2 exclusive, 4 takesDeadLetters, 32 link.
+    var flags: UInt8 { (autoAck ? 1 : 0) | (exclusive ? 2 : 0) | (takesDeadLetters ? 4 : 0) | (link != 0 ? 32 : 0) }
 }
 
 extension ConsumerOptions {
-    /// Writes flags (u8: 1 autoAck, 2 exclusive, 4 takesDeadLetters), prefetch (varint), priority (i32) and the tag
-    /// (varint length, UTF-8).
+    /// Writes the flags (u8), prefetch (varint), priority (i32), the tag (varint length, UTF-8) and the link (u64), if
+    /// there is one.
     public func encode(into writer: inout ByteWriter) {
         writer.write(flags)
         writer.writeVarint(UInt64(prefetch))
         writer.write(priority)
         writer.writeLengthPrefixed(tag)
+        if link != 0 { writer.write(link) }
     }
 
     /// - Throws: when the bytes end early, a flag is unknown or the tag is too long.
     public init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         let flags = try reader.read(UInt8.self)
-        guard flags < 8 else { throw .invalid("consumer flags") }
+        guard flags & ~32 < 8 else { throw .invalid("consumer flags") }
         let prefetch = try reader.readVarint32("prefetch")
         let priority = try reader.read(Int32.self)
         let tag = try reader.readString(limit: CommandLimits.tag)
         self.init(
             prefetch: prefetch, autoAck: flags & 1 != 0, exclusive: flags & 2 != 0, priority: priority, tag: tag,
             takesDeadLetters: flags & 4 != 0)
+        if flags & 32 != 0 { try readLink(from: &reader) }
+    }
+
+    mutating func readLink(from reader: inout ByteReader) throws(DecodingFailure) {
+        link = try reader.read()
+        guard link != 0, !takesDeadLetters else { throw .invalid("consumer's link") }
     }
 }

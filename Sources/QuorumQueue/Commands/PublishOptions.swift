@@ -20,7 +20,7 @@ public struct PublishOptions: Hashable, Sendable {
     public var expiration: UInt64?
     /// Milliseconds until it can be delivered.
     public var delay: UInt64?
-    /// Bytes at the beginning of the body that do not count towards a limit of bytes; below 2³⁰.
+    /// Bytes at the beginning of the body that do not count towards a limit of bytes; below 2²⁸.
     @inlinable public var headLength: UInt32 {
         get { headAndMarks & ~PublishOptions.marks }
         set { headAndMarks = headAndMarks & PublishOptions.marks | newValue & ~PublishOptions.marks }
@@ -37,11 +37,18 @@ public struct PublishOptions: Hashable, Sendable {
         get { headAndMarks & PublishOptions.dead != 0 }
         set { headAndMarks = newValue ? headAndMarks | PublishOptions.dead : headAndMarks & ~PublishOptions.dead }
     }
-    /// The head's length and both flags share one word, because options are compared for each message.
+    /// The message is from a link: `publishingID` holds the link and the message's fingerprint. All nodes have to know
+    /// the feature `links`.
+    @inlinable public var isLinked: Bool { headAndMarks & PublishOptions.linked != 0 }
+    /// The link may have sent the message before.
+    @inlinable public var mayRepeat: Bool { headAndMarks & PublishOptions.repeated != 0 }
+    /// The head's length and the flags share one word, because options are compared for each message.
     @usableFromInline var headAndMarks: UInt32
     @inlinable static var kept: UInt32 { 1 << 31 }
     @inlinable static var dead: UInt32 { 1 << 30 }
-    @inlinable static var marks: UInt32 { kept | dead }
+    @inlinable static var linked: UInt32 { 1 << 29 }
+    @inlinable static var repeated: UInt32 { 1 << 28 }
+    @inlinable static var marks: UInt32 { kept | dead | linked | repeated }
     /// A message that the queue had before is confirmed and dropped.
     public var publishingID: PublishingID?
 
@@ -57,6 +64,12 @@ public struct PublishOptions: Hashable, Sendable {
         self.publishingID = publishingID
     }
 
+    /// Marks the message as one of a link, which keeps it if the queue is full.
+    public mutating func setLink(_ link: UInt64, fingerprint: UInt64, mayRepeat: Bool) {
+        publishingID = PublishingID(publisher: link, number: fingerprint)
+        headAndMarks |= PublishOptions.linked | PublishOptions.kept | (mayRepeat ? PublishOptions.repeated : 0)
+    }
+
     /// As they stand in a command header.
     var flags: UInt8 {
         var flags: UInt8 = priority == nil ? 0 : 1
@@ -66,6 +79,7 @@ public struct PublishOptions: Hashable, Sendable {
         if publishingID != nil { flags |= 16 }
         if isKept { flags |= 32 }
         if isDeadLetter { flags |= 64 }
+        if isLinked { flags |= 128 }
         return flags
     }
 }

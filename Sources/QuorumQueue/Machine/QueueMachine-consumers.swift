@@ -50,6 +50,7 @@ extension QueueMachine {
             let remaining = UInt64(max(0, ready.count - Int(skipped))) - number
             record(.shown(count: number, remaining: remaining), at: place, sequence: sequence, into: &effects)
             show(shown, at: place, into: &effects)
+        case .link(let round): publishers.links.begin(round, by: sessions[place].id, at: time)
         case .seal(let conditions): record(seal(conditions), at: place, sequence: sequence, into: &effects)
         default:
             // A second open of a living session has nothing to do; the others never come here.
@@ -77,6 +78,7 @@ extension QueueMachine {
         _ number: UInt32, _ options: ConsumerOptions, at place: Int, into effects: inout [QueueEffect]
     ) -> ConsumerRefusal? {
         if number == 0 || sessions[place].slot(of: number) != nil { return .duplicate }
+        if options.link != 0 { replaceConsumers(of: options.link, into: &effects) }
         if options.takesDeadLetters {
             guard replaceDeadLetterConsumer() else { return .exclusive }
         } else if !makeWay(for: options, into: &effects) {
@@ -201,6 +203,7 @@ extension QueueMachine {
 
     /// Moves messages from a consumer to `scratch.returning`.
     mutating func take(_ numbers: ClosedRange<UInt64>, from slot: Int, _ reason: ReturnReason) {
+        guard consumers[slot].options.link == 0 else { return takeBack(numbers, fromLink: slot) }
         // A local array, since the closure may not reach into the machine while one of its consumers changes.
         var runs: [MessageRun] = []
         swap(&runs, &scratch.returning)

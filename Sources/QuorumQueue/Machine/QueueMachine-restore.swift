@@ -28,6 +28,7 @@ extension QueueMachine {
         try restoreWaiting(&reader)
         try restorePublishers(&reader)
         if version >= 2 { isSealed = try reader.readFlags(below: 2) != 0 }
+        try publishers.links.restore(&reader)
         try restoreStream(&reader)
         try checkPositions()
         guard summary == head else { throw .invalid("totals") }
@@ -95,7 +96,7 @@ extension QueueMachine {
         let id = ConsumerID(session: session.id, number: try reader.readVarint32("consumer number"))
         var consumer = Consumer(id: id, options: ConsumerOptions(), prefetch: 1, isAttached: false)
         if id.number != 0 {
-            let flags = try reader.readFlags(below: 32)
+            let flags = try reader.readFlags(below: 64)
             consumer.options.autoAck = flags & 1 != 0
             consumer.options.exclusive = flags & 2 != 0
             consumer.options.takesDeadLetters = flags & 4 != 0
@@ -112,6 +113,7 @@ extension QueueMachine {
             consumer.options.priority = try reader.read()
             // A tag that was not UTF-8 had each of its bytes replaced by a character of three.
             consumer.options.tag = try reader.readString(limit: CommandLimits.tag * 3)
+            if flags & 32 != 0 { try consumer.options.readLink(from: &reader) }
         }
         consumer.isSuspended = session.isSuspended
         consumer.nextNumber = try reader.readVarint()

@@ -30,6 +30,17 @@ extension QueueMachine.Turn {
         if accepted == 0 { return }
         machine.prepare(for: command, into: &effects)
         switch command {
+        case .enqueue(var run) where run.options.isLinked:
+            let options = run.options
+            run.options.publishingID = nil
+            let first = Position(index: machine.appliedIndex, ordinal: messages.ordinal)
+            machine.enqueue(fromLink: options, in: self, at: place, into: &effects) { [self] machine, effects in
+                guard machine.isStream else {
+                    return machine.enqueue(run, first, count: 1, in: self, at: place, into: &effects)
+                }
+                machine.appendToStream(run, last: 1, endingAt: messages.bodiesEnd, of: entry)
+                return true
+            }
         case .enqueue(let run) where machine.isStream:
             machine.appendToStream(run, last: accepted, endingAt: messages.bodiesEnd, of: entry)
         case .stream(let embedded):

@@ -35,6 +35,7 @@ struct Consumer: Sendable {
     func delivery(of run: UnsettledRun) -> Delivery {
         Delivery(
             consumer: id, firstNumber: run.number, index: run.messages.first.index,
-            firstOrdinal: run.messages.first.ordinal, count: run.count, history: run.messages.state.history)
+            firstOrdinal: run.messages.first.ordinal, count: run.count, history: run.messages.state.history,
+            isForLink: options.link != 0)
     }
 }

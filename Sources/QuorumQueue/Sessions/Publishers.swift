@@ -96,6 +96,8 @@ struct Publishers: Sendable {
     /// The same before version 3 of the machine, when gaps were none, and in version 1 of messages, not of ranges.
     static let refusedLimit = 256
 
+    /// The shovels and federation links, whose messages have fingerprints instead of numbers.
+    var links = IncomingLinks()
     /// Ascending by publisher.
     private(set) var records: [Record] = []
 

@@ -1,0 +1,22 @@
+import AMQP
+import Gateway
+import Primitives
+
+// The channel of a shovel or a federation link.
+extension ClientChannel {
+    func perform(_ frame: LinkFrame) throws(AMQPError) {
+        switch frame {
+        case .round(let round): try asking(for: frame.id) { () throws(Refusal) in try publisher.begin(round) }
+        case .mark(let fingerprint, let mayRepeat): linkMark = (fingerprint, mayRepeat)
+        case .forget:
+            let token = begin(frame.id)
+            publisher.forgetRound { [self] in
+                finish(token) { () throws(AMQPError) in
+                    LinkFrame.forgotten.encode(channel: number, into: &output.bytes)
+                    output.didWrite()
+                }
+            }
+        case .forgotten: throw AMQPError(.commandInvalid, "unexpected method on a channel", method: frame.id)
+        }
+    }
+}

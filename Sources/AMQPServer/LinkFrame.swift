@@ -1,0 +1,68 @@
+package import AMQP
+package import Primitives
+package import QuorumQueue
+
+/// The methods that Warren adds to AMQP 0-9-1 for its shovels and federation links. They leave the messages unchanged.
+///
+/// A link announces `capability`. A server that understands the methods answers with that word in `connection.open-ok`.
+package enum LinkFrame: Hashable, Sendable {
+    /// From the link: the following publishes belong to this round.
+    case round(LinkRound)
+    /// Precedes a publish, where it carries the message's fingerprint, or a delivery, where it carries its identity.
+    case mark(UInt64, mayRepeat: Bool)
+    /// From the link: none of the round's messages so far will come again.
+    case forget
+    /// The answer to `forget`, once the queues have committed it.
+    case forgotten
+
+    package static let capability = "warren.links"
+    /// The argument of `basic.consume` with which a link identifies itself.
+    package static let consumerArgument = "x-warren-link"
+    /// No version of AMQP has a class of this number.
+    package static let classID: UInt16 = 0x5741
+
+    private var methodID: UInt16 {
+        switch self {
+        case .round: 10
+        case .mark: 20
+        case .forget: 30
+        case .forgotten: 31
+        }
+    }
+
+    package var id: MethodID { MethodID(classID: LinkFrame.classID, methodID: methodID) }
+
+    /// Reads the payload of a method frame of this class.
+    package init(payload: UnsafeRawBufferPointer) throws(AMQPError) {
+        var reader = ByteReader(payload)
+        do throws(DecodingFailure) {
+            try reader.skip(2)
+            switch try reader.readBigEndian(UInt16.self) {
+            case 10: self = .round(try LinkRound(decoding: &reader))
+            case 20: self = .mark(try reader.read(), mayRepeat: try reader.read(UInt8.self) != 0)
+            case 30: self = .forget
+            case 31: self = .forgotten
+            default: throw .invalid("method")
+            }
+        } catch {
+            throw .commandInvalid("malformed method of a link")
+        }
+    }
+
+    package func encode(channel: UInt16, into writer: inout ByteWriter) {
+        writer.write(FrameType.method.rawValue)
+        writer.writeBigEndian(channel)
+        let start = writer.count + 4
+        writer.write(UInt32(0))
+        writer.writeBigEndian(id.rawValue)
+        switch self {
+        case .round(let round): round.encode(into: &writer)
+        case .mark(let value, let mayRepeat):
+            writer.write(value)
+            writer.write((mayRepeat ? 1 : 0) as UInt8)
+        case .forget, .forgotten: break
+        }
+        writer.overwrite(at: start - 4, with: UInt32(writer.count - start).bigEndian)
+        writer.write(FrameFormat.endOctet)
+    }
+}

@@ -1,0 +1,40 @@
+public import Primitives
+
+/// Begins a round of a shovel or federation link at one of its target queues.
+///
+/// A link starts a round whenever it may send messages again: after connecting to either end, and after a refusal.
+public struct LinkRound: Hashable, Sendable {
+    /// Identifies the link; not 0.
+    public var link: UInt64
+    /// Grows when another node takes the link over. A queue refuses the messages of lower epochs.
+    public var epoch: UInt64
+    /// Grows with each round of an epoch.
+    public var number: UInt64
+    /// The most messages that the link has stored and not yet acknowledged at its source; at least 1.
+    public var window: UInt16
+    /// Whether the fingerprints are hashes of the messages' content, so that different messages may share one.
+    public var matchesContent: Bool
+    /// Asks the queue to forget the messages of this round so far, because none of them will come again.
+    public var forgets = false
+
+    /// A round that forgets nothing.
+    public init(link: UInt64, epoch: UInt64, number: UInt64, window: UInt16, matchesContent: Bool) {
+        (self.link, self.epoch, self.number) = (link, epoch, number)
+        (self.window, self.matchesContent) = (window, matchesContent)
+    }
+
+    /// Writes link, epoch and number (u64), window (u16) and flags (u8: 1 matchesContent, 2 forgets).
+    public func encode(into writer: inout ByteWriter) {
+        for word in [link, epoch, number] { writer.write(word) }
+        writer.write(window)
+        writer.write(((matchesContent ? 1 : 0) | (forgets ? 2 : 0)) as UInt8)
+    }
+
+    /// - Throws: when the bytes end early or hold what `encode(into:)` does not write.
+    public init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+        (link, epoch, number, window) = (try reader.read(), try reader.read(), try reader.read(), try reader.read())
+        let flags = try reader.read(UInt8.self)
+        guard link != 0, window != 0, flags < 4 else { throw .invalid("round of a link") }
+        (matchesContent, forgets) = (flags & 1 != 0, flags & 2 != 0)
+    }
+}

@@ -1,0 +1,50 @@
+import Primitives
+
+// The queue as the target and as the source of shovels and federation links.
+extension QueueMachine {
+    /// Stores one message of a link, unless the queue has it already or must refuse it.
+    ///
+    /// - Parameter store: stores the message, and returns false if the queue is full.
+    mutating func enqueue(
+        fromLink options: PublishOptions, in turn: Turn, at place: Int, into effects: inout [QueueEffect],
+        store: (inout QueueMachine, inout [QueueEffect]) -> Bool
+    ) {
+        guard let id = options.publishingID, let index = publishers.links.index(of: id.publisher) else {
+            return record(.rejected(.full), at: place, sequence: turn.sequence - 1, into: &effects)
+        }
+        let mayRepeat = options.mayRepeat && !planted(.storesRepeatsOfLinks)
+        switch publishers.links.records[index].judge(id.number, mayRepeat: mayRepeat, from: turn.id, at: time) {
+        case .drop: break
+        case .refuse: record(.rejected(.full), at: place, sequence: turn.sequence - 1, into: &effects)
+        case .store:
+            if store(&self, &effects) {
+                publishers.links.records[index].remember(id.number)
+            } else {
+                publishers.links.records[index].isBlocked = !planted(.letsLinksOvertake)
+            }
+        }
+    }
+
+    /// Ends the consumers of a link that attaches again. Their messages must come first, and the queue may not notice
+    /// for a long time that their connection is dead.
+    mutating func replaceConsumers(of link: UInt64, into effects: inout [QueueEffect]) {
+        let slots = sessions.flatMap { $0.consumers.map { Int($0.slot) } }.filter { consumers[$0].options.link == link }
+        for slot in slots where !planted(.keepsOldLinkConsumers) {
+            takeAll(from: slot, .unused)
+            if consumers[slot].isAttached { effects.append(.consumerGone(consumers[slot].id)) }
+            detach(slot)
+        }
+    }
+
+    /// Puts messages that a link holds back in their positions. No application has seen them, so the requeue is neither
+    /// counted nor delayed.
+    mutating func takeBack(_ numbers: ClosedRange<UInt64>, fromLink slot: Int) {
+        var runs: [MessageRun] = []
+        consumers[slot].unsettled.remove(numbers) { run in
+            runs.append(run.messages)
+            runs[runs.count - 1].state.redelivered = true
+        }
+        unsettledCount -= runs.reduce(0) { $0 + Int($1.count) }
+        ready.insert(&runs)
+    }
+}

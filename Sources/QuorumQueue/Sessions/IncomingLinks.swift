@@ -1,0 +1,168 @@
+import Primitives
+
+/// What a queue remembers of one link that publishes to it, so that it stores each message once and in order.
+struct IncomingLink: Sendable {
+    /// What becomes of a message.
+    enum Verdict { case store, drop, refuse }
+
+    /// How long after the start of a round a message of the previous one is still recognized by its content. A source
+    /// may notice late that the link's old connection is dead, but a stale hash could match another, identical message.
+    private static let contentLifetime: UInt64 = 10 * 60_000
+
+    var round: LinkRound
+    /// The session that began the round. Messages of other sessions are refused.
+    var session: SessionID
+    var began: WallTime
+    /// The queue has refused a message of this round. It refuses the rest too, or they would overtake that one.
+    var isBlocked = false
+    /// The fingerprints of the last `round.window` messages that this round has stored or found stored.
+    var current = Ring<UInt64>()
+    /// The fingerprints of earlier rounds, oldest first. 0 marks one that has moved to `current`.
+    var previous: [UInt64] = []
+    /// The index in `previous` after the last match; 0 before the first.
+    var cursor = 0
+
+    /// The most fingerprints that the link can hold.
+    var capacity: Int { Int(round.window) + max(previous.count, Int(round.window)) }
+
+    mutating func begin(_ next: LinkRound, by session: SessionID, at time: WallTime) {
+        let (order, known) = ((next.epoch, next.number), (round.epoch, round.number))
+        guard order >= known else { return }
+        self.session = session
+        if order > known {
+            carryOver(into: next, at: time)
+            (round, began, isBlocked, cursor) = (next, time, false, 0)
+            round.forgets = false
+        }
+        guard next.forgets else { return }
+        current.removeAll()
+        if cursor > 0 { (previous, cursor) = ([], 0) }
+    }
+
+    private mutating func carryOver(into next: LinkRound, at time: WallTime) {
+        let (recent, window) = (Array(current), Int(max(round.window, next.window)))
+        current.removeAll()
+        if next.matchesContent != round.matchesContent {
+            previous = []
+        } else if !next.matchesContent {
+            previous = Array((previous.filter { $0 != 0 } + recent).suffix(2 * window))
+        } else if cursor > 0 {
+            // The link was interrupted while it repeated the previous round, whose rest is still to come.
+            previous = Array((recent + previous[cursor...]).suffix(window))
+        } else if !recent.isEmpty || isStale(at: time) {
+            previous = recent
+        }
+    }
+
+    private func isStale(at time: WallTime) -> Bool {
+        time.milliseconds > began.milliseconds + IncomingLink.contentLifetime
+    }
+
+    /// - Parameter mayRepeat: whether the link may have sent the message before.
+    mutating func judge(_ fingerprint: UInt64, mayRepeat: Bool, from sender: SessionID, at time: WallTime) -> Verdict {
+        guard sender == session, !isBlocked else { return .refuse }
+        guard mayRepeat, fingerprint != 0, !previous.isEmpty else { return .store }
+        let match = round.matchesContent ? matchContent(fingerprint, at: time) : matchIdentity(fingerprint)
+        guard let match else { return .store }
+        (previous[match], cursor) = (0, match + 1)
+        remember(fingerprint)
+        return .drop
+    }
+
+    private func matchIdentity(_ fingerprint: UInt64) -> Int? {
+        previous[cursor...].firstIndex(of: fingerprint) ?? previous[..<cursor].firstIndex(of: fingerprint)
+    }
+
+    /// Redeliveries repeat the end of the previous round, and at least its last message, which the link has not
+    /// acknowledged. Identical messages make it ambiguous where the repetition begins. The latest candidate drops the
+    /// fewest messages, and never one that is not stored.
+    private mutating func matchContent(_ fingerprint: UInt64, at time: WallTime) -> Int? {
+        if cursor == 0 && !isStale(at: time) { return previous.lastIndex(of: fingerprint) }
+        if cursor > 0 && cursor < previous.count && previous[cursor] == fingerprint { return cursor }
+        (previous, cursor) = ([], 0)
+        return nil
+    }
+
+    mutating func remember(_ fingerprint: UInt64) {
+        if current.count == Int(round.window) { current.popFirst() }
+        current.append(fingerprint)
+    }
+}
+
+/// The links that publish to a queue.
+struct IncomingLinks: Sendable {
+    /// Starts the links' part of a snapshot, which is left out if there are none.
+    static let marker: UInt8 = 0x4C
+    /// Beyond either limit, the link whose last round began first is forgotten.
+    static let linkLimit = 1_024
+    static let fingerprintLimit = 1 << 19
+
+    /// Ascending by link.
+    var records: [IncomingLink] = []
+
+    private func place(of link: UInt64) -> Int { records.partitioningIndex { $0.round.link >= link } }
+
+    func index(of link: UInt64) -> Int? {
+        let place = place(of: link)
+        return place < records.count && records[place].round.link == link ? place : nil
+    }
+
+    mutating func begin(_ round: LinkRound, by session: SessionID, at time: WallTime) {
+        if let known = index(of: round.link) {
+            records[known].begin(round, by: session, at: time)
+        } else {
+            var first = IncomingLink(round: round, session: session, began: time)
+            first.round.forgets = false
+            records.insert(first, at: place(of: round.link))
+        }
+        var capacity = records.reduce(0) { $0 + $1.capacity }
+        while records.count > IncomingLinks.linkLimit || capacity > IncomingLinks.fingerprintLimit {
+            let others = records.indices.filter { records[$0].round.link != round.link }
+            guard let oldest = others.min(by: { records[$0].began < records[$1].began }) else { return }
+            capacity -= records.remove(at: oldest).capacity
+        }
+    }
+
+    var approximateSnapshotSize: Int { records.reduce(0) { $0 + 48 + 8 * ($1.current.count + $1.previous.count) } }
+
+    func encode(into writer: inout ByteWriter) {
+        guard !records.isEmpty else { return }
+        writer.write(IncomingLinks.marker)
+        writer.writeVarint(UInt64(records.count))
+        for record in records {
+            record.round.encode(into: &writer)
+            record.session.encode(into: &writer)
+            writer.writeVarint(record.began.milliseconds)
+            writer.write((record.isBlocked ? 1 : 0) as UInt8)
+            for fingerprints in [Array(record.current), record.previous] {
+                writer.writeVarint(UInt64(fingerprints.count))
+                for fingerprint in fingerprints { writer.write(fingerprint) }
+            }
+            writer.writeVarint(UInt64(record.cursor))
+        }
+    }
+
+    /// Reads the links' part of a snapshot, if that comes next.
+    mutating func restore(_ reader: inout ByteReader) throws(DecodingFailure) {
+        var ahead = reader
+        guard (try? ahead.read(UInt8.self)) == IncomingLinks.marker else { return }
+        reader = ahead
+        let count = try reader.readCount(ofSize: 40)
+        guard (1...IncomingLinks.linkLimit).contains(count) else { throw .invalid("number of links") }
+        for _ in 0..<count {
+            var record = IncomingLink(
+                round: try LinkRound(decoding: &reader), session: try SessionID(decoding: &reader),
+                began: WallTime(milliseconds: try reader.readVarint()))
+            let isBlocked = try reader.read(UInt8.self)
+            record.isBlocked = isBlocked == 1
+            for _ in 0..<(try reader.readCount(ofSize: 8)) { record.current.append(try reader.read()) }
+            for _ in 0..<(try reader.readCount(ofSize: 8)) { record.previous.append(try reader.read()) }
+            record.cursor = Int(clamping: try reader.readVarint())
+            guard isBlocked < 2, !record.round.forgets, record.began <= QueueMachine.latestTime,
+                record.current.count <= Int(record.round.window), record.cursor <= record.previous.count,
+                records.last.map({ $0.round.link < record.round.link }) ?? true
+            else { throw .invalid("link") }
+            records.append(record)
+        }
+    }
+}
