@@ -120,7 +120,10 @@ let package = Package(
             "StreamServer", ["AMQP", "Gateway", "Primitives", "StreamLog", "StreamProtocol", "Topology", logging]),
         module(
             "Links",
-            ["AMQP", "AMQPServer", "Gateway", "Primitives", "Topology", nioCore, nioPosix, nioSSL, logging]),
+            [
+                "AMQP", "AMQPServer", "Gateway", "Primitives", "QuorumQueue", "Topology", nioCore, nioPosix, nioSSL,
+                logging,
+            ]),
         module("AMQPClient", ["AMQP", "Primitives", nioCore, nioPosix, nioSSL]),
         module(
             "Bench",

@@ -1,0 +1,50 @@
+import Primitives
+package import Topology
+
+/// A link that the metadata ask for. Every node computes the same plans, and a link restarts when its plan changes.
+package struct LinkPlan: Hashable, Sendable {
+    package enum Definition: Hashable, Sendable {
+        case shovel(ShovelDefinition)
+    }
+
+    package var id: LinkID
+    /// See ``LinkParameter/token``.
+    package var token: UInt64
+    package var isPaused: Bool
+    package var definition: Definition
+
+    package init(_ id: LinkID, token: UInt64, isPaused: Bool, _ definition: Definition) {
+        (self.id, self.token, self.isPaused, self.definition) = (id, token, isPaused, definition)
+    }
+
+    /// All links of the cluster, in a fixed order.
+    package static func all(in topology: Topology) -> [LinkPlan] {
+        guard topology.isEnabled(.links) else { return [] }
+        return topology.linkParameters.filter { $0.component == .shovel }.compactMap { parameter in
+            guard let definition = try? ShovelDefinition(parameter.value) else { return nil }
+            return LinkPlan(
+                LinkID(.shovel, vhost: parameter.vhost, name: parameter.name), token: parameter.token,
+                isPaused: parameter.isPaused, .shovel(definition))
+        }
+    }
+
+    func makeRole(_ context: LinkContext) -> any LinkRole {
+        switch definition {
+        case .shovel(let shovel): ShovelRole(id, token: token, shovel, context)
+        }
+    }
+
+    /// A queue of this cluster that the link uses. The link is best placed at that queue's leader.
+    func localQueue(in topology: Topology) -> QueueRecord? {
+        switch definition {
+        case .shovel(let shovel):
+            if let uri = shovel.sourceURIs.first, uri.host == nil, case .queue(let name) = shovel.source {
+                return topology.queue(name, vhost: uri.vhost ?? "/")
+            }
+            guard let uri = shovel.targetURIs.first, uri.host == nil, case .queue(let name) = shovel.target else {
+                return nil
+            }
+            return topology.queue(name, vhost: uri.vhost ?? "/")
+        }
+    }
+}

@@ -1,0 +1,248 @@
+package import Gateway
+import Logging
+import Primitives
+package import Topology
+
+/// Runs the links that the placement gives to this node, and maintains the placement while the node leads the metadata.
+///
+/// It is confined to the node's main event loop. In a cluster without links it has no timer.
+package final class LinkSupervisor {
+    /// A link that this node is responsible for, or is still getting rid of.
+    private final class Entry {
+        let plan: LinkPlan
+        let epoch: UInt64
+        let since: WallTime
+        /// Nil for a paused link.
+        var link: Link?
+        var cleanUp: LinkCleanUp?
+        /// The entry is removed once its link has stopped. Until then, no successor starts.
+        var isLeaving = false
+        /// A shovel has moved its messages, and its definition is to be deleted.
+        var isFinished = false
+        var isDeleting = false
+
+        init(_ plan: LinkPlan, epoch: UInt64, since: WallTime) {
+            (self.plan, self.epoch, self.since) = (plan, epoch, since)
+        }
+    }
+
+    private static let tickInterval = Interval.milliseconds(100)
+    /// A node runs links only for this long after it last confirmed that its metadata are current. Another node may
+    /// have taken over from one that is cut off.
+    private static let lease = Interval.seconds(3)
+
+    package let context: LinkContext
+    private var plans: [(plan: LinkPlan, slot: Int)] = []
+    /// One plan of each slot in use, ascending by slot.
+    private var slots: [(slot: Int, plan: LinkPlan)] = []
+    private var placement = LinkPlacement()
+    private var entries: [LinkID: Entry] = [:]
+    /// The keys of `entries` in a fixed order, which keeps the simulator deterministic.
+    private var order: [LinkID] = []
+    private var confirmedAt: Instant?
+    private var (isConfirming, isAssigning, isTicking, isUpdateDue) = (false, false, false, false)
+    private var (hasTopologyChanged, needsReconciling, isResponsible) = (true, false, false)
+    private var isStopped = false
+
+    /// Starts supervising. The broker keeps the supervisor from then on.
+    @discardableResult package init(on broker: BrokerLoop, dialer: any LinkDialer) {
+        context = LinkContext(broker, dialer: dialer)
+        broker.metadataWork.observer = self
+        scheduleUpdate()
+    }
+
+    private var node: any BrokerNode { context.broker.node }
+
+    /// The links that this node runs, or would run if they were not paused.
+    package var statuses: [LinkStatus] {
+        order.compactMap { entries[$0] }.filter { !$0.isLeaving }.map { entry in
+            if let link = entry.link { return link.status }
+            var status = LinkStatus(entry.plan.id, since: entry.since)
+            let options = entry.plan.makeRole(context).options
+            (status.sourceURI, status.targetURI) = (options.sourceURIs[0].redacted, options.targetURIs[0].redacted)
+            status.state = .paused
+            return status
+        }
+    }
+
+    /// Restarts a link, and returns false if this node does not run it.
+    package func restart(_ id: LinkID) -> Bool {
+        guard let entry = entries[id] else { return false }
+        retire(entry, isDeleted: false)
+        return true
+    }
+
+    /// Stops all links in order, because the node is stopping.
+    package func stop(then done: @escaping () -> Void) {
+        isStopped = true
+        let links = order.compactMap { entries[$0]?.link }
+        var running = links.count + 1
+        let stopped = {
+            running -= 1
+            if running == 0 { done() }
+        }
+        for link in links { link.stop(then: stopped) }
+        stopped()
+    }
+
+    /// Closes all sockets at once, as the end of the process would.
+    package func abort() {
+        isStopped = true
+        for entry in order.compactMap({ entries[$0] }) {
+            entry.link?.abort()
+            entry.cleanUp?.abort()
+        }
+    }
+
+    // MARK: Following the metadata
+
+    private func scheduleUpdate() {
+        guard !isUpdateDue else { return }
+        isUpdateDue = true
+        // Many changes in a row, as from an import, are followed together.
+        node.schedule(after: plans.count < 100 ? .milliseconds(5) : LinkSupervisor.tickInterval) { [weak self] in
+            self?.isUpdateDue = false
+            self?.update()
+        }
+    }
+
+    private func update() {
+        let topologyChanged = hasTopologyChanged
+        if topologyChanged {
+            (hasTopologyChanged, needsReconciling) = (false, true)
+            plans = LinkPlan.all(in: node.topology).map { ($0, LinkPlacement.slot(of: $0.id)) }
+            slots = Dictionary(plans.map { ($0.slot, $0.plan) }) { first, _ in first }.map { ($0.key, $0.value) }
+                .sorted { $0.slot < $1.slot }
+            placement = LinkPlacement(in: node.topology)
+            isResponsible = slots.contains { epoch(of: $0.slot) != nil }
+        }
+        if !isStopped {
+            assignSlots()
+            renewLease()
+            if needsReconciling { reconcile() }
+        }
+        for entry in order.compactMap({ entries[$0] }) {
+            entry.link?.tick(topologyChanged: topologyChanged)
+            entry.cleanUp?.tick()
+            if entry.isFinished && !entry.isDeleting { deleteDefinition(of: entry) }
+        }
+        guard !isTicking, !(plans.isEmpty && entries.isEmpty) else { return }
+        isTicking = true
+        node.schedule(after: LinkSupervisor.tickInterval) { [weak self] in
+            self?.isTicking = false
+            self?.update()
+        }
+    }
+
+    /// The epoch in which this process runs a slot; nil if it does not.
+    private func epoch(of slot: Int) -> UInt64? {
+        placement[slot].flatMap { $0.node == node.nodeID && $0.incarnation == node.incarnation ? $0.epoch : nil }
+    }
+
+    private func assignSlots() {
+        guard !slots.isEmpty, !isAssigning, node.leader(of: .topology).node == node.nodeID else { return }
+        let topology = node.topology
+        let nodes = node.members.filter(node.isUp).compactMap { id in topology.incarnation(of: id).map { (id, $0) } }
+        var next = placement
+        next.assign(slots.map(\.slot), to: nodes, now: node.wallTime) { slot in
+            slots.first { $0.slot == slot }?.plan.localQueue(in: topology).flatMap { node.leader(of: $0.group).node }
+        }
+        guard next != placement else { return }
+        isAssigning = true
+        node.propose(next.command(replacing: topology)) { [weak self] _ in self?.isAssigning = false }
+    }
+
+    private func renewLease() {
+        let now = context.now
+        if let confirmedAt, now - confirmedAt > LinkSupervisor.lease {
+            (self.confirmedAt, needsReconciling) = (nil, true)
+            if entries.values.contains(where: { $0.link != nil }) {
+                context.broker.logger.warning("stopping this node's links, because it cannot reach the metadata leader")
+            }
+        }
+        guard isResponsible, !isConfirming, confirmedAt.map({ now - $0 >= .seconds(1) }) ?? true else { return }
+        isConfirming = true
+        node.confirmMetadata { [weak self] isCurrent in
+            guard let self else { return }
+            isConfirming = false
+            guard isCurrent else { return }
+            if confirmedAt == nil {
+                needsReconciling = true
+                scheduleUpdate()
+            }
+            confirmedAt = now
+        }
+    }
+
+    // MARK: Starting and stopping links
+
+    private func reconcile() {
+        needsReconciling = false
+        let wanted = Dictionary(plans.map { ($0.plan.id, $0) }) { first, _ in first }
+        for entry in order.compactMap({ entries[$0] }) where !entry.isLeaving {
+            guard let (plan, slot) = wanted[entry.plan.id], plan.token == entry.plan.token else {
+                retire(entry, isDeleted: true)
+                continue
+            }
+            let hasLease = confirmedAt != nil || entry.isFinished
+            if plan != entry.plan || epoch(of: slot) != entry.epoch || !hasLease { retire(entry, isDeleted: false) }
+        }
+        order.removeAll { entries[$0] == nil }
+        guard confirmedAt != nil else { return }
+        for (plan, slot) in plans where entries[plan.id] == nil {
+            if let epoch = epoch(of: slot) { start(plan, epoch: epoch) }
+        }
+    }
+
+    private func start(_ plan: LinkPlan, epoch: UInt64) {
+        let entry = Entry(plan, epoch: epoch, since: node.wallTime)
+        entries[plan.id] = entry
+        order.append(plan.id)
+        guard !plan.isPaused else { return }
+        let link = Link(plan.id, token: plan.token, epoch: epoch, role: plan.makeRole(context), context)
+        link.onFinished = { [weak self, weak entry] in
+            entry?.isFinished = true
+            self?.context.broker.logger.info("shovel has moved its messages and is deleted", metadata: plan.id.metadata)
+            self?.scheduleUpdate()
+        }
+        entry.link = link
+    }
+
+    private func retire(_ entry: Entry, isDeleted: Bool) {
+        guard !entry.isLeaving else { return }
+        entry.isLeaving = true
+        let remove = { [weak self] in
+            guard let self else { return }
+            (entries[entry.plan.id], entry.link, entry.cleanUp, needsReconciling) = (nil, nil, nil, true)
+            scheduleUpdate()
+        }
+        let stopped = { [context] in
+            let role = entry.link?.role ?? entry.plan.makeRole(context)
+            guard isDeleted, role.needsCleanUp else { return remove() }
+            entry.cleanUp = LinkCleanUp(entry.plan.id, role: role, context, done: remove)
+        }
+        if let link = entry.link { link.stop(then: stopped) } else { stopped() }
+    }
+
+    private func deleteDefinition(of entry: Entry) {
+        let id = entry.plan.id
+        guard !entry.isLeaving, let parameter = node.topology.linkParameter(.shovel, vhost: id.vhost, name: id.name)
+        else {
+            return
+        }
+        entry.isDeleting = true
+        node.propose(parameter.removal) { _ in entry.isDeleting = false }
+    }
+}
+
+extension LinkSupervisor: TopologyObserver {
+    package func topologyChanged(_ changes: [TopologyChange]) {
+        hasTopologyChanged = true
+        scheduleUpdate()
+    }
+}
+
+extension BrokerLoop {
+    /// Nil on all event loops but the main one, and until the node is ready.
+    package var linkSupervisor: LinkSupervisor? { metadataWork.observer as? LinkSupervisor }
+}

@@ -1,0 +1,374 @@
+import AMQP
+import AMQPServer
+import Gateway
+import Logging
+import Primitives
+import QuorumQueue
+
+/// A running shovel or federation link: it consumes from a source queue, publishes to a target, and acknowledges each
+/// message once the target has confirmed it.
+///
+/// The two ends fail and reconnect independently. While the target is away or full, the link keeps its messages instead
+/// of requeueing them, because a source may count a requeue as a failed delivery and drop the message in the end.
+package final class Link {
+    private enum Consumer: Equatable {
+        case none, changing
+        case active(tag: String)
+    }
+
+    private enum Phase: Equatable {
+        case running
+        /// The link takes and sends nothing more, and waits for the target's answers until the deadline.
+        case draining(until: Instant)
+        case closing(until: Instant)
+        case stopped
+    }
+
+    /// The link stops reading from its source while it holds this many bytes.
+    private static let byteLimit = 64 << 20
+    /// How long the source must be silent before the link tidies up, or checks whether it is finished.
+    private static let idleTime = Interval.milliseconds(200)
+    private static let confirmTimeout = Interval.seconds(60)
+    private static let stopTimeout = Interval.seconds(2)
+
+    let role: any LinkRole
+    private let options: LinkOptions
+    private let context: LinkContext
+    private let token: UInt64
+    private let epoch: UInt64
+    private var reporter: LinkReporter
+    private var source: LinkEnd
+    private var target: LinkEnd
+    private var queue: SourceQueue?
+    private var consumer = Consumer.none
+    private var window = TransferWindow()
+    private var limit: TransferLimit
+    private var phase = Phase.running
+    /// The next message needs a new round at the target.
+    private var needsRound = true
+    /// Whether the fingerprints of the present source connection are hashes of content.
+    private var hashesContent = false
+    /// The fingerprint of the last message that nothing but this link can identify.
+    private var lastFingerprint: UInt64
+    /// The wait before the next round after a refusal; zero after any progress.
+    private var backoff = Interval.zero
+    private var isRetryScheduled = false
+    /// A question to the source or the target about an idle link is unanswered.
+    private var isAsking = false
+    private var (startedAt, lastDelivery, lastAnswer): (Instant, Instant, Instant)
+    private var onStopped: [() -> Void] = []
+    /// Called once, when a shovel has moved what it was to move and has stopped.
+    var onFinished: (() -> Void)?
+
+    init(_ id: LinkID, token: UInt64, epoch: UInt64, role: any LinkRole, _ context: LinkContext) {
+        (self.token, self.epoch, self.role, self.context) = (max(token, 1), epoch, role, context)
+        options = role.options
+        reporter = LinkReporter(id, context)
+        let random = context.broker.randomNumber()
+        source = LinkEnd(options.sourceURIs, longestDelay: options.reconnectDelay, random: random)
+        target = LinkEnd(options.targetURIs, longestDelay: options.reconnectDelay, random: random >> 32)
+        limit = TransferLimit(options.deleteAfter)
+        lastFingerprint = context.broker.randomNumber() >> 1
+        (startedAt, lastDelivery, lastAnswer) = (context.now, context.now, context.now)
+    }
+
+    /// The connection to the source, if the role has prepared it.
+    package var preparedSource: LinkConnection? { source.prepared }
+    package var preparedTarget: LinkConnection? { target.prepared }
+
+    var status: LinkStatus {
+        var status = reporter.status
+        (status.sourceURI, status.targetURI) = (source.uri.redacted, target.uri.redacted)
+        (status.forwarded, status.pending, status.remaining) = (window.forwarded, window.pending, limit.remaining)
+        return status
+    }
+
+    // MARK: Moving messages
+
+    /// Does whatever is possible now. A role calls it when `wantsMessages` has changed.
+    package func advance() {
+        if phase == .running {
+            source.connectIfDue(name: reporter.name, context, owner: self)
+            target.connectIfDue(name: reporter.name, context, owner: self)
+            send()
+            retryRefused()
+        }
+        if let connection = source.prepared {
+            if let (tag, count, fresh) = window.takeAcknowledgement() {
+                connection.acknowledge(through: tag)
+                limit.acknowledged(count, fresh: fresh)
+            }
+            connection.setReading(window.bytes < Link.byteLimit)
+            adjustConsumer(connection)
+        }
+        if case .draining = phase { drain() }
+        guard phase == .running else { return }
+        reporter.report(state, reason: source.failure ?? target.failure ?? target.connection?.blockedReason)
+    }
+
+    private var state: LinkStatus.State {
+        if source.failure != nil || target.failure != nil { return .failed }
+        guard source.prepared != nil, let target = target.prepared else { return .starting }
+        if target.blockedReason != nil { return .blocked }
+        if backoff > .zero && window.pending > 0 { return .refused }
+        if consumer == .changing && reporter.status.state != .running { return reporter.status.state }
+        return role.wantsMessages ? .running : .standby
+    }
+
+    private func send() {
+        guard let connection = target.prepared, connection.blockedReason == nil else { return }
+        if window.inFlight == 0 { lastAnswer = context.now }
+        while let (message, mayRepeat) = window.takeNext() {
+            if needsRound {
+                connection.begin(
+                    LinkRound(
+                        link: token, epoch: epoch, number: context.nextNumber(), window: options.prefetch,
+                        matchesContent: hashesContent))
+                needsRound = false
+            }
+            guard connection.publish(message, mayRepeat: mayRepeat, mandatory: options.hasSingleTarget) else { return }
+        }
+        connection.flush()
+    }
+
+    private func retryRefused() {
+        guard window.isRefused, window.inFlight == 0, !isRetryScheduled else { return }
+        isRetryScheduled = true
+        backoff = min(max(backoff * 2, .milliseconds(10)), .seconds(2))
+        context.broker.node.schedule(after: backoff) { [weak self] in
+            guard let self else { return }
+            isRetryScheduled = false
+            if window.isRefused && window.inFlight == 0 {
+                window.retry()
+                needsRound = true
+            }
+            advance()
+        }
+    }
+
+    private func adjustConsumer(_ connection: LinkConnection) {
+        let wantsMessages = phase == .running && !limit.isReached && role.wantsMessages
+        if case .active(let tag) = consumer, !wantsMessages {
+            consumer = .changing
+            connection.call(.basicCancel(BasicCancel(consumerTag: tag))) { [self] _ in
+                consumer = .none
+                advance()
+            }
+        }
+        // A Warren source would requeue what the link still holds from its previous consumer.
+        guard consumer == .none, wantsMessages, window.isEmpty, target.prepared != nil, let queue else { return }
+        var consume = BasicConsume(
+            queue: queue.name, consumerTag: queue.consumerTag, arguments: queue.consumerArguments)
+        if connection.supportsLinks { consume.arguments[LinkFrame.consumerArgument] = .int64(Int64(bitPattern: token)) }
+        consumer = .changing
+        connection.call(.basicConsume(consume)) { [self] reply in
+            guard case .basicConsumeOk(let accepted) = reply else { return connection.fail("unexpected \(reply.name)") }
+            (consumer, lastDelivery) = (.active(tag: accepted.consumerTag), context.now)
+            advance()
+        }
+    }
+
+    private func take(_ messages: inout [LinkMessage], from connection: LinkConnection) {
+        lastDelivery = context.now
+        if limit.remaining != nil { messages = messages.filter { limit.admit(isRedelivered: $0.isRedelivered) } }
+        guard window.count + messages.count <= 2 * Int(options.prefetch) else {
+            return connection.fail("the broker delivers more messages than the prefetch count allows")
+        }
+        for index in messages.indices { messages[index].fingerprint = fingerprint(of: messages[index]) }
+        role.rewrite(&messages, from: connection, to: target.uri)
+        for message in messages { window.append(message) }
+    }
+
+    private func fingerprint(of message: LinkMessage) -> UInt64 {
+        if hashesContent { return Fingerprint.ofContent(message) }
+        if let identity = message.identity { return Fingerprint.of(identity: identity, message) }
+        lastFingerprint += 1
+        return lastFingerprint
+    }
+
+    // MARK: Time
+
+    func tick(topologyChanged: Bool) {
+        source.connection?.tick()
+        target.connection?.tick()
+        let now = context.now
+        switch phase {
+        case .stopped: return
+        case .closing(let deadline): return now >= deadline ? abort() : ()
+        case .draining(let deadline): return now >= deadline ? close() : drain()
+        case .running: role.update(self, topologyChanged: topologyChanged)
+        }
+        if let connection = target.prepared {
+            if connection.blockedReason != nil { lastAnswer = now }
+            if window.inFlight > 0 && now - lastAnswer > Link.confirmTimeout {
+                connection.fail("the broker has confirmed nothing for a minute")
+            }
+        }
+        if now - max(lastDelivery, lastAnswer) >= Link.idleTime || limit.isReached { releaseAnchor() }
+        checkLimit(now: now)
+        advance()
+    }
+
+    /// Acknowledges the last message of an idle link. The source first proves that it has seen all earlier
+    /// acknowledgements, and the target then forgets the messages' content.
+    private func releaseAnchor() {
+        guard window.awaitsRelease, !isAsking, let source = source.prepared, let target = target.prepared else {
+            return
+        }
+        isAsking = true
+        source.call(.basicQos(BasicQos(prefetchCount: options.prefetch))) { [self] _ in
+            guard window.awaitsRelease, target === self.target.prepared, !needsRound else { return isAsking = false }
+            let end = window.confirmedEnd
+            target.forget { [self] in
+                isAsking = false
+                window.release(before: end)
+                advance()
+            }
+        }
+    }
+
+    private func checkLimit(now: Instant) {
+        if let duration = options.deleteAfterDuration, now - startedAt >= duration { return finish() }
+        guard window.isEmpty, let connection = source.prepared, let queue else { return }
+        guard !limit.isReached else { return finish() }
+        guard limit.isByLength, case .active = consumer, now - lastDelivery >= Link.idleTime, !isAsking else { return }
+        // Other consumers may have taken some of the messages, or they may have expired.
+        isAsking = true
+        let asked = lastDelivery
+        connection.ensureQueue(queue.name, declaring: nil) { [self] length in
+            isAsking = false
+            guard lastDelivery == asked else { return }
+            if length == 0 { finish() } else { lastDelivery = context.now }
+        }
+    }
+
+    // MARK: Stopping
+
+    private func finish() {
+        guard phase == .running else { return }
+        stop { [self] in onFinished.take()?() }
+    }
+
+    /// Waits briefly for the confirms that are due, acknowledges their messages, and closes both connections.
+    func stop(then done: @escaping () -> Void) {
+        guard phase != .stopped else { return done() }
+        onStopped.append(done)
+        guard phase == .running else { return }
+        phase = .draining(until: context.now + Link.stopTimeout)
+        advance()
+    }
+
+    private func drain() {
+        guard window.inFlight == 0, consumer != .changing else { return }
+        releaseAnchor()
+        if !isAsking { close() }
+    }
+
+    private func close() {
+        phase = .closing(until: context.now + Link.stopTimeout)
+        var open = 2
+        let closed = { [self] in
+            open -= 1
+            if open == 0 { abort() }
+        }
+        if let connection = target.connection { connection.close(then: closed) } else { closed() }
+        guard let connection = source.prepared else { return closed() }
+        // The reply shows that the source has taken the last acknowledgement.
+        connection.call(.basicQos(BasicQos(prefetchCount: options.prefetch))) { _ in connection.close(then: closed) }
+        connection.setReading(true)
+    }
+
+    /// Closes both sockets at once.
+    func abort() {
+        guard phase != .stopped else { return }
+        phase = .stopped
+        for connection in [source.connection, target.connection] { connection?.abort() }
+        window.resetSource()
+        let waiting = onStopped
+        onStopped = []
+        for done in waiting { done() }
+    }
+}
+
+extension Link: LinkConnectionOwner {
+    func opened(_ connection: LinkConnection) {
+        guard phase == .running else { return }
+        guard connection === source.connection else {
+            return role.prepareTarget(connection) { [self] in
+                connection.call(.confirmSelect(ConfirmSelect())) { [self] _ in
+                    target.notePrepared(at: context.now)
+                    endsChanged()
+                }
+            }
+        }
+        role.prepareSource(connection) { [self] queue in
+            connection.call(.basicQos(BasicQos(prefetchCount: options.prefetch))) { [self] _ in
+                self.queue = queue
+                source.notePrepared(at: context.now)
+                limit.sourceOpened(length: queue.length)
+                // With a prefetch count of 1, the anchor would keep the source from delivering.
+                hashesContent =
+                    !connection.supportsLinks && options.hasSingleTarget && options.deduplicatesByContent
+                    && options.prefetch > 1
+                endsChanged()
+            }
+        }
+    }
+
+    private func endsChanged() {
+        needsRound = true
+        if let source = source.prepared, let target = target.prepared {
+            window.keepsAnchor = hashesContent && target.supportsLinks && !context.planted(.acknowledgesAnchor)
+            // The readers of a stream get no redeliveries.
+            let isIdentified = source.supportsLinks && queue?.consumerArguments["x-stream-offset"] == nil
+            reporter.status.guarantee =
+                !target.supportsLinks
+                ? .atLeastOnce : isIdentified ? .exactlyOnce : hashesContent ? .deduplicated : .atLeastOnce
+        }
+        advance()
+    }
+
+    func received(from connection: LinkConnection) {
+        var deliveries: [LinkMessage] = []
+        swap(&deliveries, &connection.deliveries)
+        if connection === source.prepared, !deliveries.isEmpty, phase == .running {
+            take(&deliveries, from: connection)
+        }
+        if connection === target.prepared, !connection.confirms.isEmpty {
+            let before = window.forwarded
+            for (tag, multiple, isAck) in connection.confirms {
+                window.answer(tag: tag, multiple: multiple, isAck: isAck || context.planted(.ignoresRefusals))
+            }
+            lastAnswer = context.now
+            if window.forwarded > before {
+                backoff = .zero
+                source.noteProgress()
+                target.noteProgress()
+                reporter.status.lastProgress = context.broker.node.wallTime.milliseconds
+            }
+        }
+        connection.confirms.removeAll(keepingCapacity: true)
+        advance()
+    }
+
+    func failed(_ connection: LinkConnection, _ reason: String) {
+        let delay: Interval?
+        if connection === source.connection {
+            delay = source.noteFailure(reason, at: context.now)
+            window.resetSource()
+            consumer = .none
+        } else {
+            delay = target.noteFailure(reason, at: context.now)
+            window.resetTarget()
+        }
+        (needsRound, isAsking) = (true, false)
+        if case .closing = phase { return abort() }
+        guard let delay else {
+            reporter.report(.failed, reason: source.failure ?? target.failure)
+            return stop {}
+        }
+        // The failure may be reported from within `advance`.
+        context.broker.node.schedule(after: .zero) { [weak self] in self?.advance() }
+        if delay > .zero { context.broker.node.schedule(after: delay) { [weak self] in self?.advance() } }
+    }
+}

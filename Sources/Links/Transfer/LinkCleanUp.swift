@@ -1,0 +1,50 @@
+import Gateway
+import Logging
+import Primitives
+
+/// Connects to the source of a deleted link once more, so that its role can remove what it has left there.
+final class LinkCleanUp: LinkConnectionOwner {
+    private let id: LinkID
+    private let role: any LinkRole
+    private let context: LinkContext
+    private var untried: ArraySlice<LinkURI>
+    private var connection: LinkConnection?
+    private var done: (() -> Void)?
+    private var closeDeadline: Instant?
+
+    init(_ id: LinkID, role: any LinkRole, _ context: LinkContext, done: @escaping () -> Void) {
+        (self.id, self.role, self.context, self.done) = (id, role, context, done)
+        untried = role.options.sourceURIs[...]
+        connect()
+    }
+
+    private func connect() {
+        connection = untried.popFirst().map { LinkConnection(to: $0, name: "Link clean-up", context, owner: self) }
+    }
+
+    func tick() {
+        connection?.tick()
+        if let closeDeadline, context.now > closeDeadline { abort() }
+    }
+
+    func abort() {
+        connection.take()?.abort()
+        done.take()?()
+    }
+
+    func opened(_ connection: LinkConnection) {
+        role.cleanUp(connection) { [self] in
+            closeDeadline = context.now + .seconds(2)
+            connection.close { [self] in done.take()?() }
+        }
+    }
+
+    func failed(_ connection: LinkConnection, _ reason: String) {
+        guard untried.isEmpty else { return connect() }
+        context.broker.logger.warning(
+            "the queue of a deleted link may remain at \(connection.uri): \(reason)", metadata: id.metadata)
+        abort()
+    }
+
+    func received(from connection: LinkConnection) { (connection.deliveries, connection.confirms) = ([], []) }
+}

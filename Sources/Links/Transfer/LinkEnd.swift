@@ -1,0 +1,57 @@
+import Gateway
+import Primitives
+
+/// The connection to one end of a link, and when and where to connect next.
+struct LinkEnd {
+    /// A connection that lasts this long has worked, even if it moved no message.
+    private static let provenAfter = Interval.seconds(10)
+
+    private let uris: [LinkURI]
+    private let longestDelay: Interval?
+    private var index: Int
+    /// The attempts that have failed since a connection last worked.
+    private var failures = 0
+    private var preparedAt: Instant?
+
+    /// Set from the attempt to connect until the failure.
+    var connection: LinkConnection?
+    /// When to connect; nil while there is a connection, and after giving up.
+    private(set) var nextAttempt: Instant? = .zero
+    /// Why the last connection failed; nil once another one is prepared.
+    private(set) var failure: String?
+
+    /// - Parameter random: chooses the first URI, so that links spread over a cluster's nodes.
+    init(_ uris: [LinkURI], longestDelay: Interval?, random: UInt64) {
+        (self.uris, self.longestDelay, index) = (uris, longestDelay, Int(random % UInt64(uris.count)))
+    }
+
+    var uri: LinkURI { uris[index] }
+    /// The connection, once the role has prepared it.
+    var prepared: LinkConnection? { preparedAt == nil ? nil : connection }
+
+    mutating func connectIfDue(name: String, _ context: LinkContext, owner: any LinkConnectionOwner) {
+        guard let due = nextAttempt, due <= context.now else { return }
+        (connection, nextAttempt) = (LinkConnection(to: uri, name: name, context, owner: owner), nil)
+    }
+
+    mutating func notePrepared(at now: Instant) { (preparedAt, failure) = (now, nil) }
+
+    mutating func noteProgress() { failures = 0 }
+
+    /// Every URI is tried at once. After that the delay doubles from 100 ms with each pass.
+    ///
+    /// - Returns: the delay until the next attempt; nil if there is none.
+    mutating func noteFailure(_ reason: String, at now: Instant) -> Interval? {
+        let wasPrepared = preparedAt != nil
+        if let preparedAt, now - preparedAt > LinkEnd.provenAfter { failures = 0 }
+        (connection, preparedAt, failure) = (nil, nil, "\(uri): \(reason)")
+        failures += 1
+        guard longestDelay != nil || (!wasPrepared && failures < uris.count) else { return nil }
+        index = (index + 1) % uris.count
+        let passes = (failures - 1) / uris.count
+        let isPassComplete = passes > 0 && (failures - 1).isMultiple(of: uris.count)
+        let delay = isPassComplete ? min(.milliseconds(50 << min(passes, 30)), longestDelay ?? .zero) : .zero
+        nextAttempt = now + delay
+        return delay
+    }
+}

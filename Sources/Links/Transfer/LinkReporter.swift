@@ -1,0 +1,57 @@
+import Gateway
+import Logging
+import Primitives
+
+/// Keeps a link's status, and logs its changes without repeating itself.
+struct LinkReporter {
+    /// A link that keeps failing for the same reason says so at most this often.
+    private static let repeatAfter = Interval.seconds(60)
+
+    var status: LinkStatus
+    /// The name of the link's connections.
+    let name: String
+    private let context: LinkContext
+    private var logged: [String: Instant] = [:]
+    /// Whether the last line said that the link moves messages.
+    private var isLoggedAsRunning = false
+
+    init(_ id: LinkID, _ context: LinkContext) {
+        status = LinkStatus(id, since: context.broker.node.wallTime)
+        name =
+            id.kind == .shovel
+            ? "Shovel \(id.name)" : "Federation link (upstream: \(id.upstream), \(id.kind): \(id.name))"
+        self.context = context
+    }
+
+    mutating func report(_ state: LinkStatus.State, reason: String?) {
+        guard state != status.state || reason != status.reason else { return }
+        if state != status.state { status.since = context.broker.node.wallTime.milliseconds }
+        (status.state, status.reason) = (state, reason)
+        switch state {
+        case .failed: warn("link failed: \(reason ?? "")")
+        case .blocked: warn("link is blocked by an alarm of its target: \(reason ?? "")")
+        case .refused: warn("link is backing off, because its target refuses messages")
+        case .running, .standby:
+            if !isLoggedAsRunning { context.broker.logger.info("link is running", metadata: status.id.metadata) }
+            isLoggedAsRunning = true
+        case .starting, .paused: break
+        }
+    }
+
+    private mutating func warn(_ text: String) {
+        let now = context.now
+        logged = logged.filter { now - $0.value < LinkReporter.repeatAfter }
+        guard logged[text] == nil, logged.count < 16 else { return }
+        (logged[text], isLoggedAsRunning) = (now, false)
+        context.broker.logger.warning("\(text)", metadata: status.id.metadata)
+    }
+}
+
+extension LinkID {
+    /// The fields of a log line about the link.
+    var metadata: Logger.Metadata {
+        var fields: Logger.Metadata = [kind.rawValue: "\(name)", "vhost": "\(vhost)"]
+        if kind != .shovel { fields["upstream"] = "\(upstream)" }
+        return fields
+    }
+}

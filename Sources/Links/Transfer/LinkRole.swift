@@ -1,0 +1,99 @@
+package import AMQP
+package import Gateway
+package import Primitives
+import Topology
+
+/// What distinguishes a shovel from the two kinds of federation link. A ``Link`` does everything else.
+///
+/// The `prepare` calls are repeated for each new connection. A role reports a problem by failing the connection.
+package protocol LinkRole: AnyObject {
+    var options: LinkOptions { get }
+    /// Whether the link should consume now. It is asked after every event, and several times a second.
+    var wantsMessages: Bool { get }
+
+    func prepareSource(_ source: LinkConnection, done: @escaping (SourceQueue) -> Void)
+    func prepareTarget(_ target: LinkConnection, done: @escaping () -> Void)
+    /// Sets the exchange, the routing key and the properties with which a batch of messages is published.
+    func rewrite(_ messages: inout [LinkMessage], from source: LinkConnection, to target: LinkURI)
+    /// Called several times a second, and whenever the metadata have changed.
+    ///
+    /// - Parameter link: has the connections that are prepared.
+    func update(_ link: Link, topologyChanged: Bool)
+
+    /// Whether `cleanUp` has anything to do.
+    var needsCleanUp: Bool { get }
+    /// Removes what the link has left at its source, over a new connection, after its definition was deleted.
+    func cleanUp(_ source: LinkConnection, done: @escaping () -> Void)
+}
+
+/// The settings that all kinds of link have.
+package struct LinkOptions: Hashable, Sendable {
+    /// Not empty, like `targetURIs`. A URI without a virtual host means `/`.
+    package var sourceURIs: [LinkURI]
+    package var targetURIs: [LinkURI]
+    /// At least 1.
+    package var prefetch: UInt16 = 1_000
+    /// The longest wait before reconnecting; nil if the link gives up after a failure.
+    package var reconnectDelay: Interval? = .seconds(5)
+    /// Whether all messages go to one queue through the default exchange. They are then mandatory, so that none is
+    /// lost if the queue is deleted.
+    package var hasSingleTarget = false
+    /// Whether a single Warren target recognizes the redeliveries of another broker by their content.
+    package var deduplicatesByContent = true
+    package var deleteAfter = ShovelDefinition.DeleteAfter.never
+    package var deleteAfterDuration: Interval?
+
+    package init(sourceURIs: [LinkURI], targetURIs: [LinkURI]) {
+        (self.sourceURIs, self.targetURIs) = (sourceURIs, targetURIs)
+    }
+}
+
+/// The queue from which a link consumes.
+package struct SourceQueue: Sendable {
+    package var name: String
+    /// Empty to let the broker choose one.
+    package var consumerTag: String
+    package var consumerArguments: FieldTable
+    /// The number of ready messages when the queue was looked up.
+    package var length: UInt32
+
+    package init(_ name: String, consumerTag: String = "", consumerArguments: FieldTable = [:], length: UInt32 = 0) {
+        (self.name, self.consumerTag, self.consumerArguments, self.length) = (
+            name, consumerTag, consumerArguments, length
+        )
+    }
+}
+
+/// What the links of one node share. It is confined to the node's main event loop.
+package final class LinkContext {
+    package unowned let broker: BrokerLoop
+    private let dialer: any LinkDialer
+    private var lastNumber: UInt64 = 0
+    /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
+    package var planted = BugSwitch<LinkBug>()
+
+    init(_ broker: BrokerLoop, dialer: any LinkDialer) { (self.broker, self.dialer) = (broker, dialer) }
+
+    package var now: Instant { broker.node.instant }
+    /// The name that clients are told.
+    package var clusterName: String { broker.node.topology.clusterName ?? broker.configuration.clusterName }
+
+    /// A number that is higher than all that this process has given to a link.
+    func nextNumber() -> UInt64 {
+        lastNumber += 1
+        return lastNumber
+    }
+
+    func dial(_ uri: LinkURI, for delegate: any LinkSocketDelegate) -> any LinkSocket {
+        guard uri.host == nil else { return dialer.dial(uri, for: delegate) }
+        return LocalSocket(uri, number: Int(truncatingIfNeeded: nextNumber()), on: broker, for: delegate)
+    }
+}
+
+/// A rule of links that the simulator breaks on purpose.
+package enum LinkBug: Sendable {
+    /// A refusal by the target is taken for a confirm.
+    case ignoresRefusals
+    /// The last stored message is acknowledged while the target still remembers its content.
+    case acknowledgesAnchor
+}

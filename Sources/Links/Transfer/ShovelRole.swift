@@ -1,0 +1,161 @@
+import AMQP
+import Gateway
+import Primitives
+import Topology
+
+/// What a shovel declares at its ends, and how it changes the messages.
+final class ShovelRole: LinkRole {
+    /// How long the queue of a shovel from an exchange keeps collecting messages without the shovel, in milliseconds.
+    private static let bufferLifetime: Int64 = 24 * 3_600_000
+
+    let options: LinkOptions
+    private let id: LinkID
+    private let definition: ShovelDefinition
+    private let context: LinkContext
+    /// The queue that a shovel from an exchange binds to it. Another exchange or key gets another queue.
+    private let bufferName: String?
+
+    init(_ id: LinkID, token: UInt64, _ definition: ShovelDefinition, _ context: LinkContext) {
+        (self.id, self.definition, self.context) = (id, definition, context)
+        var options = LinkOptions(sourceURIs: definition.sourceURIs, targetURIs: definition.targetURIs)
+        (options.prefetch, options.reconnectDelay) = (definition.prefetch, definition.reconnectDelay)
+        (options.deleteAfter, options.deleteAfterDuration) = (definition.deleteAfter, definition.deleteAfterDuration)
+        if case .count(let count) = definition.deleteAfter {
+            options.prefetch = max(2, min(options.prefetch, UInt16(clamping: count)))
+        }
+        if case .queue = definition.target { options.hasSingleTarget = true }
+        options.deduplicatesByContent = definition.deduplicatesByContent
+        self.options = options
+        if case .exchange(let exchange, let key) = definition.source {
+            let suffix = token ^ UInt64(CRC32C.checksum(Bytes("\(exchange)\0\(key)")))
+            bufferName = "shovel: \(id.name.clipped(toBytes: 200)) \(String(suffix, radix: 16))"
+        } else {
+            bufferName = nil
+        }
+    }
+
+    var wantsMessages: Bool { true }
+
+    func update(_ link: Link, topologyChanged: Bool) {}
+
+    // MARK: Declaring
+
+    func prepareSource(_ source: LinkConnection, done: @escaping (SourceQueue) -> Void) {
+        let finish = { [definition] (name: String, length: UInt32) in
+            done(
+                SourceQueue(
+                    name, consumerTag: definition.consumerTag, consumerArguments: definition.consumerArguments,
+                    length: length))
+        }
+        switch definition.source {
+        case .queue(let name):
+            let arguments = definition.isSourcePredeclared ? nil : definition.sourceQueueArguments
+            source.ensureQueue(name, declaring: arguments) { finish(name, $0) }
+        case .exchange(let exchange, let key):
+            declareBuffer(at: source) { name in
+                source.require(.queueBind(QueueBind(queue: name, exchange: exchange, routingKey: key))) { _ in
+                    finish(name, 0)
+                }
+            }
+        }
+    }
+
+    /// A durable queue loses nothing while the shovel is away. RabbitMQ's shovels use an exclusive one with a generated
+    /// name, so a user who was set up for them may have no permission for another.
+    private func declareBuffer(at source: LinkConnection, then next: @escaping (String) -> Void) {
+        let take = { (reply: Method) in
+            guard case .queueDeclareOk(let declared) = reply else { return source.fail("unexpected \(reply.name)") }
+            next(declared.queue)
+        }
+        let arguments: FieldTable = ["x-expires": .int64(ShovelRole.bufferLifetime)]
+        source.ask(.queueDeclare(QueueDeclare(queue: bufferName ?? "", durable: true, arguments: arguments))) {
+            result in
+            switch result {
+            case .success(let reply): take(reply)
+            case .failure(let refused) where refused.code == ReplyCode.accessRefused.rawValue:
+                source.require(.queueDeclare(QueueDeclare(exclusive: true)), then: take)
+            case .failure(let refused): source.fail(refused.text)
+            }
+        }
+    }
+
+    func prepareTarget(_ target: LinkConnection, done: @escaping () -> Void) {
+        switch definition.target {
+        case .queue(let name):
+            let arguments = definition.isTargetPredeclared ? nil : definition.targetQueueArguments
+            target.ensureQueue(name, declaring: arguments) { _ in done() }
+        case .exchange: done()
+        }
+    }
+
+    var needsCleanUp: Bool { bufferName != nil }
+
+    func cleanUp(_ source: LinkConnection, done: @escaping () -> Void) {
+        guard let bufferName else { return done() }
+        source.ask(.queueDelete(QueueDelete(queue: bufferName))) { _ in done() }
+    }
+
+    // MARK: Messages
+
+    func rewrite(_ messages: inout [LinkMessage], from source: LinkConnection, to target: LinkURI) {
+        let (exchange, key): (Bytes?, Bytes?) =
+            switch definition.target {
+            case .queue(let name): (Bytes(), Bytes(name))
+            case .exchange(let name, let key): (name.map { Bytes($0) }, key.map { Bytes($0) })
+            }
+        for index in messages.indices {
+            if let exchange { messages[index].exchange = exchange }
+            if let key { messages[index].routingKey = key }
+        }
+        let replaced = definition.publishProperties
+        guard definition.addsForwardHeaders || definition.addsTimestampHeader || !replaced.flags.isEmpty else { return }
+        let record = definition.addsForwardHeaders ? forwardRecord(from: source.uri, to: target) : nil
+        let seconds = Int64(clamping: context.broker.node.wallTime.milliseconds / 1_000)
+        for index in messages.indices {
+            // Properties that cannot be decoded are left for the target to judge.
+            guard
+                var properties = try? messages[index].properties.withUnsafeBytes({ try BasicProperties(decoding: $0) })
+            else { continue }
+            properties.replace(by: replaced)
+            var headers = properties.headers ?? FieldTable()
+            if let record {
+                let earlier: [FieldValue] = if case .array(let list)? = headers["x-shovelled"] { list } else { [] }
+                headers["x-shovelled"] = .array([record] + earlier)
+            }
+            if definition.addsTimestampHeader { headers["x-shovelled-timestamp"] = .int64(seconds) }
+            if !headers.isEmpty { properties.headers = headers }
+            messages[index].properties = properties.encoded()
+        }
+    }
+
+    private func forwardRecord(from source: LinkURI, to target: LinkURI) -> FieldValue {
+        var fields: [(String, String?)] = [
+            ("shovelled-by", context.clusterName), ("shovel-type", "dynamic"), ("shovel-name", id.name),
+            ("shovel-vhost", id.vhost), ("src-uri", source.redacted), ("dest-uri", target.redacted),
+        ]
+        switch definition.source {
+        case .queue(let name): fields.append(("src-queue", name))
+        case .exchange(let name, let key): fields += [("src-exchange", name), ("src-exchange-key", key)]
+        }
+        switch definition.target {
+        case .queue(let name): fields.append(("dest-queue", name))
+        case .exchange(let name, let key): fields += [("dest-exchange", name), ("dest-exchange-key", key)]
+        }
+        return .table(FieldTable(fields.compactMap { name, text in text.map { FieldTable.Field(name, .string($0)) } }))
+    }
+}
+
+extension BasicProperties {
+    /// Takes over every property that the other ones have, except for the headers.
+    fileprivate mutating func replace(by other: BasicProperties) {
+        let texts: [WritableKeyPath<BasicProperties, String?>] = [
+            \.contentType, \.contentEncoding, \.correlationID, \.replyTo, \.expiration, \.messageID, \.type, \.userID,
+            \.appID, \.clusterID,
+        ]
+        guard !other.flags.isEmpty else { return }
+        for text in texts where other[keyPath: text] != nil { self[keyPath: text] = other[keyPath: text] }
+        deliveryMode = other.deliveryMode ?? deliveryMode
+        priority = other.priority ?? priority
+        timestamp = other.timestamp ?? timestamp
+    }
+}

@@ -1,0 +1,145 @@
+package import Primitives
+
+/// The messages that a link has received and not yet acknowledged at its source, in the order of their delivery.
+///
+/// Messages are sent in order and acknowledged in order. After a refusal nothing more is sent until the link starts a
+/// new round, which begins again with the oldest message that is not confirmed, one message at a time at first.
+package struct TransferWindow {
+    private enum State { case waiting, sent, confirmed }
+
+    private struct Slot {
+        var state: State
+        var wasSent = false
+        var wasConfirmed = false
+    }
+
+    private var messages = Ring<LinkMessage>()
+    private var slots = Ring<Slot>()
+    /// The sequence number of the first message. The numbers count all messages of the link.
+    private var base = 0
+    /// No message before this number is waiting.
+    private var cursor = 0
+    /// The sequence numbers of the publishes from `firstTag` on; -1 for one that is answered.
+    private var publishes = Ring<Int>()
+    private var firstTag: UInt64 = 1
+    private var sendLimit = Int.max
+    /// The anchor rule does not apply to the messages before this number.
+    private var released = 0
+
+    /// Whether the newest stored message stays unacknowledged until `release`. A target that compares content needs
+    /// it: because that message is certain to be redelivered, a later identical one cannot be mistaken for it.
+    package var keepsAnchor = false
+    /// The publishes that the target has not answered.
+    package private(set) var inFlight = 0
+    package private(set) var isRefused = false
+    package private(set) var bytes = 0
+    /// The messages in the window that the target has never confirmed.
+    package private(set) var pending = 0
+    /// The messages that the target has confirmed, each counted once.
+    package private(set) var forwarded: UInt64 = 0
+
+    package init() {}
+
+    package var count: Int { messages.count }
+    package var isEmpty: Bool { messages.isEmpty }
+    /// The sequence number that the next message gets.
+    private var end: Int { base + messages.count }
+    /// The sequence number of the first message that is not confirmed.
+    package var confirmedEnd: Int { base + ((0..<slots.count).first { slots[$0].state != .confirmed } ?? slots.count) }
+    /// Whether only the anchor rule keeps the window from being empty.
+    package var awaitsRelease: Bool { keepsAnchor && inFlight == 0 && slots.first?.state == .confirmed }
+
+    package mutating func append(_ message: LinkMessage) {
+        messages.append(message)
+        slots.append(Slot(state: message.isDropped ? .confirmed : .waiting, wasConfirmed: message.isDropped))
+        bytes += message.size
+        if !message.isDropped { pending += 1 }
+    }
+
+    /// Returns the next message to publish, and whether the target may have it already.
+    package mutating func takeNext() -> (message: LinkMessage, mayRepeat: Bool)? {
+        guard !isRefused, inFlight < sendLimit else { return nil }
+        while cursor < end && slots[cursor - base].state != .waiting { cursor += 1 }
+        guard cursor < end else { return nil }
+        let index = cursor - base
+        let (message, wasSent) = (messages[index], slots[index].wasSent)
+        (slots[index].state, slots[index].wasSent) = (.sent, true)
+        publishes.append(cursor)
+        inFlight += 1
+        return (message, wasSent || message.isRedelivered)
+    }
+
+    /// Takes a `basic.ack` or a `basic.nack` of the target. Tags that are not in flight are ignored.
+    package mutating func answer(tag: UInt64, multiple: Bool, isAck: Bool) {
+        guard tag >= firstTag, tag - firstTag < UInt64(publishes.count) else { return }
+        let last = Int(tag - firstTag)
+        for index in (multiple ? 0 : last)...last where publishes[index] >= 0 {
+            // A message before `base` came from a source connection that is gone.
+            if publishes[index] >= base { settle(publishes[index] - base, isAck: isAck) }
+            publishes[index] = -1
+            inFlight -= 1
+            if !isAck { isRefused = true } else if sendLimit < .max { sendLimit += 1 }
+        }
+        while publishes.first == -1 {
+            publishes.popFirst()
+            firstTag += 1
+        }
+    }
+
+    private mutating func settle(_ index: Int, isAck: Bool) {
+        slots[index].state = isAck ? .confirmed : .waiting
+        guard isAck, !slots[index].wasConfirmed else { return }
+        slots[index].wasConfirmed = true
+        pending -= 1
+        forwarded += 1
+    }
+
+    /// Removes the messages that can be acknowledged, and returns the last one's delivery tag and how many of them
+    /// were first deliveries.
+    package mutating func takeAcknowledgement() -> (tag: UInt64, count: Int, fresh: Int)? {
+        var count = 0
+        while count < slots.count && slots[count].state == .confirmed { count += 1 }
+        if keepsAnchor, let anchor = (0..<count).last(where: { slots[$0].wasSent }), base + anchor >= released {
+            count = anchor
+        }
+        var (tag, fresh): (UInt64, Int) = (0, 0)
+        for _ in 0..<count {
+            guard let message = messages.popFirst() else { break }
+            slots.popFirst()
+            (tag, bytes) = (message.deliveryTag, bytes - message.size)
+            if !message.isRedelivered { fresh += 1 }
+        }
+        base += count
+        cursor = max(cursor, base)
+        return count == 0 ? nil : (tag, count, fresh)
+    }
+
+    /// The target has forgotten the messages before this sequence number.
+    package mutating func release(before end: Int) { released = max(released, end) }
+
+    /// Starts a round after a refusal. No publish may be in flight.
+    package mutating func retry() {
+        precondition(inFlight == 0)
+        rewind()
+        sendLimit = 1
+    }
+
+    /// Starts a round on a new connection to the target. Its publish tags count from 1.
+    package mutating func resetTarget() {
+        (publishes, firstTag, inFlight, sendLimit) = (Ring(), 1, 0, .max)
+        rewind()
+    }
+
+    private mutating func rewind() {
+        (isRefused, cursor) = (false, base)
+        for index in 0..<slots.count where slots[index].state == .sent { slots[index].state = .waiting }
+        // The anchor is sent again too, so that the target finds where the repetition begins.
+        if keepsAnchor, slots.first?.wasSent == true { slots[0].state = .waiting }
+    }
+
+    /// Drops all messages, because the source has lost the link's connection and will deliver them again.
+    package mutating func resetSource() {
+        (base, cursor) = (end, end)
+        (messages, slots, bytes, pending) = (Ring(), Ring(), 0, 0)
+    }
+}

@@ -1,0 +1,27 @@
+package import AMQP
+
+extension LinkConnection {
+    /// Makes sure that a queue exists. One that does is used as it is, whatever its arguments are.
+    ///
+    /// - Parameters:
+    ///   - arguments: those of the durable queue that is declared if there is none; nil to fail instead.
+    ///   - next: gets the number of ready messages.
+    package func ensureQueue(_ name: String, declaring arguments: FieldTable?, then next: @escaping (UInt32) -> Void) {
+        ask(.queueDeclare(QueueDeclare(queue: name, passive: true))) { [self] result in
+            switch result {
+            case .success(let reply): next(reply.readyMessages)
+            case .failure(let refused):
+                guard refused.code == ReplyCode.notFound.rawValue, let arguments else { return fail(refused.text) }
+                require(.queueDeclare(QueueDeclare(queue: name, durable: true, arguments: arguments))) {
+                    next($0.readyMessages)
+                }
+            }
+        }
+    }
+}
+
+extension Method {
+    fileprivate var readyMessages: UInt32 {
+        if case .queueDeclareOk(let reply) = self { reply.messageCount } else { 0 }
+    }
+}

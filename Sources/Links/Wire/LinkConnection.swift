@@ -1,0 +1,315 @@
+package import AMQP
+import AMQPServer
+import Gateway
+import Primitives
+import QuorumQueue
+
+/// What a connection reports to its link. Messages and confirms come in batches.
+protocol LinkConnectionOwner: AnyObject {
+    func opened(_ connection: LinkConnection)
+    /// The connection is closed, and reports nothing more.
+    func failed(_ connection: LinkConnection, _ reason: String)
+    /// The connection has new `deliveries` or `confirms`, or another `blockedReason`.
+    func received(from connection: LinkConnection)
+}
+
+/// One end of a link: an AMQP 0-9-1 client with one channel for messages and one for declarations.
+///
+/// When the connection fails or is closed, the callbacks of its requests are dropped.
+package final class LinkConnection {
+    package typealias Answer = (Result<Method, Refused>) -> Void
+
+    /// The error with which a broker closed the channel of a request.
+    package struct Refused: Error {
+        package var code: UInt16
+        package var text: String
+    }
+
+    private enum Phase { case opening, open, closing, closed }
+
+    private struct Channel {
+        var isOpen = false
+        /// The broker has the first one. The others wait for its answer.
+        var requests = Ring<(method: Method, answer: Answer)>()
+        var askedAt = Instant.zero
+    }
+
+    static let dataChannel: UInt16 = 1
+    private static let controlChannel: UInt16 = 2
+    /// The largest frame that a link offers to receive.
+    static let frameLimit: UInt32 = 1 << 20
+    private static let replyTimeout = Interval.seconds(60)
+
+    private let context: LinkContext
+    private var owner: (any LinkConnectionOwner)?
+    private var socket: (any LinkSocket)?
+    private var handshake: LinkHandshake
+    private var phase = Phase.opening
+    private var decoder = FrameDecoder()
+    private var output = ByteWriter()
+    /// By channel number; 0 is not used.
+    private var channels = [Channel](repeating: Channel(), count: 3)
+    private var hasReceived = false
+    private var (openedAt, lastSent, lastReceived): (Instant, Instant, Instant)
+    private var isReading = true
+    private var onForgotten: (() -> Void)?
+    private var onClosed: (() -> Void)?
+
+    /// What has arrived and the owner has not taken yet.
+    var deliveries: [LinkMessage] = []
+    var confirms: [(tag: UInt64, multiple: Bool, isAck: Bool)] = []
+    /// Set while an alarm of the broker blocks the connection.
+    private(set) var blockedReason: String?
+
+    init(to uri: LinkURI, name: String, _ context: LinkContext, owner: any LinkConnectionOwner) {
+        (self.context, self.owner, handshake) = (context, owner, LinkHandshake(uri, name: name))
+        (openedAt, lastSent, lastReceived) = (context.now, context.now, context.now)
+        socket = context.dial(uri, for: self)
+    }
+
+    package var uri: LinkURI { handshake.uri }
+    /// What the broker said about itself in `connection.start`.
+    package var serverProperties: FieldTable { handshake.serverProperties }
+    /// Whether the broker is a Warren cluster that knows links.
+    package var supportsLinks: Bool { handshake.supportsLinks }
+    package var isOpen: Bool { phase == .open }
+
+    // MARK: Requests
+
+    /// Sends a request that has a reply, such as a declaration, after the earlier ones have been answered. A refusal
+    /// does not affect the link's messages.
+    package func ask(_ method: Method, _ answer: @escaping Answer) {
+        enqueue(method, on: LinkConnection.controlChannel, answer)
+    }
+
+    /// As `ask`, but a refusal fails the connection.
+    package func require(_ method: Method, then next: @escaping (Method) -> Void) {
+        ask(method) { [self] result in
+            switch result {
+            case .success(let reply): next(reply)
+            case .failure(let refused): fail(refused.text)
+            }
+        }
+    }
+
+    /// Sends a request on the channel of the messages, where a refusal fails the connection.
+    func call(_ method: Method, then next: @escaping (Method) -> Void) {
+        enqueue(method, on: LinkConnection.dataChannel) { if case .success(let reply) = $0 { next(reply) } }
+    }
+
+    private func enqueue(_ method: Method, on number: UInt16, _ answer: @escaping Answer) {
+        guard phase == .open else { return }
+        channels[Int(number)].requests.append((method, answer))
+        if channels[Int(number)].requests.count == 1 { sendRequest(on: number) }
+    }
+
+    private func sendRequest(on number: UInt16) {
+        guard let request = channels[Int(number)].requests.first else { return }
+        channels[Int(number)].askedAt = context.now
+        send(channels[Int(number)].isOpen ? request.method : .channelOpen(ChannelOpen()), on: number)
+    }
+
+    private func send(_ method: Method, on number: UInt16) {
+        method.encodeFrame(channel: number, into: &output)
+        flush()
+    }
+
+    // MARK: Messages
+
+    /// Buffers a message until `flush`.
+    ///
+    /// - Returns: false if its properties do not fit into a frame; the connection has failed then.
+    func publish(_ message: LinkMessage, mayRepeat: Bool, mandatory: Bool) -> Bool {
+        let frameMax = handshake.frameMax
+        guard message.properties.count + 12 + FrameFormat.overhead <= frameMax else {
+            fail("a message has \(message.properties.count) bytes of properties, but frame_max is \(frameMax)")
+            return false
+        }
+        if supportsLinks { write(.mark(message.fingerprint, mayRepeat: mayRepeat)) }
+        message.exchange.withUnsafeBytes { exchange in
+            message.routingKey.withUnsafeBytes { key in
+                message.properties.withUnsafeBytes { properties in
+                    message.body.withUnsafeBytes { body in
+                        output.write(
+                            PublishFrames(
+                                channel: LinkConnection.dataChannel, exchange: exchange, routingKey: key,
+                                mandatory: mandatory, properties: properties, body: body, frameMax: frameMax))
+                    }
+                }
+            }
+        }
+        if output.count >= 256 << 10 { flush() }
+        return true
+    }
+
+    func begin(_ round: LinkRound) { if supportsLinks { write(.round(round)) } }
+
+    /// Asks the target queue to forget the fingerprints of the round.
+    func forget(then done: @escaping () -> Void) {
+        onForgotten = done
+        write(.forget)
+        flush()
+    }
+
+    private func write(_ frame: LinkFrame) { frame.encode(channel: LinkConnection.dataChannel, into: &output) }
+
+    func acknowledge(through tag: UInt64) {
+        output.writeAck(channel: LinkConnection.dataChannel, deliveryTag: tag, multiple: true)
+        flush()
+    }
+
+    func flush() {
+        guard !output.isEmpty else { return }
+        output.withUnsafeBytes { socket?.write($0) }
+        if output.count > 1 << 20 { output = ByteWriter() } else { output.removeAll() }
+        lastSent = context.now
+    }
+
+    func setReading(_ isOn: Bool) {
+        guard isOn != isReading else { return }
+        (isReading, lastReceived) = (isOn, context.now)
+        for number in channels.indices { channels[number].askedAt = context.now }
+        socket?.setReading(isOn)
+    }
+
+    // MARK: Time and ending
+
+    /// Sends heartbeats and enforces the time limits.
+    func tick() {
+        let now = context.now
+        if phase == .opening && now - openedAt > uri.connectionTimeout {
+            return fail("the connection was not established within \(uri.connectionTimeout.nanoseconds / 1_000_000) ms")
+        }
+        guard phase == .open else { return }
+        let heartbeat = Interval.seconds(UInt64(handshake.heartbeat))
+        if heartbeat > .zero && now - lastSent >= heartbeat / 2 {
+            output.writeHeartbeat()
+            flush()
+        }
+        if now - lastSent > .seconds(2) { output = ByteWriter() }
+        guard isReading else { return }
+        if heartbeat > .zero && now - lastReceived > heartbeat * 2 { return fail("the broker missed its heartbeats") }
+        for channel in channels where blockedReason == nil && now - channel.askedAt > LinkConnection.replyTimeout {
+            if let request = channel.requests.first { return fail("the broker did not answer \(request.method.name)") }
+        }
+    }
+
+    /// Closes the connection because of a problem. The link reconnects.
+    ///
+    /// - Parameter reason: one line for an operator, without credentials.
+    package func fail(_ reason: String) {
+        let owner = owner
+        abort()
+        owner?.failed(self, reason)
+    }
+
+    /// Closes the connection in order, and calls `done` when the broker has agreed or the socket has failed.
+    func close(then done: @escaping () -> Void) {
+        guard phase == .open else {
+            abort()
+            return done()
+        }
+        (phase, owner, onClosed) = (.closing, nil, done)
+        setReading(true)
+        send(
+            .connectionClose(ConnectionClose(replyCode: 200, replyText: "link stopped", classID: 0, methodID: 0)), on: 0
+        )
+    }
+
+    /// Closes the socket without telling the owner.
+    func abort() {
+        socket?.close()
+        (phase, socket, owner, onForgotten) = (.closed, nil, nil, nil)
+        for number in channels.indices { channels[number] = Channel() }
+        onClosed.take()?()
+    }
+}
+
+extension LinkConnection: LinkSocketDelegate {
+    package func socketConnected() {
+        output.write(ProtocolHeader.octets)
+        flush()
+    }
+
+    package func socketFailed(_ reason: String) { fail(reason) }
+
+    package func socketReceived(_ bytes: UnsafeRawBufferPointer) {
+        guard phase != .closed, let first = bytes.first else { return }
+        guard hasReceived || first == FrameType.method.rawValue else {
+            return fail("the server does not speak AMQP 0-9-1 on this port; check the port, and amqp or amqps")
+        }
+        (hasReceived, lastReceived) = (true, context.now)
+        var events: [FrameDecoder.Event] = []
+        do {
+            try decoder.decode(bytes, into: &events)
+        } catch {
+            return fail("the broker sent a malformed frame: \(error.text)")
+        }
+        for event in events where phase != .closed {
+            switch event {
+            case .delivery(let message): deliveries.append(message)
+            case .confirm(let tag, let multiple, let isAck): confirms.append((tag, multiple, isAck))
+            case .returned: failAfterConfirms("the target queue does not exist")
+            case .forgotten: onForgotten.take()?()
+            case .method(let method, channel: 0): take(method)
+            case .method(let method, let number): take(method, on: number)
+            }
+        }
+        owner?.received(from: self)
+    }
+
+    /// The messages that were confirmed before a failure need not be sent again.
+    private func failAfterConfirms(_ reason: String) {
+        guard phase != .closing else { return }
+        if !confirms.isEmpty { owner?.received(from: self) }
+        fail(reason)
+    }
+
+    private func take(_ method: Method) {
+        switch method {
+        case .connectionClose(let close):
+            send(.connectionCloseOk(ConnectionCloseOk()), on: 0)
+            if phase == .closing { abort() } else { failAfterConfirms(close.replyText) }
+        case .connectionCloseOk where phase == .closing: abort()
+        case .connectionBlocked(let blocked): blockedReason = blocked.reason
+        case .connectionUnblocked:
+            blockedReason = nil
+            for number in channels.indices { channels[number].askedAt = context.now }
+        case _ where phase == .opening:
+            switch handshake.receive(method) {
+            case .send(let methods): for method in methods { send(method, on: 0) }
+            case .refused(let reason): fail(reason)
+            case .open:
+                phase = .open
+                owner?.opened(self)
+            }
+        default: break
+        }
+    }
+
+    private func take(_ method: Method, on number: UInt16) {
+        guard phase == .open, Int(number) < channels.count else { return }
+        switch method {
+        case .channelOpenOk:
+            channels[Int(number)].isOpen = true
+            sendRequest(on: number)
+        case .channelClose(let close):
+            send(.channelCloseOk(ChannelCloseOk()), on: number)
+            guard number == LinkConnection.controlChannel else { return failAfterConfirms(close.replyText) }
+            channels[Int(number)].isOpen = false
+            answer(.failure(Refused(code: close.replyCode, text: close.replyText)), on: number)
+        case .basicCancel: fail("the broker cancelled the link's consumer, for example because the queue was deleted")
+        case .channelFlow(let flow): send(.channelFlowOk(ChannelFlowOk(active: flow.active)), on: number)
+        default:
+            // The owner must see the deliveries that came before the reply to a cancellation.
+            if !deliveries.isEmpty { owner?.received(from: self) }
+            answer(.success(method), on: number)
+        }
+    }
+
+    private func answer(_ result: Result<Method, Refused>, on number: UInt16) {
+        guard let request = channels[Int(number)].requests.popFirst() else { return }
+        sendRequest(on: number)
+        request.answer(result)
+    }
+}

@@ -1,0 +1,23 @@
+package import Primitives
+
+/// A message on its way through a link. Its parts share the memory into which it was read.
+package struct LinkMessage: Sendable {
+    /// At most 255 bytes, like `routingKey`.
+    package var exchange = Bytes()
+    package var routingKey = Bytes()
+    /// The encoded AMQP 0-9-1 properties.
+    package var properties = Bytes()
+    package var body = Bytes()
+    package var isRedelivered = false
+    /// Set by a role for a message that is acknowledged at the source without being forwarded.
+    package var isDropped = false
+    package var deliveryTag: UInt64 = 0
+    /// What a Warren source calls the message, also when it delivers it again.
+    var identity: UInt64?
+    /// What a Warren target recognizes the message by.
+    package var fingerprint: UInt64 = 0
+
+    package init() {}
+
+    var size: Int { properties.count + body.count }
+}

@@ -1,0 +1,113 @@
+import AMQPServer
+import Gateway
+import Primitives
+import Topology
+
+/// Connects a link to this node's AMQP adapter without a network, so that a local end has the same permissions, limits,
+/// alarms and flow control as any client. Bytes cross in a later turn of the event loop, never within a call.
+final class LocalSocket: LinkSocket {
+    /// The adapter's end.
+    private final class Transport: ConnectionTransport {
+        let socket: LocalSocket
+        let principal: Principal?
+
+        init(_ socket: LocalSocket, principal: Principal?) { (self.socket, self.principal) = (socket, principal) }
+
+        var waitingBytes: Int { socket.toLink.count }
+        var isWritable: Bool { waitingBytes < LocalSocket.window }
+
+        func write(_ bytes: UnsafeRawBufferPointer) {
+            socket.toLink.write(bytes)
+            socket.wake()
+        }
+
+        func setReading(_ isOn: Bool) {
+            socket.isBrokerReading = isOn
+            socket.wake()
+        }
+
+        func close() {
+            socket.isClosedByBroker = true
+            socket.wake()
+        }
+    }
+
+    /// The unread output at which the adapter is told to wait, and about the most input that it gets in one turn.
+    private static let window = 1 << 20
+
+    private let broker: BrokerLoop
+    private var delegate: (any LinkSocketDelegate)?
+    private var adapter: ClientConnection?
+    /// Each element holds whole frames, because a link writes nothing else.
+    private var toBroker = Ring<Bytes>()
+    private var toLink = ByteWriter()
+    private var (isBrokerReading, isLinkReading) = (true, true)
+    private var (isClosedByBroker, isAwake) = (false, false)
+
+    init(_ uri: LinkURI, number: Int, on broker: BrokerLoop, for delegate: any LinkSocketDelegate) {
+        (self.broker, self.delegate) = (broker, delegate)
+        let endpoints = ConnectionEndpoints(
+            peerHost: "link", peerPort: number, host: "local", port: 0, isLoopback: true)
+        let transport = Transport(self, principal: LocalSocket.principal(for: uri, broker.node.topology))
+        adapter = broker.accept(ClientConnection.self, transport: transport, endpoints: endpoints)
+        broker.node.schedule(after: .zero) { [self] in
+            guard adapter == nil else { return self.delegate?.socketConnected() ?? () }
+            self.delegate.take()?.socketFailed("this node accepts no more connections")
+        }
+    }
+
+    /// Whoever defined the link was checked for access to the virtual host and the user. A password is checked now.
+    private static func principal(for uri: LinkURI, _ topology: Topology) -> Principal? {
+        guard uri.password == nil else { return nil }
+        if let user = uri.user { return Principal(name: user, tags: topology.user(user)?.tags ?? []) }
+        let name = "warren-link"
+        let all = Permissions(user: name, vhost: uri.vhost ?? "/", configure: ".*", write: ".*", read: ".*")
+        // The messages that a link moves keep their `user_id`.
+        return Principal(name: name, tags: ["impersonator"], grants: .issued([all], topics: []))
+    }
+
+    func write(_ bytes: UnsafeRawBufferPointer) {
+        toBroker.append(Bytes(copying: bytes))
+        wake()
+    }
+
+    func setReading(_ isOn: Bool) {
+        isLinkReading = isOn
+        wake()
+    }
+
+    func close() {
+        delegate = nil
+        wake()
+    }
+
+    private func wake() {
+        guard !isAwake, adapter != nil else { return }
+        isAwake = true
+        broker.node.schedule(after: .zero) { [self] in exchange() }
+    }
+
+    private func exchange() {
+        guard let adapter else { return }
+        if (isLinkReading || isClosedByBroker) && !toLink.isEmpty {
+            let bytes = toLink.take()
+            bytes.withUnsafeBytes { delegate?.socketReceived($0) }
+            adapter.becameWritable()
+        }
+        isAwake = false
+        var budget = LocalSocket.window
+        while isBrokerReading, !isClosedByBroker, budget > 0, let bytes = toBroker.popFirst() {
+            _ = bytes.withUnsafeBytes { adapter.receive($0) }
+            budget -= bytes.count
+        }
+        broker.node.setNeedsFlush()
+        if delegate == nil || (isClosedByBroker && toLink.isEmpty) {
+            self.adapter = nil
+            toBroker.removeAll()
+            adapter.disconnected()
+            delegate.take()?.socketFailed("this node closed the link's connection")
+        } else if budget <= 0 || isClosedByBroker || (isLinkReading && !toLink.isEmpty) {
+            wake()
+        }
+    }
+}
