@@ -70,7 +70,7 @@ package final class LinkContext {
     private let dialer: any LinkDialer
     private var lastNumber: UInt64 = 0
     /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
-    package var planted = BugSwitch<LinkBug>()
+    package var planted = BugSwitch<TransferBug>()
 
     init(_ broker: BrokerLoop, dialer: any LinkDialer) { (self.broker, self.dialer) = (broker, dialer) }
 
@@ -91,7 +91,7 @@ package final class LinkContext {
 }
 
 /// A rule of links that the simulator breaks on purpose.
-package enum LinkBug: Sendable {
+package enum TransferBug: Sendable {
     /// A refusal by the target is taken for a confirm.
     case ignoresRefusals
     /// The last stored message is acknowledged while the target still remembers its content.

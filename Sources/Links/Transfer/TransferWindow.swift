@@ -1,4 +1,4 @@
-package import Primitives
+import Primitives
 
 /// The messages that a link has received and not yet acknowledged at its source, in the order of their delivery.
 ///
