@@ -1,5 +1,7 @@
 """Addresses of the cluster under test, and connections that are closed after each test."""
 import base64
+import contextlib
+import itertools
 import json
 import os
 import time
@@ -10,6 +12,7 @@ import uuid
 import pika
 import pytest
 
+from peers import Proxy, RabbitMQCluster, WarrenCluster
 from single import Node
 
 OFFSET = int(os.environ.get("WARREN_PORT_OFFSET", "0"))
@@ -132,3 +135,26 @@ def node(tmp_path):
     yield start
     for one in started:
         one.stop()
+
+
+@pytest.fixture(scope="session")
+def rabbitmq(tmp_path_factory):
+    """One RabbitMQ node. All tests share it because it starts slowly, so each must use names of its own."""
+    with RabbitMQCluster(tmp_path_factory.mktemp("rabbitmq")) as cluster:
+        yield cluster[0]
+
+
+@pytest.fixture
+def warren_cluster(tmp_path):
+    """Starts further clusters with different names: `warren_cluster(size, *settings)`."""
+    numbers = itertools.count(1)
+    with contextlib.ExitStack() as stack:
+        yield lambda size=1, *settings, name=None: stack.enter_context(
+            WarrenCluster(tmp_path, size, *settings, name=name or f"peer{next(numbers)}"))
+
+
+@pytest.fixture
+def proxy():
+    """Starts proxies: `proxy(target_port)`."""
+    with contextlib.ExitStack() as stack:
+        yield lambda target: stack.enter_context(contextlib.closing(Proxy(target)))
