@@ -69,7 +69,7 @@ enum Arrows {
         "LogStore": ["Glibc", "Musl", "Synchronization"],
         "PeerLink": ["Glibc", "Musl", "Logging", "NIOCore", "NIOPosix", "Synchronization"],
         "Replication": ["Glibc", "Musl", "Logging", "NIOCore", "NIOPosix", "Synchronization"],
-        "Links": ["NIOCore", "NIOPosix", "NIOSSL"],
+        "Links": ["Glibc", "Musl", "NIOCore", "NIOPosix", "NIOSSL"],
         "Gateway": ["NIOCore", "NIOHTTP1", "NIOPosix", "NIOSSL", "NIOWebSocket", "Synchronization"],
     ]
 

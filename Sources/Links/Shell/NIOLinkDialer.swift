@@ -1,0 +1,154 @@
+import Glibc
+package import NIOCore
+import NIOPosix
+import NIOSSL
+import Primitives
+
+/// Connects links to other brokers over TCP or TLS.
+package final class NIOLinkDialer: LinkDialer {
+    private let eventLoop: any EventLoop
+
+    /// - Parameter eventLoop: the node's main event loop, on which all calls and callbacks happen.
+    package init(eventLoop: any EventLoop) { self.eventLoop = eventLoop }
+
+    package func dial(_ uri: LinkURI, for delegate: any LinkSocketDelegate) -> any LinkSocket {
+        let socket = NIOLinkSocket(uri, delegate: delegate, eventLoop: eventLoop)
+        eventLoop.assumeIsolated().execute { socket.start() }
+        return socket
+    }
+}
+
+/// One connection. With TLS it counts as connected once TCP is, because the TLS handler buffers early writes.
+private final class NIOLinkSocket: LinkSocket, ChannelInboundHandler {
+    typealias InboundIn = ByteBuffer
+
+    private let uri: LinkURI
+    private let eventLoop: any EventLoop
+    /// Nil once the socket is closed or has reported its failure.
+    private var delegate: (any LinkSocketDelegate)?
+    private var channel: (any Channel)?
+    private var timeout: Scheduled<Void>?
+    private var isReading = true
+    /// NIO reads the remaining input inside a write that fails. The delegate must get it after the write has returned.
+    private var defersInput = false
+
+    init(_ uri: LinkURI, delegate: any LinkSocketDelegate, eventLoop: any EventLoop) {
+        (self.uri, self.delegate, self.eventLoop) = (uri, delegate, eventLoop)
+    }
+
+    private var connectionTimeout: TimeAmount { .nanoseconds(Int64(clamping: uri.connectionTimeout.nanoseconds)) }
+
+    func start() {
+        guard delegate != nil else { return }
+        timeout = eventLoop.assumeIsolated().scheduleTask(in: connectionTimeout) {
+            self.fail("cannot connect: timed out")
+        }
+        guard let options = uri.tls else { return connect(tls: nil) }
+        // The files are read for each connection, so that a link picks up renewed certificates.
+        NIOThreadPool.singleton.runIfActive(eventLoop: eventLoop) { try options.makeContext() }
+            .assumeIsolated().whenComplete { result in
+                switch result {
+                case .success(let context): self.connect(tls: context)
+                case .failure(let error): self.fail(Self.describe(error))
+                }
+            }
+    }
+
+    /// NIO resolves the host on another thread, and may try several of its addresses at once.
+    private func connect(tls: NIOSSLContext?) {
+        guard delegate != nil else { return }
+        ClientBootstrap(group: eventLoop)
+            .connectTimeout(connectionTimeout)
+            .channelOption(.tcpOption(.tcp_nodelay), value: 1)
+            .channelOption(.socketOption(.so_keepalive), value: 1)
+            .channelOption(
+                .recvAllocator,
+                value: AdaptiveRecvByteBufferAllocator(minimum: 4_096, initial: 65_536, maximum: 262_144)
+            )
+            .connect(host: uri.host ?? "", port: uri.port)
+            .assumeIsolated().whenComplete { result in
+                switch result {
+                case .success(let channel): self.attach(to: channel, tls: tls)
+                case .failure(let error): self.fail("cannot connect: \(Self.describe(error))")
+                }
+            }
+    }
+
+    private func attach(to channel: any Channel, tls: NIOSSLContext?) {
+        guard let delegate else { return channel.close(promise: nil) }
+        self.channel = channel
+        timeout?.cancel()
+        timeout = nil
+        do {
+            let pipeline = channel.pipeline.syncOperations
+            try pipeline.addHandler(self)
+            if let tls {
+                try pipeline.addHandler(NIOSSLClientHandler(context: tls, serverHostname: serverName), position: .first)
+            }
+        } catch {
+            return fail(Self.describe(error))
+        }
+        channel.closeFuture.assumeIsolated().whenComplete { _ in self.fail("the broker closed the connection") }
+        if !isReading { setReading(false) }
+        delegate.socketConnected()
+    }
+
+    /// TLS forbids an IP address as the server name. Without a name, the certificate must match the peer's address.
+    private var serverName: String? {
+        guard let tls = uri.tls, tls.usesServerName, let name = tls.serverName ?? uri.host else { return nil }
+        return (try? SocketAddress(ipAddress: name, port: 0)) == nil ? name : nil
+    }
+
+    func write(_ bytes: UnsafeRawBufferPointer) {
+        guard let channel else { return }
+        defersInput = true
+        channel.writeAndFlush(channel.allocator.buffer(bytes: bytes), promise: nil)
+        defersInput = false
+    }
+
+    func setReading(_ isOn: Bool) {
+        isReading = isOn
+        // This fails only for a closed channel, whose failure is reported anyway.
+        try? channel?.syncOptions?.setOption(.autoRead, value: isOn)
+    }
+
+    func close() {
+        delegate = nil
+        timeout?.cancel()
+        channel?.close(promise: nil)
+        (timeout, channel) = (nil, nil)
+    }
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        let buffer = Self.unwrapInboundIn(data)
+        guard defersInput else { return deliver(buffer) }
+        eventLoop.assumeIsolated().execute { self.deliver(buffer) }
+    }
+
+    func errorCaught(context: ChannelHandlerContext, error: any Error) { fail(Self.describe(error)) }
+
+    private func deliver(_ buffer: ByteBuffer) { buffer.withUnsafeReadableBytes { delegate?.socketReceived($0) } }
+
+    /// Reports the first failure. It does so later, because the failure may occur within a call from the delegate.
+    private func fail(_ reason: String) {
+        guard delegate != nil else { return }
+        eventLoop.assumeIsolated().execute {
+            guard let delegate = self.delegate else { return }
+            self.close()
+            delegate.socketFailed(reason)
+        }
+    }
+
+    private static func describe(_ error: any Error) -> String {
+        switch error {
+        case let error as LinkTLSError: return error.description
+        case let error as IOError: return String(cString: strerror(error.errnoCode)).lowercased()
+        case let error as NIOConnectionError:
+            return error.connectionErrors.first.map { describe($0.error) } ?? "the host name does not resolve"
+        case ChannelError.connectTimeout: return "timed out"
+        case NIOSSLError.uncleanShutdown: return "the broker closed the connection"
+        case is NIOSSLError, is NIOSSLExtraError, is BoringSSLError: return LinkTLSError(connection: error).description
+        default: return String("\(error)".prefix { !$0.isNewline })
+        }
+    }
+}
