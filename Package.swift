@@ -176,7 +176,7 @@ let package = Package(
         .target(
             name: "FuzzTargets",
             dependencies: [
-                "AMQP", "AMQP10", "Gateway", "LogStore", "Messages", "PeerLink", "Primitives", "QueueClient",
+                "AMQP", "AMQP10", "Gateway", "Links", "LogStore", "Messages", "PeerLink", "Primitives", "QueueClient",
                 "QuorumQueue", "Raft", "Replication", "STOMP", "Settings", "StreamLog", "StreamProtocol", "Topology",
             ], path: "Tests/FuzzTargets", swiftSettings: settings),
 
