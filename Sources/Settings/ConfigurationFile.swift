@@ -39,7 +39,9 @@ package enum ConfigurationFile {
             problems.append(
                 ConfigurationError(
                     "\(name): contains Erlang terms, like RabbitMQ's advanced.config and rabbitmq.config; "
-                        + "write its settings as 'key = value' lines, as in rabbitmq.conf"))
+                        + "write its settings as 'key = value' lines, as in rabbitmq.conf"
+                        + (String(decoding: text, as: UTF8.self).contains("rabbitmq_shovel")
+                            ? ". Warren does not run static shovels; define them as shovel parameters" : "")))
             return []
         }
         var lines = ConfigurationLines(text, name: name)

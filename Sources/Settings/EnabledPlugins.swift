@@ -4,10 +4,11 @@ package enum EnabledPlugins {
 
     private static let served = [
         "rabbitmq_stomp", "rabbitmq_web_stomp", "rabbitmq_web_stomp_examples", "rabbitmq_web_amqp", "rabbitmq_stream",
-        "rabbitmq_stream_management",
+        "rabbitmq_stream_management", "rabbitmq_shovel", "rabbitmq_shovel_management", "rabbitmq_federation",
+        "rabbitmq_federation_management",
     ]
-    /// The plugins whose clients or links would fail. Most others are built in, or do not affect clients.
-    private static let missing = ["amqp1_0", "federation", "mqtt", "shovel", "web_mqtt"].map { "rabbitmq_" + $0 }
+    /// The plugins whose clients would fail. Most others are built in, or do not affect clients.
+    private static let missing = ["amqp1_0", "mqtt", "web_mqtt"].map { "rabbitmq_" + $0 }
 
     /// Returns a warning for a plugin that Warren lacks, or for a misspelt name.
     static func warning(for name: String) -> String? {

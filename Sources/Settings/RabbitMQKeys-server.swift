@@ -100,7 +100,10 @@ extension RabbitMQKeys {
             "Warren's STOMP and WebSocket listeners have no such setting",
             keys: ["stomp.*", "web_amqp.*", "web_stomp.*"]),
         passedOver(
-            "Warren does not connect to other brokers",
+            "set src-predeclared and dest-predeclared in each shovel instead", unless: "false",
+            keys: ["shovel.topology.predeclared"]),
+        passedOver(
+            "shovels and federation links are configured only by their parameters and URIs",
             keys: ["amqp10_client.*", "amqp_client.*", "federation.*", "shovel.*"]),
         passedOver(
             "TLS is configured by the individual ssl_options.* keys", unless: "none", keys: ["ssl_options"]),

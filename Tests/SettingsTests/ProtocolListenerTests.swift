@@ -66,6 +66,7 @@ import Testing
         ("stomp.listeners.tcp.1 = 127.0.0.1:5672", ["web stomp 15674"], "port 5672 is used by another listener"),
         ("web_stomp.tcp.port = 15672", ["stomp 61613"], "the Web STOMP listener stays closed"),
         ("enabled_plugins = rabbitmq_stmop, rabbitmq_management", [], "did you mean rabbitmq_stomp?"),
+        ("enabled_plugins = rabbitmq_shovel, rabbitmq_federaton", [], "did you mean rabbitmq_federation?"),
         ("enabled_plugins = rabbitmq_stomp, rabbitmq_mqtt", ["stomp 61613"], "rabbitmq_mqtt has no effect"),
         ("stomp.tcp_listen_options.backlog = 9", ["stomp 61613", "web stomp 15674"], "has no effect"),
     ])
