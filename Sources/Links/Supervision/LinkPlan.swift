@@ -5,6 +5,7 @@ package import Topology
 package struct LinkPlan: Hashable, Sendable {
     package enum Definition: Hashable, Sendable {
         case shovel(ShovelDefinition)
+        case federation(UpstreamDefinition)
     }
 
     package var id: LinkID
@@ -20,23 +21,28 @@ package struct LinkPlan: Hashable, Sendable {
     /// All links of the cluster, in a fixed order.
     package static func all(in topology: Topology) -> [LinkPlan] {
         guard topology.isEnabled(.links) else { return [] }
-        return topology.linkParameters.filter { $0.component == .shovel }.compactMap { parameter in
+        let parameters = topology.linkParameters
+        let shovels = parameters.filter { $0.component == .shovel }.compactMap { parameter -> LinkPlan? in
             guard let definition = try? ShovelDefinition(parameter.value) else { return nil }
             return LinkPlan(
                 LinkID(.shovel, vhost: parameter.vhost, name: parameter.name), token: parameter.token,
                 isPaused: parameter.isPaused, .shovel(definition))
         }
+        return shovels + FederationPlans.all(parameters, in: topology)
     }
 
     func makeRole(_ context: LinkContext) -> any LinkRole {
         switch definition {
         case .shovel(let shovel): ShovelRole(id, token: token, shovel, context)
+        case .federation(let upstream) where id.kind == .queue: QueueFederationRole(id, upstream, context)
+        case .federation(let upstream): ExchangeFederationRole(id, upstream, context)
         }
     }
 
     /// A queue of this cluster that the link uses. The link is best placed at that queue's leader.
     func localQueue(in topology: Topology) -> QueueRecord? {
         switch definition {
+        case .federation: return id.kind == .queue ? topology.queue(id.name, vhost: id.vhost) : nil
         case .shovel(let shovel):
             if let uri = shovel.sourceURIs.first, uri.host == nil, case .queue(let name) = shovel.source {
                 return topology.queue(name, vhost: uri.vhost ?? "/")

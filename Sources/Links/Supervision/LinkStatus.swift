@@ -16,6 +16,8 @@ package struct LinkID: Hashable, Sendable, Codable {
     package var name: String
     /// The name of the federation upstream; empty for a shovel.
     package var upstream: String
+    /// The name of the upstream exchange or queue; empty for a shovel.
+    package var source = ""
 
     package init(_ kind: Kind, vhost: String, name: String, upstream: String = "") {
         (self.kind, self.vhost, self.name, self.upstream) = (kind, vhost, name, upstream)

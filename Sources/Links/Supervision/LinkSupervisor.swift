@@ -42,7 +42,7 @@ package final class LinkSupervisor {
     private var confirmedAt: Instant?
     private var (isConfirming, isAssigning, isTicking, isUpdateDue) = (false, false, false, false)
     private var (hasTopologyChanged, needsReconciling, isResponsible) = (true, false, false)
-    private var isStopped = false
+    private var (needsPlanning, isStopped) = (true, false)
 
     /// Starts supervising. The broker keeps the supervisor from then on.
     @discardableResult package init(on broker: BrokerLoop, dialer: any LinkDialer) {
@@ -108,8 +108,9 @@ package final class LinkSupervisor {
 
     private func update() {
         let topologyChanged = hasTopologyChanged
-        if topologyChanged {
-            (hasTopologyChanged, needsReconciling) = (false, true)
+        hasTopologyChanged = false
+        if needsPlanning {
+            (needsPlanning, needsReconciling) = (false, true)
             plans = LinkPlan.all(in: node.topology).map { ($0, LinkPlacement.slot(of: $0.id)) }
             slots = Dictionary(plans.map { ($0.slot, $0.plan) }) { first, _ in first }.map { ($0.key, $0.value) }
                 .sorted { $0.slot < $1.slot }
@@ -126,6 +127,7 @@ package final class LinkSupervisor {
             entry.cleanUp?.tick()
             if entry.isFinished && !entry.isDeleting { deleteDefinition(of: entry) }
         }
+        if !hasTopologyChanged { context.bindingChanges = BindingChanges() }
         guard !isTicking, !(plans.isEmpty && entries.isEmpty) else { return }
         isTicking = true
         node.schedule(after: LinkSupervisor.tickInterval) { [weak self] in
@@ -238,6 +240,8 @@ package final class LinkSupervisor {
 extension LinkSupervisor: TopologyObserver {
     package func topologyChanged(_ changes: [TopologyChange]) {
         hasTopologyChanged = true
+        needsPlanning = needsPlanning || changes.contains { FederationPlans.areAffected(by: $0, in: node.topology) }
+        if !entries.isEmpty { for change in changes { context.bindingChanges.note(change) } }
         scheduleUpdate()
     }
 }

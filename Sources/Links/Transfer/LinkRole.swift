@@ -69,6 +69,8 @@ package final class LinkContext {
     package unowned let broker: BrokerLoop
     private let dialer: any LinkDialer
     private var lastNumber: UInt64 = 0
+    /// What has changed since the last call of `LinkRole.update`.
+    var bindingChanges = BindingChanges()
     /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
     package var planted = BugSwitch<TransferBug>()
 

@@ -1,0 +1,139 @@
+package import AMQP
+package import Primitives
+package import Topology
+
+/// Keeps the bindings of a link's internal exchange on the upstream in step with those of the downstream exchange.
+///
+/// Downstream bindings with the same key and arguments share one upstream binding. Changes are handed out one at a
+/// time, so a binding that comes and goes before its turn costs no request.
+package struct BindingPropagation {
+    /// A binding on the upstream, before the link adds its own element to `x-bound-from`.
+    package struct Key: Hashable {
+        package var routingKey: Bytes
+        package var arguments: TopologyArguments
+    }
+
+    package enum Change: Hashable {
+        case bind(Key)
+        case unbind(Key)
+    }
+
+    private let upstream: FederationSite
+    private let maxHops: Int16
+    private var bindings: Set<Binding> = []
+    /// The number of downstream bindings that need each upstream binding; never 0.
+    private var wanted: [Key: Int] = [:]
+    /// What the upstream has once it has applied the changes that were handed out.
+    private var bound: Set<Key> = []
+    /// The keys that are to be sent although they are bound.
+    private var doubted: Set<Key> = []
+    private var (additions, removals) = (Ring<Key>(), Ring<Key>())
+    /// The keys in `additions` and in `removals`.
+    private var (adding, removing) = (Set<Key>(), Set<Key>())
+
+    package init(to upstream: FederationSite, maxHops: Int16) { (self.upstream, self.maxHops) = (upstream, maxHops) }
+
+    /// How many more links a binding may cross, this one included. Bindings travel against the messages, so the count
+    /// is the tightest limit among the links so far. It is 0 for a binding that has come from the upstream.
+    package func hops(of arguments: TopologyArguments) -> Int16 {
+        guard case .list(let route)? = arguments[FederationFilter.bindingArgument],
+            case .table(let last)? = route.first,
+            case .int(let hops)? = last["hops"]
+        else { return maxHops }
+        if let cluster = upstream.cluster,
+            route.contains(where: { $0.isFederationHop(cluster: .string(cluster), vhost: .string(upstream.vhost)) })
+        {
+            return 0
+        }
+        return Int16(min(max(hops, 1) - 1, Int64(maxHops)))
+    }
+
+    /// The arguments of an upstream binding.
+    ///
+    /// - Parameter origin: names the downstream exchange and the internal exchange, which keeps the bindings of the two
+    ///   internal exchanges distinct on the brokers further upstream.
+    package func arguments(of key: Key, from downstream: FederationSite, origin: String) -> FieldTable {
+        var arguments = FieldTable(key.arguments)
+        var own = FieldTable(downstream.fields)
+        (own["exchange"], own["hops"]) = (.string(origin), .int16(hops(of: key.arguments)))
+        let name = FederationFilter.bindingArgument
+        let earlier: [FieldValue] = if case .array(let route)? = arguments[name] { route } else { [] }
+        arguments[name] = .array([.table(own)] + earlier)
+        return arguments
+    }
+
+    /// Notes that a downstream binding exists or is gone. Repeating the call changes nothing.
+    package mutating func set(_ binding: Binding, exists: Bool) {
+        guard hops(of: binding.arguments) > 0 else { return }
+        let key = Key(routingKey: binding.routingKey, arguments: binding.arguments)
+        if exists {
+            guard bindings.insert(binding).inserted else { return }
+            wanted[key, default: 0] += 1
+            if adding.insert(key).inserted { additions.append(key) }
+        } else if bindings.remove(binding) != nil {
+            wanted[key] = wanted[key].flatMap { $0 > 1 ? $0 - 1 : nil }
+            if bound.contains(key), removing.insert(key).inserted { removals.append(key) }
+        }
+    }
+
+    /// Notes that the downstream has exactly these bindings.
+    package mutating func setAll(_ current: [Binding]) {
+        // The order of a set differs between runs, which the simulator must not depend on.
+        let gone = bindings.subtracting(current).map { (order: "\($0)", binding: $0) }.sorted { $0.order < $1.order }
+        for binding in current { set(binding, exists: true) }
+        for (_, binding) in gone { set(binding, exists: false) }
+    }
+
+    /// Returns the next request for the upstream. Additions come first, so that a binding that replaces another leaves
+    /// no gap.
+    package mutating func next() -> Change? {
+        while let key = additions.popFirst() {
+            adding.remove(key)
+            let isDoubted = doubted.remove(key) != nil
+            if wanted[key] != nil, bound.insert(key).inserted || isDoubted { return .bind(key) }
+        }
+        while let key = removals.popFirst() {
+            removing.remove(key)
+            if wanted[key] == nil, bound.remove(key) != nil { return .unbind(key) }
+        }
+        return nil
+    }
+
+    /// Has a downstream binding sent again, in case the upstream has lost it.
+    package mutating func resend(_ binding: Binding) {
+        let key = Key(routingKey: binding.routingKey, arguments: binding.arguments)
+        doubted.insert(key)
+        if adding.insert(key).inserted { additions.append(key) }
+    }
+}
+
+/// The changes of bindings that the links of a node have not seen yet.
+struct BindingChanges {
+    private struct Source: Hashable {
+        var vhost: Bytes
+        var exchange: Bytes
+    }
+
+    private var changes: [Source: [(binding: Binding, exists: Bool)]] = [:]
+    /// A snapshot has replaced the metadata, so any binding may have changed.
+    private(set) var isIncomplete = false
+
+    mutating func note(_ change: TopologyChange) {
+        switch change {
+        case .bindingCreated(let binding): append(binding, exists: true)
+        case .bindingDeleted(let binding): append(binding, exists: false)
+        case .replaced: isIncomplete = true
+        default: break
+        }
+    }
+
+    private mutating func append(_ binding: Binding, exists: Bool) {
+        changes[Source(vhost: Bytes(binding.vhost), exchange: Bytes(binding.source)), default: []]
+            .append((binding, exists))
+    }
+
+    /// Oldest first.
+    func of(exchange: String, vhost: String) -> [(binding: Binding, exists: Bool)] {
+        changes.isEmpty ? [] : changes[Source(vhost: Bytes(vhost), exchange: Bytes(exchange))] ?? []
+    }
+}

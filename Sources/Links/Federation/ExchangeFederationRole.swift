@@ -1,0 +1,149 @@
+import AMQP
+import Gateway
+import Primitives
+import Topology
+
+/// The link of a federated exchange. It keeps a queue on the upstream that is bound as the downstream exchange is, and
+/// publishes that queue's messages to the downstream exchange.
+final class ExchangeFederationRole: LinkRole {
+    /// An upstream exchange that is deleted loses its bindings, and tells nobody. So the link regularly sends some of
+    /// them again.
+    private static let refreshInterval = Interval.seconds(60)
+    private static let refreshCount = 100
+
+    let options: LinkOptions
+    private let id: LinkID
+    private let definition: UpstreamDefinition
+    private let context: LinkContext
+    /// The internal exchange that follows the downstream's bindings.
+    private var current: InternalExchange?
+    /// The link keeps the cluster's name until it restarts, because the name of its queue contains it.
+    private let downstream: FederationSite
+    private let filter: FederationFilter
+    /// The last declaration of the exchange type `x-federation-upstream` has had no answer.
+    private var isTypeUnanswered = false
+    private var refreshedAt: Instant
+    private var refreshOffset = 0
+
+    init(_ id: LinkID, _ definition: UpstreamDefinition, _ context: LinkContext) {
+        (self.id, self.definition, self.context, options) = (id, definition, context, LinkOptions(id, definition))
+        let name = context.broker.node.topology.federationName(configured: context.broker.configuration.clusterName)
+        downstream = FederationSite(cluster: name, vhost: id.vhost)
+        filter = FederationFilter(
+            TopologyArguments(FederationNames.exchangeArguments(maxHops: definition.maxHops, downstream: downstream)))
+        refreshedAt = context.now
+    }
+
+    var wantsMessages: Bool { true }
+
+    private var topology: Topology { context.broker.node.topology }
+    private var bindings: [Binding] { topology.bindings(source: id.name, vhost: id.vhost) }
+
+    private func queueName(at source: LinkConnection) -> String {
+        FederationNames.queue(from: id.source, in: source.site.vhost, to: id.name, at: downstream)
+    }
+
+    // MARK: Declaring
+
+    func prepareSource(_ source: LinkConnection, done: @escaping (SourceQueue) -> Void) {
+        let queue = queueName(at: source)
+        let arguments = FederationNames.queueArguments(definition, serverProperties: source.serverProperties)
+        ensureUpstreamExchange(at: source) { [self] in
+            source.ensureQueue(queue, declaring: arguments) { [self] _ in
+                switchExchanges(of: queue, at: source) { done(SourceQueue(queue)) }
+            }
+        }
+    }
+
+    private func ensureUpstreamExchange(at source: LinkConnection, then next: @escaping () -> Void) {
+        source.hasExchange(id.source) { [self] exists in
+            guard !exists else { return next() }
+            guard let own = topology.exchange(id.name, vhost: id.vhost) else {
+                return source.fail("the federated exchange was deleted")
+            }
+            let declare = ExchangeDeclare(
+                exchange: id.source, type: own.type.rawValue, durable: own.durable, autoDelete: own.autoDelete,
+                arguments: FieldTable(own.arguments))
+            source.require(.exchangeDeclare(declare)) { _ in next() }
+        }
+    }
+
+    private func switchExchanges(of queue: String, at source: LinkConnection, then next: @escaping () -> Void) {
+        func replace(_ old: String, by new: String, exists: Bool = false, then next: @escaping () -> Void) {
+            let exchange = InternalExchange(
+                new, of: queue, id, maxHops: definition.maxHops, downstream: downstream, on: source)
+            current = exchange
+            exchange.update { [bindings] in $0.setAll(bindings) }
+            let fill = {
+                exchange.fill {
+                    source.require(.exchangeDelete(ExchangeDelete(exchange: "\(queue) \(old)"))) { _ in next() }
+                }
+            }
+            if exists { fill() } else { declareInternalExchange(exchange.name, at: source, then: fill) }
+        }
+        source.hasExchange(queue + " A") { hasA in
+            guard hasA else { return replace("B", by: "A", then: next) }
+            source.hasExchange(queue + " B") { hasB in
+                guard hasB else { return replace("A", by: "B", then: next) }
+                // A switch was interrupted, so either exchange may be the only one with some binding.
+                replace("B", by: "A", exists: true) { replace("A", by: "B", then: next) }
+            }
+        }
+    }
+
+    /// An upstream without the federation plugin lacks the exchange type, and gets a fanout instead. RabbitMQ 4 refuses
+    /// the type by closing the channel, and RabbitMQ 3 by closing the connection.
+    private func declareInternalExchange(_ name: String, at source: LinkConnection, then next: @escaping () -> Void) {
+        let arguments = FederationNames.exchangeArguments(maxHops: definition.maxHops, downstream: downstream)
+        func declare(_ type: ExchangeType) -> Method {
+            .exchangeDeclare(
+                ExchangeDeclare(
+                    exchange: name, type: type.rawValue, durable: true, autoDelete: true, internal: true,
+                    arguments: arguments))
+        }
+        let declareFanout = { source.require(declare(.fanout)) { _ in next() } }
+        isTypeUnanswered.toggle()
+        guard isTypeUnanswered else { return declareFanout() }
+        source.ask(declare(.federationUpstream)) { [self] result in
+            isTypeUnanswered = false
+            if case .success = result { next() } else { declareFanout() }
+        }
+    }
+
+    func prepareTarget(_ target: LinkConnection, done: @escaping () -> Void) { done() }
+
+    var needsCleanUp: Bool { !definition.keepsQueue }
+
+    /// The internal exchanges are auto-delete, so they go with the queue.
+    func cleanUp(_ source: LinkConnection, done: @escaping () -> Void) {
+        source.require(.queueDelete(QueueDelete(queue: queueName(at: source)))) { _ in done() }
+    }
+
+    // MARK: Running
+
+    func update(_ link: Link, topologyChanged: Bool) {
+        if context.bindingChanges.isIncomplete {
+            current?.update { [bindings] in $0.setAll(bindings) }
+        } else if topologyChanged {
+            let changes = context.bindingChanges.of(exchange: id.name, vhost: id.vhost)
+            current?.update { for (binding, exists) in changes { $0.set(binding, exists: exists) } }
+        }
+        guard context.now - refreshedAt >= Self.refreshInterval else { return }
+        refreshedAt = context.now
+        let all = bindings
+        if refreshOffset >= all.count { refreshOffset = 0 }
+        let due = all.dropFirst(refreshOffset).prefix(Self.refreshCount)
+        refreshOffset += due.count
+        current?.update { for binding in due { $0.resend(binding) } }
+    }
+
+    func rewrite(_ messages: inout [LinkMessage], from source: LinkConnection, to target: LinkURI) {
+        var hop: FieldTable = ["uri": .string(source.uri.redacted), "exchange": .string(id.name)]
+        hop.fields += source.site.fields
+        FederationHeaders.rewrite(&messages, trustsUserID: definition.trustsUserID) { message, headers in
+            FederationHeaders.addExchangeHop(hop, isRedelivered: message.isRedelivered, to: &headers, filter: filter)
+        }
+        let exchange = Bytes(id.name)
+        for index in messages.indices { messages[index].exchange = exchange }
+    }
+}

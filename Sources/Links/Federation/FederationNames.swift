@@ -1,0 +1,71 @@
+package import AMQP
+import Primitives
+import Topology
+
+/// A virtual host of a cluster, which is the unit in which federation detects cycles.
+package struct FederationSite: Hashable, Sendable {
+    /// Nil for a broker that does not tell its name.
+    package var cluster: String?
+    package var vhost: String
+
+    package init(cluster: String?, vhost: String) { (self.cluster, self.vhost) = (cluster, vhost) }
+
+    /// The upstream of a connection.
+    init(serverProperties: FieldTable, vhost: String) {
+        let name = serverProperties["federation_name"] ?? serverProperties["cluster_name"]
+        if case .string(let cluster)? = name { self.cluster = cluster }
+        self.vhost = vhost
+    }
+
+    /// How the elements of `x-received-from` and `x-bound-from` name the site.
+    var fields: [FieldTable.Field] {
+        (cluster.map { [FieldTable.Field("cluster-name", .string($0))] } ?? [])
+            + [FieldTable.Field("vhost", .string(vhost))]
+    }
+}
+
+/// The names and arguments of what an exchange link declares on its upstream. They are RabbitMQ's, so that permissions
+/// and policies that were written for its links apply.
+package enum FederationNames {
+    /// Marks the queues and exchanges of links, which are never federated themselves.
+    static let purposeArgument = "x-internal-purpose"
+
+    /// The queue that collects the messages of an upstream exchange for a downstream exchange.
+    package static func queue(
+        from source: String, in upstreamVhost: String, to exchange: String, at downstream: FederationSite
+    ) -> String {
+        var name = "federation: \(source) -> \(downstream.cluster ?? "")"
+        if !downstream.vhost.hasSameBytes(as: upstreamVhost) {
+            name += ":\(downstream.vhost):\(exchange)"
+        } else if !exchange.hasSameBytes(as: source) {
+            name += ":\(exchange)"
+        }
+        // The names of the internal exchanges are two bytes longer, and must fit into 255.
+        guard name.utf8.count > 253 else { return name }
+        let digest = Bytes(name).withUnsafeBytes { StableHash.hash($0) }
+        return name.clipped(toBytes: 230) + " " + String(digest, radix: 16)
+    }
+
+    /// - Parameter serverProperties: those of the upstream.
+    package static func queueArguments(_ upstream: UpstreamDefinition, serverProperties: FieldTable) -> FieldTable {
+        var arguments: FieldTable = [purposeArgument: "federation", "x-queue-type": .string(upstream.queueType)]
+        arguments["x-expires"] = upstream.expires.map { .int64($0) }
+        arguments["x-message-ttl"] = upstream.messageTTL.map { .int64($0) }
+        // From version 4, RabbitMQ drops a message that a link has held through 20 lost connections. Earlier versions
+        // have no limit by default, and refuse this value.
+        if upstream.queueType == "quorum", serverProperties["product"] == "RabbitMQ",
+            case .string(let version)? = serverProperties["version"], Int(version.prefix { $0 != "." }) ?? 0 >= 4
+        {
+            arguments["x-delivery-limit"] = .int64(-1)
+        }
+        return arguments
+    }
+
+    /// The arguments of an internal exchange of the type `x-federation-upstream`.
+    package static func exchangeArguments(maxHops: Int16, downstream: FederationSite) -> FieldTable {
+        [
+            "x-max-hops": .int64(Int64(maxHops)), "x-downstream-name": .string(downstream.cluster ?? ""),
+            "x-downstream-vhost": .string(downstream.vhost), purposeArgument: "federation",
+        ]
+    }
+}

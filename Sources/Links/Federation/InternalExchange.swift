@@ -1,0 +1,81 @@
+import AMQP
+import Primitives
+
+/// One of the two exchanges through which a link's queue is bound to the upstream exchange, on one connection.
+///
+/// A link cannot list the bindings that its predecessor has left. So it fills the exchange that is not in use, and then
+/// deletes the other one. The queue is bound at all times, and gets one copy of a message that both exchanges route.
+final class InternalExchange {
+    let name: String
+    private let id: LinkID
+    private let suffix: String
+    private let queue: String
+    private let downstream: FederationSite
+    private weak var connection: LinkConnection?
+    private var propagation: BindingPropagation
+    /// Nothing is sent while the exchange is being declared or a request is unanswered.
+    private var isBusy = true
+
+    init(
+        _ suffix: String, of queue: String, _ id: LinkID, maxHops: Int16, downstream: FederationSite,
+        on connection: LinkConnection
+    ) {
+        (self.suffix, self.queue, self.id) = (suffix, queue, id)
+        (name, self.downstream, self.connection) = ("\(queue) \(suffix)", downstream, connection)
+        propagation = BindingPropagation(to: connection.site, maxHops: maxHops)
+    }
+
+    /// Binds the queue to the exchange, which must exist, and calls `done` when the exchange has all bindings.
+    func fill(done: @escaping () -> Void) {
+        connection?.require(.queueBind(QueueBind(queue: queue, exchange: name))) { [self] _ in sendChanges(then: done) }
+    }
+
+    /// Changes what the upstream is to have, and starts sending it.
+    func update(_ change: (inout BindingPropagation) -> Void) {
+        change(&propagation)
+        if !isBusy { sendChanges {} }
+    }
+
+    private func sendChanges(then done: @escaping () -> Void) {
+        guard let change = propagation.next() else {
+            isBusy = false
+            return done()
+        }
+        isBusy = true
+        connection?.require(method(for: change)) { [self] _ in sendChanges(then: done) }
+    }
+
+    private func method(for change: BindingPropagation.Change) -> Method {
+        func arguments(_ key: BindingPropagation.Key) -> FieldTable {
+            propagation.arguments(of: key, from: downstream, origin: "\(id.vhost):\(id.name) \(suffix)")
+        }
+        switch change {
+        case .bind(let key):
+            return .exchangeBind(
+                ExchangeBind(
+                    destination: name, source: id.source, routingKey: String(decoding: key.routingKey),
+                    arguments: arguments(key)))
+        case .unbind(let key):
+            return .exchangeUnbind(
+                ExchangeUnbind(
+                    destination: name, source: id.source, routingKey: String(decoding: key.routingKey),
+                    arguments: arguments(key)))
+        }
+    }
+}
+
+extension LinkConnection {
+    var site: FederationSite { FederationSite(serverProperties: serverProperties, vhost: uri.vhost ?? "/") }
+
+    /// Sends a passive declaration, and tells whether its object exists. Any other refusal fails the connection.
+    func exists(_ passive: Method, then next: @escaping (Bool) -> Void) {
+        ask(passive) { [self] result in
+            guard case .failure(let refused) = result else { return next(true) }
+            if refused.code == ReplyCode.notFound.rawValue { next(false) } else { fail(refused.text) }
+        }
+    }
+
+    func hasExchange(_ name: String, then next: @escaping (Bool) -> Void) {
+        exists(.exchangeDeclare(ExchangeDeclare(exchange: name, passive: true)), then: next)
+    }
+}
