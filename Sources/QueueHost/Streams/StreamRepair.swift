@@ -41,6 +41,7 @@ final class StreamRepair {
     private(set) var fetchedEnd: UInt64 = 0
     /// What the peers have answered about the current gap: up to where they lack it too, or nil for no answer.
     private var refusals: [NodeID: UInt64?] = [:]
+    private var mayBeTrimmedAtLeader = false
     /// The search for gaps continues here. Earlier gaps exist on all replicas.
     private var cursor: UInt64 = 0
     private var retryAt = Instant.zero
@@ -154,7 +155,10 @@ final class StreamRepair {
     }
 
     /// No peer has supplied a gap. It is skipped for now if none has it. It is also skipped if the leader lacks it and
-    /// the others stay away, or this replica could never catch up and the group might stay without a quorum.
+    /// the others stay away, or this replica could never catch up.
+    ///
+    /// A restarted leader may have deleted the records for a trim that it can apply again only once it has a quorum. If
+    /// it needs this replica for that, the others are not awaited at all.
     private func giveUp(_ gap: Range<UInt64>, peers: [NodeID]) {
         let (answers, leader) = (refusals.compactMapValues { $0 }, host.leaderHint(for: stream.group).node)
         refusals = [:]
@@ -162,7 +166,9 @@ final class StreamRepair {
         stuckSince = since
         let isLostOnLeader = leader == host.node || leader.flatMap { answers[$0] } != nil
         let isLost = isLostOnLeader && peers.allSatisfy { answers[$0] != nil }
-        guard isLost || isLostOnLeader && host.now - since >= StreamRepair.absenceTimeout else {
+        let isNeeded =
+            installation != nil && mayBeTrimmedAtLeader && peers.count(where: host.isUp) <= (peers.count + 1) / 2
+        guard isLost || isLostOnLeader && (isNeeded || host.now - since >= StreamRepair.absenceTimeout) else {
             return pause(for: StreamRepair.retryDelay)
         }
         cursor = answers.values.reduce(gap.upperBound, min)
@@ -190,7 +196,9 @@ final class StreamRepair {
         where chunks.first.map { $0.firstOffset <= offset && offset < $0.endOffset } ?? false:
             setAnswerTimeout((host.now - since) * 4)
             insert(chunks, from: offset)
-        case .missing(let end): noteRefusal(by: node, of: offset, lacksUntil: end)
+        case .missing(let end, let mayBeTrimmed):
+            noteRefusal(by: node, of: offset, lacksUntil: end)
+            if node == host.leaderHint(for: stream.group).node { mayBeTrimmedAtLeader = mayBeTrimmed }
         default: noteRefusal(by: node, of: offset, lacksUntil: nil)
         }
         review()

@@ -106,7 +106,9 @@ final class StreamResponder {
                 {
                     return
                 }
-                reply(.missing(until: gap.upperBound), to: question)
+                let isOldest = result.inventory?.ranges.first.map { $0.lowerBound >= gap.upperBound } ?? true
+                let isApplied = stream.queue?.replica.isServing ?? true
+                reply(.missing(until: gap.upperBound, mayBeTrimmed: isOldest && !isApplied), to: question)
             } else {
                 refuse(question)
             }
