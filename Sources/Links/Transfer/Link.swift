@@ -55,7 +55,9 @@ package final class Link {
     private var isRetryScheduled = false
     /// A question to the source or the target about an idle link is unanswered.
     private var isAsking = false
-    private var (startedAt, lastDelivery, lastAnswer): (Instant, Instant, Instant)
+    private var (startedAt, lastDelivery): (Instant, Instant)
+    /// When the target last answered, or was given a message while it owed no answer.
+    private var lastAnswer: Instant
     private var onStopped: [() -> Void] = []
     /// Called once, when a shovel has moved what it was to move and has stopped.
     var onFinished: (() -> Void)?
@@ -117,8 +119,8 @@ package final class Link {
 
     private func send() {
         guard let connection = target.prepared, connection.blockedReason == nil else { return }
-        if window.inFlight == 0 { lastAnswer = context.now }
         while let (message, mayRepeat) = window.takeNext() {
+            if window.inFlight == 1 { lastAnswer = context.now }
             if needsRound {
                 connection.begin(
                     LinkRound(

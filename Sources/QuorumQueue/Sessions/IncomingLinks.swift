@@ -74,10 +74,12 @@ struct IncomingLink: Sendable {
     }
 
     /// Redeliveries repeat the end of the previous round, and at least its last message, which the link has not
-    /// acknowledged. Identical messages make it ambiguous where the repetition begins. The latest candidate drops the
-    /// fewest messages, and never one that is not stored.
+    /// acknowledged. Where identical messages make it ambiguous where the repetition begins, only that last one is sure.
     private mutating func matchContent(_ fingerprint: UInt64, at time: WallTime) -> Int? {
-        if cursor == 0 && !isStale(at: time) { return previous.lastIndex(of: fingerprint) }
+        if cursor == 0 && !isStale(at: time) {
+            guard let last = previous.lastIndex(of: fingerprint) else { return nil }
+            return last == previous.count - 1 || previous.firstIndex(of: fingerprint) == last ? last : nil
+        }
         if cursor > 0 && cursor < previous.count && previous[cursor] == fingerprint { return cursor }
         (previous, cursor) = ([], 0)
         return nil
