@@ -164,7 +164,8 @@ let package = Package(
         module(
             "Simulation",
             [
-                "AMQP", "AMQPServer", "Gateway", "LogStore", "Messages", "PeerLink", "Primitives", "QueueClient",
+                "AMQP", "AMQPServer", "Gateway", "Links", "LogStore", "Messages", "PeerLink", "Primitives",
+                "QueueClient",
                 "QueueHost", "QuorumQueue", "Raft", "Replication", "STOMP", "STOMPServer", "StreamLog",
                 "StreamProtocol", "StreamServer", "Topology", logging,
             ]),

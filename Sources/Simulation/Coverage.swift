@@ -67,6 +67,10 @@ package enum CoveragePoint: String, CaseIterable, Sendable {
     case streamTransfer = "streams fetched with a snapshot"
     case streamDamage = "stream files damaged"
     case historyRecord = "acknowledged messages kept in a history"
+    case linkMessage = "messages moved by shovels"
+    case linkRepeat = "messages that shovels may have sent before"
+    case linkDuplicate = "duplicates from a source that is not Warren"
+    case linkCut = "connections of shovels cut"
     case metadataRound = "metadata created and deleted through other nodes"
 }
 

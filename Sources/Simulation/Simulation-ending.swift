@@ -39,6 +39,10 @@ extension Simulation {
             reach("retention applies", within: .seconds(15)) { streams.checker.excess }
             reach("all replicas have all records in their files", within: .seconds(30)) { streams.missingRecord }
         }
+        if let shovels {
+            reach("shovels drain their sources", within: .seconds(120)) { shovels.checker.unfinishedWork }
+            if failure == nil { shovels.checker.account() }
+        }
         reach("all replicas agree", within: .seconds(5)) { differing }
         reach("no copy passes for late", within: .seconds(5)) { late }
         reach("what rotted is repaired, read or not", within: .seconds(60)) { rotten }

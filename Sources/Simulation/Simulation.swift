@@ -48,6 +48,8 @@ package final class Simulation {
     private(set) var reconnectingClients: [ReconnectingClient] = []
     /// Nil unless the run has streams.
     private(set) var streams: StreamWorkload?
+    /// Nil unless the run has shovels.
+    private(set) var shovels: LinkWorkload?
     /// Queues that a lost majority has left without a copy that can go on: an operator deletes them.
     var abandoned: Set<GroupID> = []
     /// The leaders that are still to be hit in this series, and the earliest start of the next series.
@@ -83,6 +85,7 @@ package final class Simulation {
         leasedQueues = LeasedQueues(self)
         policies = PolicyRounds(self)
         if options.hasStreams { streams = StreamWorkload(self) }
+        if options.hasShovels { shovels = LinkWorkload(self) }
         reconnectingClients = ReconnectingClient.clients(of: self)
         for _ in 0..<plan.nodes {
             volumes.append(Volume())
@@ -318,6 +321,7 @@ package final class Simulation {
         dial()
         for client in reconnectingClients { client.start() }
         streams?.start()
+        shovels?.start()
         scheduler.after(.milliseconds(250)) { [unowned self] in compare() }
         scheduler.after(.milliseconds(800)) { [unowned self] in beginFaults() }
         advance(to: end)

@@ -12,19 +12,22 @@ package struct SimulationOptions: Sendable {
     package var losesRecords: Bool
     /// The run also has streams and a queue with a history. A bug of streams turns this on.
     package var hasStreams: Bool
+    /// The run also has shovels. A bug of links turns this on.
+    package var hasShovels: Bool
     /// Called with each line of the trace, when set.
     package var traceLine: (@Sendable (String) -> Void)?
 
     /// A run of `seed`; a minute under faults unless told otherwise.
     package init(
         seed: UInt64, duration: Interval = .seconds(60), plant: PlantedBug? = nil, losesRecords: Bool = false,
-        hasStreams: Bool = false, traceLine: (@Sendable (String) -> Void)? = nil
+        hasStreams: Bool = false, hasShovels: Bool = false, traceLine: (@Sendable (String) -> Void)? = nil
     ) {
         self.seed = seed
         self.duration = duration
         self.plant = plant
         self.losesRecords = losesRecords || plant == .lostRecordsVote
         self.hasStreams = hasStreams || plant?.streamBug != nil
+        self.hasShovels = hasShovels || plant?.needsShovels == true
         self.traceLine = traceLine
     }
 }

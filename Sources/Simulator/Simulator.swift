@@ -101,7 +101,8 @@ struct Simulator: ParsableCommand {
         return Simulation(
             SimulationOptions(
                 seed: seed, duration: arguments.time.interval, plant: plant, losesRecords: arguments.loseRecords,
-                hasStreams: arguments.streams, traceLine: arguments.trace ? printed : listener)
+                hasStreams: arguments.streams, hasShovels: arguments.shovels,
+                traceLine: arguments.trace ? printed : listener)
         ).run()
     }
 
@@ -127,7 +128,8 @@ struct Simulator: ParsableCommand {
         print("seed \(seed) FAILED: \(reason)")
         print(
             "replay: warren simulate --replay --seed \(seed) --for \(arguments.time)"
-                + (arguments.loseRecords ? " --lose-records" : "") + (arguments.streams ? " --streams" : ""))
+                + (arguments.loseRecords ? " --lose-records" : "") + (arguments.streams ? " --streams" : "")
+                + (arguments.shovels ? " --shovels" : ""))
         throw ExitCode.failure
     }
 

@@ -18,6 +18,8 @@ package struct BugName: ExpressibleByArgument, Sendable {
         "answered-by-one", "histories-merged", "late-connection-opens", "answered-for-main-loop",
         "receipt-before-confirm", "ack-across-subscriptions", "snapshot-forgets-sequences",
         "snapshot-before-stream-sync", "install-without-records", "trim-too-much", "read-past-gap",
+        "shovel-repeat-stored", "refused-message-overtaken", "old-shovel-consumer-kept", "shovel-ignores-refusal",
+        "shovel-anchor-acknowledged",
     ]
 
     package static var defaultCompletionKind: CompletionKind { .list(allValueStrings) }

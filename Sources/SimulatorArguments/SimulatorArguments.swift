@@ -44,6 +44,9 @@ package struct SimulatorArguments: ParsableArguments {
     @Flag(help: "Add streams with retention, a queue with a history, and damage to their files.")
     package var streams = false
 
+    @Flag(help: "Add shovels, with full targets and connections that are cut.")
+    package var shovels = false
+
     @Flag(help: "List the bugs that can be planted.")
     package var listBugs = false
 

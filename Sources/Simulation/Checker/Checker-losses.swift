@@ -20,6 +20,7 @@ extension Checker {
         for group in unborn {
             (committed[group], configurations[group], models[group], history[group]) = (nil, nil, nil, nil)
             simulation.streams?.checker.forget(group)
+            simulation.shovels?.checker.forget(group)
         }
         // What only lost disks had may come again with other contents, and the terms of leaders with other leaders.
         let affected = Set(broken + unborn)
@@ -56,6 +57,7 @@ extension Checker {
         }
         models[group] = nil
         simulation.streams?.checker.forget(group)
+        simulation.shovels?.checker.forget(group)
         for entry in entries.prefix(count) { apply(entry) }
     }
 

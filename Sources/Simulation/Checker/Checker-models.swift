@@ -7,6 +7,7 @@ extension Checker {
     func apply(_ entry: Entry) {
         let group = entry.group
         if simulation.streams?.checker.apply(entry) == true { return }
+        if simulation.shovels?.checker.apply(entry) == true { return }
         var model =
             models.removeValue(forKey: group)
             ?? QueueModel(group, takesLetters: QueueHabits.takesLetters(topology.queue(group: group)?.name))

@@ -10,6 +10,7 @@ extension Checker {
     func compareStates() {
         for process in simulation.processes where process.node != simulation.strays.stranded {
             simulation.streams?.checker.compareStates(of: process)
+            simulation.shovels?.checker.compareStates(of: process)
             for group in process.shard.replicaGroups {
                 guard let state = process.shard.replicaState(of: group) else { continue }
                 if group == .topology {

@@ -41,6 +41,7 @@ final class Clientele {
         for client in stompClients { client.crash() }
         for user in users { user.nodeDied() }
         simulation.streams?.crashed(process)
+        simulation.shovels?.crashed(process)
     }
 
     /// Whether every question and every publish was answered.
@@ -112,7 +113,7 @@ final class Clientele {
     private var queues: [QueueRecord] {
         // Of some queues others take care, as long as anything happens there.
         process.broker.oldestTopology.queues(vhost: "/").filter {
-            $0.name != Clientele.passing && $0.type != .stream
+            $0.name != Clientele.passing && $0.type != .stream && !$0.name.hasPrefix("shovel-")
                 && !LeasedQueues.contains($0)
                 && (simulation.isDraining || !FreshQueues.contains($0) && $0.name != PolicyRounds.queue)
                 && (simulation.isDraining || !RetryCycle.contains($0.name))

@@ -44,6 +44,9 @@ extension PlantedBug {
         case .snapshotBeforeStreamSync, .installWithoutRecords: "durable stream files"
         case .trimTooMuch: "stream retention"
         case .readPastGap: "stream offsets"
+        case .shovelRepeatStored: "links move once"
+        case .refusedMessageOvertaken, .oldShovelConsumerKept, .shovelIgnoresRefusal: "links keep order"
+        case .shovelAnchorAcknowledged: "links lose nothing"
         }
     }
 

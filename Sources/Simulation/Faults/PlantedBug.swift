@@ -1,4 +1,5 @@
 import Gateway
+import Links
 import PeerLink
 import Primitives
 import QueueHost
@@ -129,6 +130,16 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case trimTooMuch = "trim-too-much"
     /// A replica serves the records that follow damaged ones in their place.
     case readPastGap = "read-past-gap"
+    /// A queue stores a message again that a shovel repeats.
+    case shovelRepeatStored = "shovel-repeat-stored"
+    /// A queue that has refused a shovel's message accepts its next one.
+    case refusedMessageOvertaken = "refused-message-overtaken"
+    /// A shovel's old consumer keeps its messages when the shovel attaches again.
+    case oldShovelConsumerKept = "old-shovel-consumer-kept"
+    /// A shovel takes a refusal for a confirm.
+    case shovelIgnoresRefusal = "shovel-ignores-refusal"
+    /// A shovel acknowledges its last message while the target would still take an identical one for a repetition.
+    case shovelAnchorAcknowledged = "shovel-anchor-acknowledged"
 }
 
 extension PlantedBug {
@@ -184,6 +195,19 @@ extension PlantedBug {
         }
     }
 
+    /// The corresponding bug of shovels, if there is one.
+    var transferBug: TransferBug? {
+        switch self {
+        case .shovelIgnoresRefusal: .ignoresRefusals
+        case .shovelAnchorAcknowledged: .acknowledgesAnchor
+        default: nil
+        }
+    }
+
+    var needsShovels: Bool {
+        transferBug != nil || [.shovelRepeatStored, .refusedMessageOvertaken, .oldShovelConsumerKept].contains(self)
+    }
+
     /// The corresponding bug of the peer links, if there is one.
     var linkBug: LinkBug? { self == .lateConnectionOpens ? .opensLateConnections : nil }
 
@@ -215,6 +239,9 @@ extension PlantedBug {
         case .dictionaryOrder: .servesByHash(seed: UInt64(node.rawValue) << 32)
         case .resentCommandsRepeated: .repeatsNewest
         case .expiredSessionRevived: .opensUnknownSessions
+        case .shovelRepeatStored: .storesRepeatsOfLinks
+        case .refusedMessageOvertaken: .letsLinksOvertake
+        case .oldShovelConsumerKept: .keepsOldLinkConsumers
         default: nil
         }
     }
