@@ -155,7 +155,8 @@ let package = Package(
         .executableTarget(
             name: "warren",
             dependencies: [
-                "AMQPClient", "AMQPServer", "Bench", "CPlatform", "FaultProbes", "Gateway", "LogStore", "Management",
+                "AMQPClient", "AMQPServer", "Bench", "CPlatform", "FaultProbes", "Gateway", "Links", "LogStore",
+                "Management",
                 "ManagementClient", "ManagementFormat", "PeerLink", "Primitives", "QueueHost", "QuorumQueue",
                 "Replication", "STOMPServer", "Settings", "SimulatorArguments", "StreamLog", "StreamServer", "Topology",
                 argumentParser, nioCore, nioPosix, logging, lifecycle, signals,

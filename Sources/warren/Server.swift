@@ -2,6 +2,7 @@ import CPlatform
 import Foundation
 import Gateway
 import Glibc
+import Links
 import LogStore
 import Logging
 import Management
@@ -132,6 +133,8 @@ struct Server: Service {
     }
 
     private func stop(_ node: NIOLoopBound<RunningNode>, on loop: any EventLoop) async throws {
+        // Links go first, because they need the broker to settle the messages that they have in flight.
+        try await loop.flatSubmit { node.value.stopLinks(on: loop) }.get()
         try await loop.flatSubmit { node.value.replication.handOver() }.get()
         try await loop.flatSubmit { node.value.broker.stop() }.get()
         try await loop.flatSubmit { node.value.broker.closeStreamFiles() }.get()
@@ -187,6 +190,10 @@ final class RunningNode {
         broker.awaitsDefinitions = definitions != nil
         let listeners = certificates.clientListeners(configuration)
         broker.onReady = { [unowned broker] in
+            // A node that is revived after a drain becomes ready again.
+            if let loop = broker.loop, loop.linkSupervisor == nil {
+                LinkSupervisor(on: loop, dialer: NIOLinkDialer(eventLoop: main))
+            }
             for (listener, isRequired) in listeners {
                 broker.listen(listener).whenFailure {
                     let name = isRequired ? "AMQP" : listener.kind.displayName
@@ -198,6 +205,13 @@ final class RunningNode {
         try replication.start()
         // Before the first client, so that it finds the alarms as they are.
         broker.loop?.observe(ResourceReading(measuring: configuration.dataDirectory))
+    }
+
+    func stopLinks(on loop: any EventLoop) -> EventLoopFuture<Void> {
+        guard let supervisor = broker.loop?.linkSupervisor else { return loop.makeSucceededVoidFuture() }
+        let stopped = loop.makePromise(of: Void.self)
+        supervisor.stop { stopped.succeed() }
+        return stopped.futureResult
     }
 }
 
