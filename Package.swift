@@ -146,9 +146,9 @@ let package = Package(
         module(
             "Management",
             [
-                "AMQP", "CHeap", "CConsoleFiles", "CPlatform", "Gateway", "History", "LogStore", "ManagementFormat",
-                "Messages", "PeerLink", "Primitives", "QueueHost", "QuorumQueue", "Replication", "StreamLog",
-                "Topology",
+                "AMQP", "CHeap", "CConsoleFiles", "CPlatform", "Gateway", "History", "Links", "LogStore",
+                "ManagementFormat", "Messages", "PeerLink", "Primitives", "QueueHost", "QuorumQueue", "Replication",
+                "StreamLog", "Topology",
                 hummingbird, hummingbirdCore, nioCore, nioHTTP1, nioPosix, nioSSL, logging,
             ], offMessagePath),
         module("SimulatorArguments", ["Primitives", argumentParser], offMessagePath),

@@ -55,6 +55,8 @@ package struct ManagementServer: Sendable {
         Policies(view: view, kind: .user).addRoutes(to: restricted)
         Policies(view: view, kind: .operator).addRoutes(to: restricted)
         Parameters(view: view).addRoutes(to: restricted)
+        ShovelRoutes(view: view).addRoutes(to: restricted)
+        FederationRoutes(view: view).addRoutes(to: restricted)
         Limits(view: view).addRoutes(to: restricted)
         Exchanges(view: view).addRoutes(to: restricted)
         Bindings(view: view).addRoutes(to: restricted)

@@ -35,6 +35,7 @@ struct Overview {
         var listeners: [ListenerView]?
         var contexts: [ContextView]?
         var cluster_tags: JSON
+        var unstarted_links: UnstartedLinks?
         // The configuration's `node_tags` are not kept.
         var node_tags = JSON.object([:])
         // RabbitMQ's switches, as tools ask for them.
@@ -62,7 +63,7 @@ struct Overview {
         group.get("overview") { request, context -> SampledAnswer<Totals> in
             let principal = context.principal
             guard !principal.seesEverything else {
-                return try await view.sampled(.cluster, for: request) { _ in try await totals() }
+                return try await view.sampled(.cluster, for: request) { _ in try await totals(for: principal) }
             }
             let topology = try await view.look { $0.topology }
             let vhosts = topology.virtualHosts.map(\.name).filter { principal.sees(vhost: $0, in: topology) }
@@ -89,11 +90,12 @@ struct Overview {
                     channels: channels, connections: connections, consumers: consumers,
                     exchanges: vhosts.reduce(0) { $0 + topology.exchanges(vhost: $1).count },
                     queues: vhosts.reduce(0) { $0 + topology.queues(vhost: $1).count }),
-                queue_totals: held.lengths, message_stats: held.messageStatistics, cluster_tags: topology.clusterTags)
+                queue_totals: held.lengths, message_stats: held.messageStatistics, cluster_tags: topology.clusterTags,
+                unstarted_links: UnstartedLinks(in: topology, for: principal))
         }
     }
 
-    private func totals() async throws -> Totals {
+    private func totals(for principal: Principal) async throws -> Totals {
         let nodes = try await view.askAll(TotalsQuestion())
         let orphans = try await view.messagesWithoutLeader().map(\.held)
         let held = (nodes.map(\.held) + orphans).reduce(HeldMessages(), +)
@@ -114,7 +116,8 @@ struct Overview {
                 churn_rates: JSON(summing: nodes.flatMap(\.churn)),
                 node: node,
                 listeners: nodes.flatMap(\.listeners) + own.map { ListenerView(node, $0.protocolName, $0.address) },
-                contexts: topology.nodes.compactMap { ContextView($0) }, cluster_tags: topology.clusterTags)
+                contexts: topology.nodes.compactMap { ContextView($0) }, cluster_tags: topology.clusterTags,
+                unstarted_links: UnstartedLinks(in: topology, for: principal))
         }
     }
 }

@@ -9,7 +9,8 @@ extension ClusterReport {
     package var text: String {
         let title = "Cluster \(overview["cluster_name"]?.text ?? ""), as seen by \(view.names[view.observer])"
         var sections = [title.printable, nodeTable]
-        sections += (readinessNotes + setAsideNotes + clockNotes).map { $0.printable.wrapped(to: Self.width) }
+        let notes = readinessNotes + setAsideNotes + clockNotes + unstartedLinkNotes
+        sections += notes.map { $0.printable.wrapped(to: Self.width) }
         if let course = ClusterCourse.table(overview) { sections.append(course.text) }
         if !page.queues.isEmpty {
             sections.append(QueueListing.table(page.queues, names: view.names, width: Self.width))
@@ -58,6 +59,16 @@ extension ClusterReport {
                     + "messages may exist only there. The node's log says which happened. Delete the directory once "
                     + "you know that no message is missing."
             }
+        }
+    }
+
+    private var unstartedLinkNotes: [String] {
+        [("shovels", "shovel", "shovel"), ("upstreams", "federation upstream", "federation")].compactMap {
+            member, noun, command in
+            guard let count = overview["unstarted_links"]?[member]?.integer, count > 0 else { return nil }
+            return "\(count) \(count == 1 ? "\(noun) is" : "\(noun)s are") paused and never ran here: an earlier "
+                + "release or an import stored the definitions without effect. Review them with "
+                + "'warren \(command) list', then use 'warren \(command) resume' or 'warren \(command) delete'."
         }
     }
 

@@ -145,6 +145,7 @@ package struct ClusterReport: Sendable {
             "verdict": .string(verdict), "queue_count": .integer(Int64(leaders.count)),
             "isolated": .bool(view.isIsolated), "fault_tolerance": faultTolerance.map { .integer(Int64($0)) } ?? .null,
         ]
+        members["unstarted_links"] = overview["unstarted_links"]
         if let place = page.place {
             members["page"] = .integer(Int64(place.number))
             members["page_count"] = .integer(Int64(place.pages(for: leaders.count)))

@@ -13,6 +13,7 @@ struct Warren: AsyncParsableCommand {
             StormCommand.self, BenchCommand.self, SimulateCommand.self, StoreCommand.self, RecoverCommand.self,
             DefinitionsCommand.self, BackupCommand.self, RestoreCommand.self, ExchangeCommand.self, BindingCommand.self,
             UserCommand.self, VirtualHostCommand.self, PolicyCommand.self, PermissionCommand.self, LimitCommand.self,
-            ConnectionCommand.self, TopCommand.self, TraceCommand.self, ConfigCommand.self,
+            ShovelCommand.self, FederationCommand.self, ConnectionCommand.self, TopCommand.self, TraceCommand.self,
+            ConfigCommand.self,
         ])
 }

@@ -133,7 +133,7 @@ def test_keys_lead_about(queue, page):
 def test_every_page_is_whole_and_readable(queue, page, width):
     page.resize(width)
     page.log_in()
-    loaded = page.script("return performance.getEntries().map(entry => [entry.name, entry.transferSize ?? 0])")
+    loaded = page.script("return performance.getEntries().map(entry => [entry.name, entry.encodedBodySize ?? 0])")
     size = sum(size for name, size in loaded if "/api/" not in name)
     assert 100_000 < size < 200_000
     with connect(1, client_properties={"connection_name": queue}) as connection:
@@ -141,7 +141,7 @@ def test_every_page_is_whole_and_readable(queue, page, width):
         own = next(one["name"] for one in ask("connections") if one.get("user_provided_name") == queue)
         for name in PAGES + [
                 "nodes", "definitions", f"queues/%2F/{queue}", "exchanges/%2F/amq.topic", "nodes/warren-2@127.0.0.2",
-                "clients/" + urllib.parse.quote(own)]:
+                "shovels", "federation", "clients/" + urllib.parse.quote(own)]:
             page.go(name)
             for scheme in ("light", "dark"):
                 page.prefer(scheme)
@@ -169,3 +169,32 @@ def test_pages_work_for_users_with_fewer_rights(queue, page, tag):
         ["warren/failovers", "warren/latency", "warren/protocols"])
     assert statuses == [200 if tag == "monitoring" else 401] * 3
     assert exchange(1, f"users/{queue}", method="DELETE")[0] == 204
+
+
+def test_shovels_and_upstreams_are_managed(make, page):
+    make("vhosts/links")
+    make("vhosts/links-upstream")
+    stored = {"vhost": "links", "component": "federation-upstream", "name": "<b>old",
+              "value": {"uri": "amqp://guest:guest@/links-upstream"}}
+    # This is how release 0.1.0 stored an imported upstream.
+    kept = urllib.parse.quote("internal_kept_parameter_federation-upstream/links/%3Cb%3Eold", safe="")
+    make("global-parameters/" + kept, {"value": stored})
+    make("exchanges/links/events", {"type": "fanout"})
+    make("policies/links/federated", {"pattern": "^events$", "definition": {"federation-upstream-set": "all"}})
+    make("exchanges/links-upstream/events", {"type": "fanout"})
+
+    page.log_in(2, "shovels")
+    assert page.send("New shovel", name="<i>s", vhost="links", src="a", dest="b") == "Shovel <i>s was saved."
+    for button, state in [("Pause", "running"), ("Resume", "paused"), ("Restart", "running")]:
+        page.until(lambda state=state: page.column("Shovels", "State") == [state])
+        page.press(f"{button} shovel <i>s")
+    assert page.column("Shovels", "Name") == ["<i>s"] and page.script(AUDIT) == []
+    page.press("Delete shovel <i>s", confirms=True)
+    wait_for(lambda: ask("shovels/links") == [], what="no shovel")
+
+    page.click_link("1 federation upstream")
+    page.press("Resume upstream <b>old")
+    page.until(lambda: page.column("Links", "State") == ["running"])
+    page.until(lambda: "Paused" not in page.text("#health"))
+    assert page.column("Links", "Upstream") == ["<b>old"] and "guest:guest" not in page.text()
+    assert page.script(AUDIT) == [] and page.errors() == []

@@ -1,4 +1,7 @@
-"""Definitions as the versions of RabbitMQ write them, with what is not there: federation and shovels."""
+"""Definitions as the versions of RabbitMQ write them, with federation, shovels and unsupported items.
+
+The links that can run name virtual hosts that do not exist, so that they connect to nothing.
+"""
 import json
 import pathlib
 import subprocess
@@ -114,9 +117,9 @@ def warren(*arguments, **options):
 
 def test_the_command_line_names_what_has_no_effect_and_what_is_left_out(api):
     done = warren(str(FILES / "4.3.json"))
-    assert done.returncode == 0 and done.stderr.decode().splitlines() == [
-        "warren: vhost 'shop': protected_from_deletion has no effect in Warren",
-        "warren: parameter 'to-archive' in vhost 'shop': the component shovel has no effect in Warren"]
+    vhost, shovel = done.stderr.decode().splitlines()
+    assert (done.returncode, vhost) == (0, "warren: vhost 'shop': protected_from_deletion has no effect in Warren")
+    assert shovel.startswith("warren: parameter 'to-archive' in vhost 'shop': has no effect in Warren: ")
     assert api.delete("vhosts/shop") == 204
     assert warren(str(FILES / "3.13.json")).returncode == 1
     done = warren(str(FILES / "3.13.json"), "--skip-unsupported")

@@ -174,7 +174,7 @@ OPERATIONS = [
     Operation("move messages to another queue", {"write": "default exchange", "read": "queue"},
               http=lambda s: (
                   "POST", s.at("queues", s.there("queue"), "move"), {"destination": s.there("other queue")}),
-              differs=differs("there are no shovels and no federation", rabbitmq=405, warren=None)),
+              differs=differs("the HTTP API can move messages between queues", rabbitmq=405, warren=None)),
     Operation("read a stream or its stored offsets", {"read": "stream"}, http=of_stream("GET", "messages"),
               differs=OWN_ROUTES),
     Operation("list the offsets and publishing IDs of a stream", {"read": "stream"},

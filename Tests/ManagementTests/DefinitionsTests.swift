@@ -200,11 +200,11 @@ import Topology
             ])
     }
 
-    /// Shovels, federation and what other versions know come out as they came in.
+    /// What other plugins and other versions know comes out as it came in.
     @Test func whatHasNoEffectIsKept() throws {
         let text = #"""
             {"vhosts":[{"name":"v","metadata":{"description":"","tags":["a"],"protected_from_deletion":true}}],
-             "parameters":[{"vhost":"v","component":"shovel","name":"s","value":{"src-uri":"amqp://","n":[1,null,{}]}},
+             "parameters":[{"vhost":"v","component":"backup","name":"s","value":{"src-uri":"amqp://","n":[1,null,{}]}},
                 {"vhost":"v","component":"exchange-delete-in-progress","name":"x","value":""}],
              "policies":[{"vhost":"v","name":"f","pattern":"^f","apply-to":"exchanges","priority":1,
                 "definition":{"federation-upstream-set":"all"}}],
@@ -215,7 +215,7 @@ import Topology
         #expect(
             read.kept == [
                 "vhost 'v': protected_from_deletion has no effect in Warren",
-                "parameter 's' in vhost 'v': the component shovel has no effect in Warren",
+                "parameter 's' in vhost 'v': the component backup has no effect in Warren",
             ])
         var topology = try topology(text)
         let given = try JSONText.value(in: Data(text.utf8))
@@ -230,6 +230,22 @@ import Topology
         #expect(DefinitionsDocument.cluster(topology, name: "c") == document)
         let removals = KeptDefinitions(in: topology).removal(of: "v")
         #expect(removals.count == 2)
+    }
+
+    @Test func linksComeAfterAllStagesAndAnInvalidOneIsNoRefusal() throws {
+        let read = try read(
+            #"""
+            {"parameters":[
+              {"vhost":"v","component":"shovel","name":"good","Paused":"true",
+               "value":{"src-uri":"amqp://","src-queue":"a","dest-uri":"amqp://"}},
+              {"vhost":"v","component":"federation-upstream","name":"bad","value":{"uri":"http://u:secret@h"}}]}
+            """#)
+        #expect(read.stages.isEmpty && read.refusals.isEmpty)
+        #expect(read.links.map(\.id.name) == ["good", "bad"])
+        #expect(read.links.map(\.isValid) == [true, false] && read.links.map(\.isPaused) == [true, false])
+        let note = try #require(read.kept.first)
+        #expect(read.kept.count == 1 && note.hasPrefix("parameter 'bad' in vhost 'v': has no effect in Warren: "))
+        #expect(!note.contains("secret"))
     }
 
     @Test func namesAndValuesMayBeWrittenInOtherWays() throws {

@@ -289,8 +289,9 @@ import Topology
             peer_address: "p")
         let plugins =
             #""enabled_plugins":["rabbitmq_consistent_hash_exchange","rabbitmq_delayed_message_exchange","#
-            + #""rabbitmq_event_exchange","rabbitmq_management","rabbitmq_prometheus","#
-            + #""rabbitmq_random_exchange","rabbitmq_recent_history_exchange"]"#
+            + #""rabbitmq_event_exchange","rabbitmq_federation","rabbitmq_federation_management","#
+            + #""rabbitmq_management","rabbitmq_prometheus","rabbitmq_random_exchange","#
+            + #""rabbitmq_recent_history_exchange","rabbitmq_shovel","rabbitmq_shovel_management"]"#
         // One that does not tell has no figures.
         try expect(
             node, #""client_address":"c""#, #""cluster_leader":false"#, plugins, #""management_address":"m""#,

@@ -96,3 +96,31 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: warren-queues, vhost: /, queue: grows}
             exp_annotations: {summary: Queue grows in virtual host / has been growing for 15 minutes.}
+
+  - name: A failing link is reported across a failover, and a paused one is not
+    interval: 1m
+    input_series:
+      - {series: 'warren_links{job="warren", instance="a", state="failed"}', values: 1x2 0x9}
+      - {series: 'warren_links{job="warren", instance="b", state="starting"}', values: 0x2 1 0x8}
+      - {series: 'warren_links{job="warren", instance="b", state="failed"}', values: 0x3 1x3 0x4}
+      - {series: 'warren_links{job="warren", instance="b", state="paused"}', values: 1x12}
+    alert_rule_test:
+      - {alertname: WarrenLinkFailing, eval_time: 4m}
+      - alertname: WarrenLinkFailing
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: warren}
+            exp_annotations: {summary: 1 shovels or federation links cannot connect.}
+      - {alertname: WarrenLinkFailing, eval_time: 10m}
+
+  - name: A stalled link is reported, but not the first message after an idle hour
+    interval: 1m
+    input_series:
+      - {series: 'warren_link_max_stall_seconds{job="warren", instance="a"}', values: 3600 0x4 60+60x10}
+    alert_rule_test:
+      - {alertname: WarrenLinkStalled, eval_time: 4m}
+      - alertname: WarrenLinkStalled
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: warren}
+            exp_annotations: {summary: A shovel or federation link holds messages that its target does not confirm.}

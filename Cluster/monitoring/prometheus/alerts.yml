@@ -45,6 +45,23 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} is low on disk space, and publishers are blocked."
 
+      # The sum keeps the alert pending when a link moves to another node and starts again.
+      - alert: WarrenLinkFailing
+        expr: sum without (instance, state) (warren_links{job="warren", state=~"starting|failed"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} shovels or federation links cannot connect."
+
+      - alert: WarrenLinkStalled
+        expr: max without (instance) (warren_link_max_stall_seconds{job="warren"}) > 120
+        for: 3m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A shovel or federation link holds messages that its target does not confirm."
+
       # Only a queue's leader reports its length. max_over_time bridges the scrapes that miss it during a failover.
       # Streams are left out, because reading does not shorten them.
       - alert: WarrenBacklogGrowing

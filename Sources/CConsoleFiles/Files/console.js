@@ -11,6 +11,7 @@ import { exchangePage, exchangesPage } from "./exchanges.js"
 import { complaint } from "./format.js"
 import { field, form, tell } from "./forms.js"
 import { watchHealth } from "./health.js"
+import { federationPage, seesLinks, shovelsPage } from "./links.js"
 import { leavePage } from "./live.js"
 import { askOpener } from "./lost.js"
 import { nodePage, nodesPage } from "./nodes.js"
@@ -36,6 +37,8 @@ const pages = [
   { title: "Events", key: "e", all: eventsPage },
   { title: "Traces", key: "t", all: tracesPage },
   { title: "Policies", key: "p", all: policiesPage },
+  { title: "Shovels", key: "s", all: shovelsPage, isSeen: seesLinks },
+  { title: "Federation", key: "f", all: federationPage, isSeen: seesLinks },
   { title: "Access", key: "a", all: accessPage },
   { title: "Definitions", key: "d", all: definitionsPage, isSeen: isAdministrator },
 ]

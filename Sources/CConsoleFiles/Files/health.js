@@ -3,6 +3,7 @@
 import { get } from "./api.js"
 import { byID, h, morph, stillness } from "./dom.js"
 import { complaint, counted } from "./format.js"
+import { unstartedNote } from "./links.js"
 import { otherNodeLinks } from "./lost.js"
 import { queueLink } from "./page.js"
 /** @typedef {import("./api.js").Item} Item */
@@ -75,7 +76,8 @@ function banner(health) {
     health.in_majority ? majority(health) : minority(health),
     incomplete.length > 0 && h("p", { key: "incomplete" }, h("b", null, "Replicas that lack messages: "),
       incomplete.map((replica, index) => [index > 0 && ", ", queueLink(replica), " on " + replica.node]), "."),
-    alarms.length > 0 && h("p", { key: "alarms" }, h("b", null, "Publishers are blocked: "), alarms.join(", "), "."))
+    alarms.length > 0 && h("p", { key: "alarms" }, h("b", null, "Publishers are blocked: "), alarms.join(", "), "."),
+    unstartedNote(health.unstarted_links))
 }
 
 /** Keeps the banner current for as long as the tab is open. */

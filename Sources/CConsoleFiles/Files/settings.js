@@ -37,6 +37,8 @@ export const policySettings = {
   ...ofQueues, "target-group-size": ["Target number of replicas", "number"], ...ofStreams, ...ofExchanges,
   "history-max-age": ["How long a quorum queue keeps acknowledged messages for replay, such as 12h or 7D", "text"],
   "history-max-bytes": ["How many bytes of acknowledged messages a quorum queue keeps for replay", "number"],
+  "federation-upstream": ["Upstream to federate from", "text"],
+  "federation-upstream-set": ["Set of upstreams to federate from; all for every upstream", "text"],
 }
 
 /** @type {Known} */

@@ -32,6 +32,7 @@ private struct QuestionName: Decodable {
         NodeQuestion.self, QueuesQuestion.self, EventsQuestion.self, MembersQuestion.self, TotalsQuestion.self,
         TracesQuestion.self, HeldMessagesQuestion.self, ReportQuestion.self, HistoryPartQuestion.self,
         ConnectionHistoryQuestion.self, HeapQuestion.self, StreamsQuestion.self, StreamPublishersQuestion.self,
+        LinksQuestion.self, LinkRestartQuestion.self,
     ]
 
     /// The kind of question that this is; nil for one of another release.

@@ -9,6 +9,7 @@ package enum DefinitionsDocument {
     package static func cluster(_ topology: Topology, name: String) -> JSON {
         let hosts = topology.virtualHosts
         let kept = KeptDefinitions(in: topology)
+        let listing = ParameterListing(topology)
         func inAll(_ items: (String) -> [JSON]) -> JSON { .array(hosts.flatMap { items($0.name) }) }
         return document(
             format: "cluster", of: "cluster '\(name)'", others: kept.members,
@@ -18,7 +19,7 @@ package enum DefinitionsDocument {
                 "vhosts": .array(hosts.map { host($0, topology, kept) }),
                 "permissions": .array(topology.permissions.map { permission($0) }),
                 "topic_permissions": .array(topology.topicPermissions.map { topicPermission($0) }),
-                "parameters": inAll { parameters($0, topology, kept) },
+                "parameters": inAll { parameters($0, listing) },
                 "global_parameters": .array(
                     topology.parameters.filter { !isInternal($0.name) }.map {
                         ["name": .string($0.name), "value": JSON($0.value)]
@@ -43,7 +44,7 @@ package enum DefinitionsDocument {
         let kept = KeptDefinitions(in: topology)
         var members: [String: JSON] = [
             "original_vhost_name": .string(record.name),
-            "parameters": bare(parameters(record.name, topology, kept)),
+            "parameters": bare(parameters(record.name, ParameterListing(topology))),
             "policies": bare(policies(record.name, topology)),
             "queues": bare(queues(record.name, topology)),
             "exchanges": bare(exchanges(record.name, topology)),
@@ -118,13 +119,14 @@ package enum DefinitionsDocument {
         ]
     }
 
-    private static func parameters(_ vhost: String, _ topology: Topology, _ kept: KeptDefinitions) -> [JSON] {
-        let own = Parameters.Component.allCases.flatMap { $0.list(vhost: vhost, topology) }
-        return (own + kept.parameters.filter { $0.vhost.hasSameBytes(as: vhost) }).map {
-            [
-                "vhost": .string($0.vhost), "component": .string($0.component), "name": .string($0.name),
-                "value": $0.value,
+    private static func parameters(_ vhost: String, _ listing: ParameterListing) -> [JSON] {
+        listing.parameters(of: vhost).map { parameter in
+            var members: [String: JSON] = [
+                "vhost": .string(parameter.vhost), "component": .string(parameter.component),
+                "name": .string(parameter.name), "value": parameter.value,
             ]
+            members["paused"] = parameter.paused.map { .bool($0) }
+            return .object(members)
         }
     }
 

@@ -30,8 +30,12 @@ struct DefinitionsImport {
             throw DefinitionsRefused(refusals: rehearsal.refusals)
         }
         for steps in rehearsal.portions { try await take(steps) }
+        var notes: [String] = []
+        for link in definitions.links {
+            if let note = try await LinkChanges(view: view).take(link) { notes.append("\(link.item): \(note)") }
+        }
         return DefinitionsReport(
-            kept: definitions.kept,
+            kept: definitions.kept + notes,
             skipped: (rehearsal.refusals + rehearsal.consequences).map(\.description) + definitions.strangers)
     }
 

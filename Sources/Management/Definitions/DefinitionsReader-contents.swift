@@ -56,6 +56,10 @@ extension DefinitionsReader {
         let vhost = try host(item)
         let name = try item.text(of: "name")
         let value = item["value"] ?? .null
+        if let component = LinkParameter.Component(rawValue: component) {
+            try readLink(LinkName(component: component, vhost: vhost, name: name), item)
+            return []
+        }
         guard let known = Parameters.Component(rawValue: component) else {
             guard !DefinitionsReader.internals.contains(component) else { return [] }
             note("the component \(component)")
@@ -73,6 +77,20 @@ extension DefinitionsReader {
             readLimits(value, of: .virtualHost(vhost))
             return []
         }
+    }
+
+    /// A definition that cannot run is kept, so that a file with an unsupported shovel can still be imported.
+    private mutating func readLink(_ id: LinkName, _ item: JSON) throws {
+        let value = (item["value"] ?? .null).topologyValue
+        guard KeptDefinitions.parameter(id.parameter(value)).isReadable else {
+            throw HTTPError(.badRequest, message: "a name or value is too long, or has too many items")
+        }
+        let problem = id.problem(with: value)
+        if let problem { warn("has no effect in Warren: \(problem)") }
+        links.append(
+            ImportedLink(
+                item: title, id: id, value: value, isValid: problem == nil, isPaused: item["paused"] == true, user: user
+            ))
     }
 
     // MARK: Exchanges, queues and bindings

@@ -17,9 +17,12 @@ struct DefinitionsReader {
     /// Members of items that mean nothing.
     private(set) var strangers: Set<String> = []
 
+    /// Shovels and federation, which are no steps of the stages.
+    var links: [ImportedLink] = []
+
     private var document: [String: JSON]
     /// How refusals name the item that is being read.
-    private var title = ""
+    private(set) var title = ""
     /// Limits, which can be set when their owners are there.
     private var limits: [DefinitionStep] = []
 

@@ -25,7 +25,7 @@ enum DefinitionsSection: String, CaseIterable {
             ["name": .text, "description": .text, "default_queue_type": .text, "limits": .other, "metadata": .other]
         case .permissions: ["user": .text, "vhost": .text, "configure": .text, "write": .text, "read": .text]
         case .topicPermissions: ["user": .text, "vhost": .text, "exchange": .text, "write": .text, "read": .text]
-        case .parameters: ["vhost": .text, "component": .text, "name": .text, "value": .other]
+        case .parameters: ["vhost": .text, "component": .text, "name": .text, "value": .other, "paused": .flag]
         case .globalParameters: ["name": .text, "value": .other]
         case .policies:
             [

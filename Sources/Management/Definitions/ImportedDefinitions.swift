@@ -8,6 +8,8 @@ package import Topology
 package struct ImportedDefinitions: Hashable, Sendable {
     /// In the order in which they build on each other; those of one stage need nothing of each other.
     package private(set) var stages: [[DefinitionStep]]
+    /// Imported after all stages, because a link that starts would declare its missing queues with other arguments.
+    package private(set) var links: [ImportedLink]
     /// What cannot be taken. Where a part of an item can, there is a step for that part.
     package private(set) var refusals: [DefinitionsRefusal]
     /// What comes in and has no effect, for people.
@@ -36,6 +38,7 @@ package struct ImportedDefinitions: Hashable, Sendable {
         }
         var reader = DefinitionsReader(document: members, vhost: vhost, user: user)
         stages = reader.stages()
+        links = reader.links
         refusals = reader.refusals
         kept = reader.kept
         strangers = reader.strangers.sorted()
@@ -44,6 +47,7 @@ package struct ImportedDefinitions: Hashable, Sendable {
     /// Several documents, one after the other.
     package init(_ documents: [ImportedDefinitions]) {
         stages = documents.flatMap(\.stages)
+        links = documents.flatMap(\.links)
         refusals = documents.flatMap(\.refusals)
         kept = documents.flatMap(\.kept)
         strangers = documents.flatMap(\.strangers)
@@ -64,6 +68,18 @@ package struct ImportedDefinitions: Hashable, Sendable {
         }
         return nil
     }
+}
+
+/// A shovel, a federation upstream or an upstream set in a document.
+package struct ImportedLink: Hashable, Sendable {
+    /// How the import's report names it.
+    package var item: String
+    package var id: LinkName
+    package var value: TopologyValue
+    package var isValid: Bool
+    /// Applies only if the cluster does not have the link yet.
+    package var isPaused: Bool
+    package var user: String
 }
 
 /// One change, and what it is about.

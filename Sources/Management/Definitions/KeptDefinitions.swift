@@ -3,8 +3,9 @@ import ManagementFormat
 import Primitives
 package import Topology
 
-/// What came with definitions and has no effect here, such as shovels and federation upstreams: it is kept for the next
-/// export. The metadata have it as global parameters that nobody else sees.
+/// The parts of imported definitions that have no effect, and are kept for the next export. They include the shovels
+/// and federation upstreams that the cluster could not run when it imported them. The metadata store them as hidden
+/// global parameters.
 package struct KeptDefinitions: Sendable {
     private enum Kind: String {
         /// A parameter of a component that is not there.
@@ -40,10 +41,7 @@ package struct KeptDefinitions: Sendable {
             let vhost = value["vhost"]?.string ?? ""
             switch Kind(rawValue: String(kind)) {
             case .parameter?:
-                parameters.append(
-                    ParameterView(
-                        vhost: vhost, component: value["component"]?.string ?? "", name: value["name"]?.string ?? "",
-                        value: value["value"] ?? .null))
+                parameters.append(ParameterView(stored: value))
                 owners.append((parameter.name, vhost))
             case .virtualHost?:
                 if case .object(let members)? = value["members"] { hosts[Bytes(vhost)] = members }
@@ -56,6 +54,11 @@ package struct KeptDefinitions: Sendable {
 
     /// Whether a global parameter is one of these.
     static func isKept(_ name: String) -> Bool { name.hasPrefix(prefix) }
+
+    /// Returns the kept parameter with the same component, virtual host and name.
+    static func find(_ parameter: ParameterView, in topology: Topology) -> ParameterView? {
+        topology.parameter(name(of: parameter)).map { ParameterView(stored: JSON($0.value)) }
+    }
 
     /// The members that a virtual host has besides those which mean something.
     func members(of vhost: String) -> [String: JSON] { hosts[Bytes(vhost)] ?? [:] }
@@ -91,5 +94,13 @@ package struct KeptDefinitions: Sendable {
     static func member(_ name: String, _ value: JSON) -> TopologyCommand {
         .setParameter(
             name: Kind.member.name([name]), (["name": .string(name), "value": value] as JSON).topologyValue)
+    }
+}
+
+extension ParameterView {
+    fileprivate init(stored: JSON) {
+        self.init(
+            vhost: stored["vhost"]?.string ?? "", component: stored["component"]?.string ?? "",
+            name: stored["name"]?.string ?? "", value: stored["value"] ?? .null)
     }
 }

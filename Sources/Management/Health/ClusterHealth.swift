@@ -40,6 +40,7 @@ struct ClusterHealth {
         var leaderless: [Name]
         /// The first few replicas of streams and histories that lack messages.
         var incomplete_replicas: [IncompleteReplica]
+        var unstarted_links: UnstartedLinks?
     }
 
     private struct IncompleteReplica: Encodable {
@@ -99,6 +100,7 @@ struct ClusterHealth {
                 .map { Alarm(node: node.name, resource: $0.0) }
         }
         let (name, isInMajority) = try await view.look { (Nodes.name(of: $0.nodeID, in: $0.topology), $0.isInMajority) }
+        let topology = try await view.look { $0.topology }
         return Answer(
             node: name, nodes: nodes.count, in_majority: isInMajority,
             unreachable: nodes.filter { !$0.running }.map(\.name), not_ready: unready.map(\.name),
@@ -107,6 +109,7 @@ struct ClusterHealth {
             queue_fault_tolerance: least,
             least_tolerant_queues: queues.count { $0.tolerance == least }, leaderless_count: leaderless.count,
             leaderless: leaderless.prefix(ClusterHealth.namedQueues).map(\.name),
-            incomplete_replicas: Array(incomplete.prefix(ClusterHealth.namedQueues)))
+            incomplete_replicas: Array(incomplete.prefix(ClusterHealth.namedQueues)),
+            unstarted_links: UnstartedLinks(in: topology, for: principal))
     }
 }

@@ -54,6 +54,9 @@ struct Metrics {
         var metrics = Metrics.general(try await node(), queues, endpoint: "aggregated")
         metrics.totals(QueueMetric.depths + QueueMetric.consumers + QueueMetric.details, of: queues)
         try await StreamMetrics(view, queues).addTotals(to: &metrics)
+        let links = try await LinkMetrics(view)
+        links.addCounts(to: &metrics)
+        links.addTotals(to: &metrics)
         let replicated = queues.filter { !$0.isTransient }
         metrics.totals(QueueMetric.raft, of: replicated)
         let slowest = replicated.filter(\.isLeader).map { QueueMetric.commitLatency.value($0) }.max() ?? 0
@@ -73,6 +76,9 @@ struct Metrics {
             QueueMetric.raft + [QueueMetric.commitLatency], of: queues.filter { !$0.isTransient },
             prefix: "rabbitmq_")
         try await StreamMetrics(view, queues).addAll(to: &metrics)
+        let links = try await LinkMetrics(view)
+        links.addCounts(to: &metrics)
+        links.addEach(to: &metrics)
         return Metrics.answer(metrics)
     }
 
@@ -106,6 +112,9 @@ struct Metrics {
                     wanted, of: family == "ra_metrics" ? found.filter { !$0.isTransient } : found,
                     prefix: "rabbitmq_detailed_")
             }
+        }
+        if families.contains("link_metrics") {
+            try await LinkMetrics(view).addEach(to: &metrics) { vhosts.isEmpty || vhosts.contains($0) }
         }
         if families.contains("vhost_status") {
             let hosts = try await view.look { $0.topology.virtualHosts.map(\.name) }

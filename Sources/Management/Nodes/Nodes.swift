@@ -190,7 +190,8 @@ package struct NodeStatus: ResponseEncodable, Sendable {
     /// RabbitMQ's plugins whose work is done here without any.
     package var enabled_plugins = [
         "rabbitmq_consistent_hash_exchange", "rabbitmq_delayed_message_exchange", "rabbitmq_event_exchange",
-        "rabbitmq_management", "rabbitmq_prometheus", "rabbitmq_random_exchange", "rabbitmq_recent_history_exchange",
+        "rabbitmq_federation", "rabbitmq_federation_management", "rabbitmq_management", "rabbitmq_prometheus",
+        "rabbitmq_random_exchange", "rabbitmq_recent_history_exchange", "rabbitmq_shovel", "rabbitmq_shovel_management",
     ]
     package var mem_used: UInt64?
     package var mem_limit: UInt64?

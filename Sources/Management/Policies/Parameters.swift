@@ -1,10 +1,11 @@
 import Gateway
 import Hummingbird
 import ManagementFormat
+import Primitives
 import Topology
 
-/// `/api/parameters`: operators' policies and limits of virtual hosts as RabbitMQ lists them besides, and what
-/// definitions brought that has no effect; `/api/global-parameters`, where tools keep what they like.
+/// `/api/parameters`: shovels, federation upstreams, operator policies, the limits of virtual hosts, and imported
+/// parameters that have no effect. `/api/global-parameters`: values that tools store for the whole cluster.
 struct Parameters {
     let view: NodeView
 
@@ -43,8 +44,11 @@ struct Parameters {
         group.get("parameters/:component/:vhost/:name") { _, context in try await find(context) }
         group.put("parameters/:component/:vhost/:name") { request, context in
             try context.principal.checkPolicymaker()
-            guard let value = try await request.json(context)["value"] else {
-                throw HTTPError(.badRequest, message: "'value' is missing")
+            let body = try await request.json(context)
+            guard let value = body["value"] else { throw HTTPError(.badRequest, message: "'value' is missing") }
+            if let link = try link(context) {
+                return try await LinkChanges(view: view).put(
+                    link, value, isPaused: try body.flag("paused"), by: context.principal)
             }
             switch try component(context) {
             case .operatorPolicy:
@@ -56,6 +60,11 @@ struct Parameters {
             }
         }
         group.delete("parameters/:component/:vhost/:name") { _, context in
+            if let link = try link(context) {
+                return try await LinkChanges(view: view).delete(link, by: context.principal) { stored in
+                    if stored == nil { throw HTTPError(.notFound) }
+                }
+            }
             if Component(rawValue: try context.part("component")) == nil {
                 let parameter = try await find(context)
                 try await view.propose { _ in KeptDefinitions.removal(of: parameter) }.check()
@@ -82,6 +91,11 @@ struct Parameters {
         return parameter
     }
 
+    /// The shovel, upstream or upstream set that a path names; nil for any other component.
+    private func link(_ context: ManagementContext) throws -> LinkName? {
+        try LinkParameter.Component(rawValue: try context.part("component")).map { try LinkName($0, context) }
+    }
+
     private func component(_ context: ManagementContext) throws -> Component {
         let name = try context.part("component")
         if name == "policy" {
@@ -95,16 +109,12 @@ struct Parameters {
 
     /// Those of a component, or of all.
     private func list(_ component: String?, vhost: String?, _ principal: Principal) async throws -> [ParameterView] {
-        try await view.look { broker in
-            let topology = broker.topology
-            if let vhost { _ = try VirtualHosts.find(vhost, principal, broker) }
-            let hosts = vhost.map { [$0] } ?? topology.virtualHosts.map(\.name)
-            let kept = KeptDefinitions(in: topology).parameters
-            return hosts.filter { principal.makesPolicies(vhost: $0, in: topology) }.flatMap { host in
-                Component.allCases.flatMap { $0.list(vhost: host, topology) }
-                    + kept.filter { $0.vhost.hasSameBytes(as: host) }
-            }.filter { component == nil || $0.component == component }
-        }
+        let topology = try await view.look { $0.topology }
+        if let vhost { _ = try VirtualHosts.find(vhost, principal, topology) }
+        let hosts = vhost.map { [$0] } ?? topology.virtualHosts.map(\.name)
+        let listing = ParameterListing(topology)
+        return hosts.filter { principal.makesPolicies(vhost: $0, in: topology) }
+            .flatMap { listing.parameters(of: $0) }.filter { component == nil || $0.component == component }
     }
 
     // MARK: Global ones
@@ -125,6 +135,11 @@ struct Parameters {
         Topology.protectedVirtualHostsParameter,
     ]
 
+    /// Whether a global parameter stores something that has routes of its own, and may contain credentials.
+    private static func isHidden(_ name: String) -> Bool {
+        KeptDefinitions.isKept(name) || LinkParameter.isReserved(name)
+    }
+
     static func checkRight(to name: String, _ principal: Principal) throws {
         if administrators.contains(name) || DefinitionsDocument.isInternal(name) {
             try principal.checkAdministrator()
@@ -135,6 +150,7 @@ struct Parameters {
 
     func put(_ name: String, _ value: JSON, _ principal: Principal) async throws -> Response {
         try Parameters.checkRight(to: name, principal)
+        guard !LinkParameter.isReserved(name) else { throw Refusals.validationFailed("the name is reserved") }
         let parameter = GlobalParameter(name: name, value: value.topologyValue)
         if let problem = parameter.problem { throw Refusals.validationFailed(problem) }
         let isNew = try await view.look { $0.topology.parameter(name) == nil }
@@ -146,14 +162,14 @@ struct Parameters {
         group.get { _, context in
             try context.principal.checkPolicymaker()
             return try await view.look { broker in
-                broker.topology.parameters.filter { !KeptDefinitions.isKept($0.name) }.map { Global($0) }
+                broker.topology.parameters.filter { !Parameters.isHidden($0.name) }.map { Global($0) }
             }
         }
         group.get(":name") { _, context in
             let name = try context.part("name")
             try context.principal.checkPolicymaker()
             return try await view.look { broker in
-                guard let parameter = broker.topology.parameter(name), !KeptDefinitions.isKept(name) else {
+                guard let parameter = broker.topology.parameter(name), !Parameters.isHidden(name) else {
                     throw HTTPError(.notFound)
                 }
                 return Global(parameter)
@@ -170,7 +186,9 @@ struct Parameters {
             let name = try context.part("name")
             try Parameters.checkRight(to: name, context.principal)
             try await view.propose { broker in
-                guard broker.topology.parameter(name) != nil else { throw HTTPError(.notFound) }
+                guard broker.topology.parameter(name) != nil, !LinkParameter.isReserved(name) else {
+                    throw HTTPError(.notFound)
+                }
                 return .setParameter(name: name, nil)
             }.check()
             return Response.changed(isNew: false)
@@ -184,4 +202,25 @@ struct ParameterView: ResponseEncodable, Sendable {
     var component: String
     var name: String
     var value: JSON
+    /// True for a paused shovel or federation upstream, and otherwise absent.
+    var paused: Bool?
+}
+
+/// The parameters of all virtual hosts, with the credentials in their URIs.
+struct ParameterListing {
+    private let topology: Topology
+    /// Links and kept parameters, by the bytes of their virtual host's name.
+    private let others: [Bytes: [ParameterView]]
+
+    init(_ topology: Topology) {
+        self.topology = topology
+        let kept = KeptDefinitions(in: topology).parameters.filter {
+            LinkParameter.Component(rawValue: $0.component) == nil
+        }
+        others = Dictionary(grouping: StoredLink.all(in: topology).map(\.view) + kept) { Bytes($0.vhost) }
+    }
+
+    func parameters(of vhost: String) -> [ParameterView] {
+        Parameters.Component.allCases.flatMap { $0.list(vhost: vhost, topology) } + (others[Bytes(vhost)] ?? [])
+    }
 }

@@ -11,6 +11,8 @@ package struct BackupSummary: Hashable, Sendable {
     package var messages: UInt64 = 0
     /// How many messages a queue did not take, as it is full; by queue.
     package var refused: [String: Int] = [:]
+    /// The shovels and federation upstreams of the backup that are paused after a restore.
+    package var pausedLinks = 0
 }
 
 /// Writes a cluster's definitions and the messages of its durable queues into a file while clients go on, and brings
@@ -226,7 +228,10 @@ package struct ClusterBackup: Sendable {
                 let users = definitions["users"]?.array ?? []
                 own = users.first { $0["name"]?.string == client.user }
                 definitions["users"] = .array(users.filter { $0["name"]?.string != client.user })
+                let parameters = definitions["parameters"]?.array ?? []
+                definitions["parameters"] = .array(parameters.map(\.pausedIfLink))
                 _ = try await client.take(Array("\(JSON.object(definitions))".utf8), into: nil)
+                summary.pausedLinks = try await countPaused(parameters.filter(\.isLink))
             case .queue(let vhost, let name):
                 queue = QueuePlace(vhost: vhost, name: name)
                 next = 0
@@ -250,6 +255,15 @@ package struct ClusterBackup: Sendable {
         // Whoever restores needs his password up to here.
         if let own { _ = try await client.take(Array("\(["users": [own]] as JSON)".utf8), into: nil) }
         return summary
+    }
+
+    /// Counts the links of a backup that are paused now. A link that the cluster already had keeps its state.
+    private func countPaused(_ links: [JSON]) async throws -> Int {
+        guard !links.isEmpty else { return 0 }
+        func name(_ link: JSON) -> [JSON?] { [link["component"], link["vhost"], link["name"]] }
+        let restored = Set(links.map(name))
+        let stored = try await patiently { try await client.get(["parameters"], query: Queries.current) }
+        return (stored.array ?? []).count { $0["paused"]?.bool == true && restored.contains(name($0)) }
     }
 
     /// Reads all of a file.
@@ -312,4 +326,13 @@ package struct ClusterBackup: Sendable {
 
 extension JSON {
     fileprivate var isStreamType: Bool { self["type"]?.string == "stream" }
+
+    fileprivate var isLink: Bool { ["shovel", "federation-upstream"].contains(self["component"]?.string ?? "") }
+
+    /// The cluster that the backup came from may still run the link, and a second copy would take its messages.
+    fileprivate var pausedIfLink: JSON {
+        guard isLink, case .object(var members) = self else { return self }
+        members["paused"] = .bool(true)
+        return .object(members)
+    }
 }

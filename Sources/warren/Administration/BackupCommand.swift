@@ -27,8 +27,8 @@ struct RestoreCommand: NodeCommand {
         abstract: "Restores a backup: imports its definitions, then loads its messages into empty queues.",
         discussion: """
             All messages become ready again, in the order in which they were published. This includes messages that \
-            were unacknowledged, delayed, parked or waiting to be dead-lettered. Message TTLs start again. Exits with \
-            1 if a queue is full and rejects messages.
+            were unacknowledged, delayed, parked or waiting to be dead-lettered. Message TTLs start again. Shovels \
+            and federation upstreams are restored paused. Exits with 1 if a queue is full and rejects messages.
             """)
 
     @Argument(help: "The file written by 'warren backup'.")
@@ -58,6 +58,11 @@ extension NodeCommand {
             print("\(summary.queues) queues, \(summary.messages) messages")
             for (queue, count) in summary.refused.sorted(by: { $0.key < $1.key }) {
                 complain("\(queue) is full and refused \(count) messages")
+            }
+            if summary.pausedLinks > 0 {
+                complain(
+                    "shovels and federation upstreams restored as paused: \(summary.pausedLinks). When no other "
+                        + "cluster runs them, use 'warren shovel resume' and 'warren federation resume'")
             }
             return summary.refused.isEmpty
         } catch let failure as ManagementFailure {

@@ -1,0 +1,176 @@
+import Gateway
+import Hummingbird
+import Links
+import ManagementFormat
+import Topology
+
+/// Sets, pauses, resumes and deletes the definitions of shovels and federation.
+struct LinkChanges {
+    let view: NodeView
+
+    /// How often a change is built again because another node changed the same definition first.
+    private static let attempts = 100
+
+    /// Stores a definition. A kept definition of the same name is replaced, and so starts.
+    ///
+    /// - Parameter isPaused: nil to keep the current state.
+    func put(_ id: LinkName, _ json: JSON, isPaused: Bool?, by principal: Principal) async throws -> Response {
+        guard json.hasNames else { throw Refusals.validationFailed("a key is longer than 255 bytes") }
+        let value = json.topologyValue
+        return try await change(id, by: principal) { topology, stored in
+            try LinkChanges.checkStart(id, value, by: principal, in: topology)
+            let isPaused = isPaused ?? stored?.parameter?.isPaused ?? false
+            let commands = LinkChanges.storing(id, value, isPaused: isPaused, user: principal.name, in: topology)
+            return (commands, stored == nil)
+        }
+    }
+
+    /// Adds `PREFIX/VHOST/NAME/pause` and `PREFIX/VHOST/NAME/resume`.
+    func addPauseRoutes(
+        for component: LinkParameter.Component, at prefix: String, to group: RouterGroup<ManagementContext>
+    ) {
+        for (verb, isPaused) in [("pause", true), ("resume", false)] {
+            group.put(RouterPath("\(prefix)/:vhost/:name/\(verb)")) { _, context in
+                try await setPaused(isPaused, try LinkName(component, context), by: context.principal)
+            }
+        }
+    }
+
+    private func setPaused(_ isPaused: Bool, _ id: LinkName, by principal: Principal) async throws -> Response {
+        try await change(id, by: principal) { topology, stored in
+            guard let stored else { throw HTTPError(.notFound) }
+            if isPaused && stored.isPaused { return ([], false) }
+            // Starting another user's link needs the same access as creating it.
+            if !isPaused { try LinkChanges.checkStart(id, stored.value, by: principal, in: topology) }
+            let user = stored.parameter?.user ?? principal.name
+            return (LinkChanges.storing(id, stored.value, isPaused: isPaused, user: user, in: topology), false)
+        }
+    }
+
+    /// - Parameter check: sees the definition, or nil if there is none, and may refuse the request.
+    func delete(
+        _ id: LinkName, by principal: Principal, check: @escaping @Sendable (StoredLink?) throws -> Void
+    ) async throws -> Response {
+        try await change(id, by: principal) { topology, stored in
+            try check(stored)
+            return (LinkChanges.removingKept(id, in: topology) + [stored?.parameter?.removal].compactMap { $0 }, false)
+        }
+    }
+
+    /// Imports a definition. It starts only if the cluster has none of its name.
+    ///
+    /// - Returns: a note for the import's report, if a valid definition does not take effect or an invalid one is not
+    ///   stored.
+    func take(_ link: ImportedLink) async throws -> String? {
+        try await apply { topology -> ([TopologyCommand], String?) in
+            let (id, stored) = (link.id, StoredLink.find(link.id, in: topology))
+            let keep = [KeptDefinitions.parameter(id.parameter(link.value))]
+            guard link.isValid else {
+                return stored?.parameter == nil ? (keep, nil) : ([], "the existing definition stays in effect")
+            }
+            guard topology.virtualHost(id.vhost) != nil else {
+                return (keep, "has no effect, because the virtual host does not exist")
+            }
+            guard topology.isEnabled(.links) else {
+                return (keep, "stays paused until all nodes are upgraded and it is resumed")
+            }
+            if let stored, stored.parameter == nil {
+                let note = "stays paused, because it was stored before this cluster could run it; resume it to start it"
+                return (stored.value == link.value ? [] : keep, id.component == .upstreamSet ? nil : note)
+            }
+            let isPaused = stored?.isPaused ?? link.isPaused
+            return (LinkChanges.storing(id, link.value, isPaused: isPaused, user: link.user, in: topology), nil)
+        }
+    }
+
+    // MARK: Checks
+
+    /// Refuses a definition that is invalid, or that would give the user access to something that they lack.
+    private static func checkStart(
+        _ id: LinkName, _ value: TopologyValue, by principal: Principal, in topology: Topology
+    ) throws {
+        if let problem = id.problem(with: value) { throw Refusals.validationFailed(problem) }
+        for uri in try id.uris(in: value) where uri.host == nil {
+            let vhost = uri.vhost ?? (id.component == .shovel ? "/" : id.vhost)
+            guard principal.permissions(in: vhost, topology) != nil else {
+                throw Refusals.validationFailed("user '\(principal.name)' may not connect to vhost '\(vhost)'")
+            }
+            if let user = uri.user, uri.password == nil, !principal.isNamed(user), !principal.isAdministrator {
+                throw Refusals.validationFailed("a URI that names another user needs that user's password")
+            }
+        }
+        guard topology.isEnabled(.links) else {
+            throw HTTPError(
+                .badRequest,
+                message: "upgrade all nodes first: '\(ClusterFeature.links.rawValue)' needs every node, and some have "
+                    + "not reported support for it")
+        }
+    }
+
+    // MARK: Commands
+
+    /// Returns the commands that make a definition a `LinkParameter`; none if that would change nothing.
+    private static func storing(
+        _ id: LinkName, _ value: TopologyValue, isPaused: Bool, user: String, in topology: Topology
+    ) -> [TopologyCommand] {
+        let previous = topology.linkParameter(id.component, vhost: id.vhost, name: id.name)
+        let next = LinkParameter(
+            id.component, vhost: id.vhost, name: id.name, value: value,
+            token: previous?.token ?? .random(in: 1...UInt64.max), isPaused: isPaused && id.component != .upstreamSet,
+            user: user)
+        let isUnchanged = previous?.value == value && previous?.isPaused == next.isPaused
+        var commands = (isUnchanged ? [] : [next.put(replacing: previous)]) + removingKept(id, in: topology)
+        guard id.component == .upstream, !isPaused else { return commands }
+        // Policies may reach the upstream only through a set, and sets cannot be resumed by themselves.
+        for set in StoredLink.kept(in: topology) where set.isSet(containing: id) {
+            commands += storing(set.id, set.value, isPaused: false, user: user, in: topology)
+        }
+        return commands
+    }
+
+    private static func removingKept(_ id: LinkName, in topology: Topology) -> [TopologyCommand] {
+        KeptDefinitions.find(id.parameter(.void), in: topology).map { [KeptDefinitions.removal(of: $0)] } ?? []
+    }
+
+    /// Makes a change for a policymaker of the definition's virtual host.
+    private func change(
+        _ id: LinkName, by principal: Principal,
+        _ build: @escaping @Sendable (Topology, StoredLink?) throws -> ([TopologyCommand], isNew: Bool)
+    ) async throws -> Response {
+        try principal.checkPolicymaker()
+        // Outdated metadata could make the change look unnecessary.
+        try await view.refresh()
+        try await view.look { try principal.checkPolicies(vhost: id.vhost, $0) }
+        let isNew = try await apply { topology -> ([TopologyCommand], Bool) in
+            let (commands, isNew) = try build(topology, StoredLink.find(id, in: topology))
+            return (commands, isNew)
+        }
+        return .changed(isNew: isNew)
+    }
+
+    /// Proposes commands in order, and builds them again if the metadata have changed in between.
+    private func apply<Value: Sendable>(
+        _ build: @escaping @Sendable (Topology) throws -> ([TopologyCommand], Value)
+    ) async throws -> Value {
+        try await view.changeOrder.perform { [view] in
+            attempt: for _ in 0..<LinkChanges.attempts {
+                let (commands, value) = try build(try await view.look { $0.topology })
+                for command in commands {
+                    let outcome = try await view.propose { _ in command }
+                    if outcome == .stale { continue attempt }
+                    try outcome.check()
+                }
+                return value
+            }
+            throw HTTPError(.serviceUnavailable, message: "the definition keeps changing through other nodes")
+        }
+    }
+}
+
+extension StoredLink {
+    fileprivate func isSet(containing upstream: LinkName) -> Bool {
+        guard id.component == .upstreamSet, id.vhost.hasSameBytes(as: upstream.vhost), id.problem(with: value) == nil
+        else { return false }
+        return JSON(value).array?.contains { $0["upstream"]?.string == upstream.name } ?? false
+    }
+}

@@ -1,0 +1,115 @@
+import Foundation
+import Gateway
+import Hummingbird
+import Links
+import ManagementFormat
+import Primitives
+import Topology
+
+/// A link's status, and the node that reports it.
+struct LinkReport: Codable, Sendable {
+    /// Empty if no node reports the link.
+    var node: String
+    var status: LinkStatus
+
+    /// The members that shovels and federation links have in common.
+    var members: [String: JSON] {
+        var members: [String: JSON] = [
+            "node": .string(node), "vhost": .string(status.id.vhost), "timestamp": .string(timestamp),
+            "detailed_state": .string(status.state.rawValue), "forwarded": .integer(Int64(clamping: status.forwarded)),
+            "pending": .integer(Int64(status.pending)),
+            "guarantee": status.guarantee.map { JSON.string($0.rawValue) } ?? .null,
+            "last_progress": status.lastProgress.map { JSON.integer(Int64(clamping: $0)) } ?? .null,
+        ]
+        members["reason"] = status.reason.map { JSON.string($0) }
+        return members
+    }
+
+    /// When the state last changed, in UTC and in RabbitMQ's format, whose hour has no leading zero.
+    private var timestamp: String {
+        var (seconds, time) = (time_t(clamping: status.since / 1_000), tm())
+        gmtime_r(&seconds, &time)
+        func padded(_ number: Int32) -> String { number < 10 ? "0\(number)" : "\(number)" }
+        return "\(time.tm_year + 1_900)-\(padded(time.tm_mon + 1))-\(padded(time.tm_mday)) "
+            + "\(time.tm_hour):\(padded(time.tm_min)):\(padded(time.tm_sec))"
+    }
+}
+
+extension LinkStatus.State {
+    /// RabbitMQ's word for a shovel's state. A shovel that is held up by its target is still running.
+    var shovelWord: String {
+        switch self {
+        case .starting, .paused: rawValue
+        case .running, .standby, .refused, .blocked: "running"
+        case .failed: "terminated"
+        }
+    }
+
+    /// RabbitMQ's word for a federation link's state.
+    var federationWord: String { self == .failed ? "error" : shovelWord }
+}
+
+/// What the reachable nodes report about their links.
+struct LinkReports: Sendable {
+    private var reports: [LinkID: LinkReport] = [:]
+    private let now: UInt64
+
+    /// - Parameter vhost: nil for all.
+    init(_ view: NodeView, vhost: String?, ofShovels: Bool) async throws {
+        now = try await view.look { $0.wallTime.milliseconds }
+        for report in try await view.askAll(LinksQuestion(vhost: vhost, ofShovels: ofShovels)).joined() {
+            // Two nodes can report a link for a moment while it moves.
+            if let other = reports[report.status.id], other.status.since >= report.status.since { continue }
+            reports[report.status.id] = report
+        }
+    }
+
+    /// Returns a link's report. A link that no node reports is starting, unless its definition is paused.
+    func report(on id: LinkID, isPaused: Bool) -> LinkReport {
+        if let report = reports[id] { return report }
+        var status = LinkStatus(id, since: .zero)
+        (status.state, status.since) = (isPaused ? .paused : .starting, now)
+        return LinkReport(node: "", status: status)
+    }
+}
+
+/// Asks a node for the status of its shovels, or of its federation links.
+struct LinksQuestion: PeerQuestion {
+    static let name = "links"
+
+    var vhost: String?
+    var ofShovels: Bool
+
+    func answer(_ view: NodeView) async throws -> [LinkReport] {
+        let (node, statuses) = try await view.look { (Nodes.name(of: $0.nodeID, in: $0.topology), $0.linkStatuses) }
+        return statuses.filter { ($0.id.kind == .shovel) == ofShovels && vhost?.hasSameBytes(as: $0.id.vhost) ?? true }
+            .map { LinkReport(node: node, status: $0) }
+    }
+}
+
+/// Asks a node to restart a link. The answer says whether the node runs it.
+struct LinkRestartQuestion: PeerQuestion {
+    static let name = "restart-link"
+
+    var link: LinkID
+
+    func answer(_ view: NodeView) async throws -> Bool {
+        try await view.look { [link] in $0.loop?.linkSupervisor?.restart(link) ?? false }
+    }
+}
+
+extension NodeBroker {
+    /// The status of the links that are placed on this node.
+    var linkStatuses: [LinkStatus] { loop?.linkSupervisor?.statuses ?? [] }
+}
+
+extension NodeView {
+    /// Restarts a link on the node that runs it.
+    func restart(_ link: LinkID, isPaused: Bool) async throws -> Response {
+        guard !isPaused else { throw HTTPError(.badRequest, message: "the link is paused; resume it instead") }
+        guard try await askAll(LinkRestartQuestion(link: link)).contains(true) else {
+            throw HTTPError(.serviceUnavailable, message: "no reachable node runs the link at the moment")
+        }
+        return .changed(isNew: false)
+    }
+}

@@ -1,0 +1,97 @@
+import Gateway
+import HTTPTypes
+import Hummingbird
+import Links
+import ManagementFormat
+import Topology
+
+/// `/api/shovels`: the status of the cluster's shovels, and the requests that control them. No answer contains
+/// credentials.
+struct ShovelRoutes {
+    let view: NodeView
+
+    func addRoutes(to group: RouterGroup<ManagementContext>) {
+        group.get("shovels") { _, context in try await list(vhost: nil, context.principal) }
+        group.get("shovels/:vhost") { _, context in try await list(vhost: try context.part("vhost"), context.principal)
+        }
+        group.get("shovels/vhost/:vhost/:name") { _, context in
+            try context.principal.checkMonitor()
+            return try await find(try LinkName(.shovel, context)).redactedView
+        }
+        // As in RabbitMQ, a shovel that does not exist counts as deleted.
+        group.delete("shovels/vhost/:vhost/:name") { _, context in
+            try await LinkChanges(view: view).delete(try LinkName(.shovel, context), by: context.principal) { stored in
+                guard let stored, (try? ShovelDefinition(stored.value))?.isInternal == true else { return }
+                throw HTTPError(.methodNotAllowed, message: "the shovel is protected; delete its parameter instead")
+            }
+        }
+        group.delete("shovels/vhost/:vhost/:name/restart") { _, context in
+            let (id, principal) = (try LinkName(.shovel, context), context.principal)
+            try principal.checkPolicymaker()
+            try await view.look { try principal.checkPolicies(vhost: id.vhost, $0) }
+            let isPaused = try await find(id).isPaused
+            return try await view.restart(LinkID(.shovel, vhost: id.vhost, name: id.name), isPaused: isPaused)
+        }
+        for prefix in ["shovels", "shovels/vhost"] {
+            LinkChanges(view: view).addPauseRoutes(for: .shovel, at: prefix, to: group)
+        }
+    }
+
+    private func find(_ id: LinkName) async throws -> StoredLink {
+        guard let stored = StoredLink.find(id, in: try await view.look { $0.topology }) else {
+            throw HTTPError(.notFound)
+        }
+        return stored
+    }
+
+    private func list(vhost: String?, _ principal: Principal) async throws -> JSONAnswer {
+        try principal.checkMonitor()
+        let topology = try await view.look { $0.topology }
+        if let vhost { _ = try VirtualHosts.find(vhost, principal, topology) }
+        let shovels = StoredLink.all(in: topology).filter {
+            $0.id.component == .shovel && vhost?.hasSameBytes(as: $0.id.vhost) ?? true
+        }
+        guard !shovels.isEmpty else { return JSONAnswer(value: []) }
+        let reports = try await LinkReports(view, vhost: vhost, ofShovels: true)
+        return JSONAnswer(value: .array(shovels.map { ShovelRoutes.describe($0, reports) }))
+    }
+
+    private static func describe(_ shovel: StoredLink, _ reports: LinkReports) -> JSON {
+        let id = LinkID(.shovel, vhost: shovel.id.vhost, name: shovel.id.name)
+        var report = reports.report(on: id, isPaused: shovel.isPaused)
+        if let reason = shovel.reasonForPause { report.status.reason = reason }
+        let status = report.status
+        var members = report.members
+        members["name"] = .string(id.name)
+        members["type"] = "dynamic"
+        members["state"] = .string(status.state.shovelWord)
+        if status.state.shovelWord == "running" {
+            let held: [LinkStatus.State: String] = [.refused: "flow", .blocked: "blocked"]
+            members["blocked_status"] = .string(held[status.state] ?? "running")
+        }
+        // The link counts a message as moved when it acknowledges it, so RabbitMQ's two counts are the same here.
+        let remaining = status.remaining.map { JSON.integer(Int64(clamping: $0)) } ?? "unlimited"
+        (members["remaining"], members["remaining_unacked"]) = (remaining, remaining)
+        if let definition = try? ShovelDefinition(shovel.value) {
+            for (name, text) in ends(of: definition, status) { members[name] = text.map { JSON.string($0) } }
+        }
+        return .object(members)
+    }
+
+    private static func ends(of shovel: ShovelDefinition, _ status: LinkStatus) -> [(String, String?)] {
+        var ends: [(String, String?)] = [
+            ("src_protocol", shovel.sourceProtocol), ("dest_protocol", shovel.targetProtocol),
+            ("src_uri", status.sourceURI.isEmpty ? shovel.sourceURIs.first?.redacted : status.sourceURI),
+            ("dest_uri", status.targetURI.isEmpty ? shovel.targetURIs.first?.redacted : status.targetURI),
+        ]
+        switch shovel.source {
+        case .queue(let name): ends.append(("src_queue", name))
+        case .exchange(let name, let key): ends += [("src_exchange", name), ("src_exchange_key", key)]
+        }
+        switch shovel.target {
+        case .queue(let name): ends.append(("dest_queue", name))
+        case .exchange(let name, let key): ends += [("dest_exchange", name), ("dest_exchange_key", key)]
+        }
+        return ends
+    }
+}

@@ -1,0 +1,127 @@
+import Gateway
+import Links
+import ManagementFormat
+package import Topology
+
+/// Names a shovel, a federation upstream or an upstream set.
+package struct LinkName: Hashable, Sendable {
+    package var component: LinkParameter.Component
+    package var vhost: String
+    package var name: String
+
+    /// Validates a definition for this name.
+    ///
+    /// - Returns: the URIs that it contains.
+    func uris(in value: TopologyValue) throws(InvalidDefinition) -> [LinkURI] {
+        switch component {
+        case .shovel:
+            let shovel = try ShovelDefinition(value)
+            return shovel.sourceURIs + shovel.targetURIs
+        case .upstream: return try UpstreamDefinition(value).uris
+        case .upstreamSet:
+            _ = try UpstreamSet(value)
+            return []
+        }
+    }
+
+    /// Returns why a definition cannot run under this name, without credentials; nil if it can.
+    func problem(with value: TopologyValue) -> String? {
+        guard (1...255).contains(name.utf8.count) else { return "the name must have between 1 and 255 bytes" }
+        do {
+            _ = try uris(in: value)
+            return nil
+        } catch {
+            return "\(error)"
+        }
+    }
+
+    func parameter(_ value: TopologyValue) -> ParameterView {
+        ParameterView(vhost: vhost, component: component.rawValue, name: name, value: JSON(value))
+    }
+}
+
+extension LinkName {
+    /// Reads the virtual host and the name from a request's path.
+    init(_ component: LinkParameter.Component, _ context: ManagementContext) throws {
+        self.init(component: component, vhost: try context.part("vhost"), name: try context.part("name"))
+    }
+}
+
+/// A definition as the API shows it: either a `LinkParameter`, or one of the ``KeptDefinitions``. A kept definition has
+/// never run in this cluster, and counts as paused.
+struct StoredLink: Sendable {
+    let id: LinkName
+    let value: TopologyValue
+    /// Nil for a kept definition.
+    let parameter: LinkParameter?
+
+    private init(_ parameter: LinkParameter) {
+        id = LinkName(component: parameter.component, vhost: parameter.vhost, name: parameter.name)
+        (value, self.parameter) = (parameter.value, parameter)
+    }
+
+    private init?(kept: ParameterView) {
+        guard let component = LinkParameter.Component(rawValue: kept.component) else { return nil }
+        id = LinkName(component: component, vhost: kept.vhost, name: kept.name)
+        (value, parameter) = (kept.value.topologyValue, nil)
+    }
+
+    /// A `LinkParameter` hides a kept definition of the same name, which an interrupted resume can leave behind.
+    static func find(_ id: LinkName, in topology: Topology) -> StoredLink? {
+        if let parameter = topology.linkParameter(id.component, vhost: id.vhost, name: id.name) {
+            return StoredLink(parameter)
+        }
+        return KeptDefinitions.find(id.parameter(.void), in: topology).flatMap { StoredLink(kept: $0) }
+    }
+
+    /// Returns all definitions, sorted by virtual host and name.
+    static func all(in topology: Topology) -> [StoredLink] {
+        (topology.linkParameters.map { StoredLink($0) } + kept(in: topology)).sorted {
+            ($0.id.vhost, $0.id.name, $0.id.component.rawValue) < ($1.id.vhost, $1.id.name, $1.id.component.rawValue)
+        }
+    }
+
+    static func kept(in topology: Topology) -> [StoredLink] {
+        KeptDefinitions(in: topology).parameters.compactMap { StoredLink(kept: $0) }.filter {
+            topology.virtualHost($0.id.vhost) != nil
+                && topology.linkParameter($0.id.component, vhost: $0.id.vhost, name: $0.id.name) == nil
+        }
+    }
+
+    var isPaused: Bool { parameter?.isPaused ?? true }
+
+    /// Why a kept definition does not run; nil for any other.
+    var reasonForPause: String? {
+        guard parameter == nil else { return nil }
+        return id.problem(with: value).map { "cannot run in Warren: \($0)" }
+            ?? "stored before this cluster could run it; resume it to start it"
+    }
+
+    /// The parameter with its credentials. It is marked as paused only if an import would otherwise start it.
+    var view: ParameterView {
+        var view = id.parameter(value)
+        let canRun = id.component != .upstreamSet && (parameter != nil || id.problem(with: value) == nil)
+        if isPaused && canRun { view.paused = true }
+        return view
+    }
+
+    var redactedView: ParameterView {
+        var view = view
+        view.value = JSON(value.redactingURIs)
+        return view
+    }
+}
+
+/// The number of kept shovels and upstreams, which wait for an operator to resume or delete them.
+struct UnstartedLinks: Encodable, Sendable {
+    var shovels: Int
+    var upstreams: Int
+
+    /// Nil if the virtual hosts that the user sees have none.
+    init?(in topology: Topology, for principal: Principal) {
+        let kept = StoredLink.kept(in: topology).filter { principal.sees(vhost: $0.id.vhost, in: topology) }
+        shovels = kept.count { $0.id.component == .shovel }
+        upstreams = kept.count { $0.id.component == .upstream }
+        guard shovels + upstreams > 0 else { return nil }
+    }
+}

@@ -1,0 +1,72 @@
+import Gateway
+import Links
+import Primitives
+
+/// The metrics of shovels and federation links. Each node reports the links that are placed on it.
+struct LinkMetrics: Sendable {
+    private static let states: [LinkStatus.State] = [
+        .starting, .running, .standby, .refused, .blocked, .failed, .paused,
+    ]
+    private static let pendingName = "warren_link_pending_messages"
+    private static let pendingHelp = "Messages that links hold and their targets have not confirmed"
+
+    private let links: [LinkStatus]
+    private let now: UInt64
+
+    init(_ view: NodeView) async throws {
+        (links, now) = try await view.look { ($0.linkStatuses, $0.wallTime.milliseconds) }
+    }
+
+    /// Adds the series whose number does not depend on the number of links. All states are reported, so that an alert
+    /// finds its series before a link fails.
+    func addCounts(to metrics: inout Exposition) {
+        func counts(_ words: [String], _ found: [String]) -> [(labels: Exposition.Labels, value: Double)] {
+            words.map { word in ([("status", word)], Double(found.count { $0 == word })) }
+        }
+        let shovels = links.filter { $0.id.kind == .shovel }.map(\.state.shovelWord)
+        let federation = links.filter { $0.id.kind != .shovel }.map(\.state.federationWord)
+        metrics.family(
+            .gauge, "rabbitmq_shovel_dynamic", "Number of dynamic shovels",
+            counts(["starting", "running", "terminated", "paused"], shovels))
+        metrics.family(.gauge, "rabbitmq_shovel_static", "Number of static shovels", counts(["running"], []))
+        metrics.family(
+            .gauge, "rabbitmq_federation_links", "Number of federation links",
+            counts(["starting", "running", "error", "paused"], federation))
+        metrics.family(
+            .gauge, "warren_links", "Shovels and federation links on this node",
+            LinkMetrics.states.map { state in
+                ([("state", state.rawValue)], Double(links.count { $0.state == state }))
+            })
+        let waits = links.filter { $0.pending > 0 }.map { now - min($0.lastProgress ?? $0.since, now) }
+        metrics.family(
+            .gauge, "warren_link_max_stall_seconds",
+            "Longest time since the last confirm among the links that wait for one", Double(waits.max() ?? 0) / 1_000)
+    }
+
+    func addTotals(to metrics: inout Exposition) {
+        metrics.family(
+            .gauge, LinkMetrics.pendingName, LinkMetrics.pendingHelp, Double(links.reduce(0) { $0 + $1.pending }))
+    }
+
+    /// Adds at most four series for each link.
+    func addEach(to metrics: inout Exposition, isWanted: (_ vhost: String) -> Bool = { _ in true }) {
+        let wanted: [(labels: Exposition.Labels, link: LinkStatus)] = links.filter { isWanted($0.id.vhost) }.map {
+            let id = $0.id
+            return (
+                [("vhost", id.vhost), ("kind", id.kind.rawValue), ("name", id.name), ("upstream", id.upstream)], $0
+            )
+        }
+        metrics.family(
+            .gauge, "warren_link_state", "1 for the current state of a link",
+            wanted.map { ($0.labels + [("state", $0.link.state.rawValue)], 1) })
+        metrics.family(
+            .counter, "warren_link_forwarded_messages_total", "Messages that a link's target has confirmed",
+            wanted.map { ($0.labels, Double($0.link.forwarded)) })
+        metrics.family(
+            .gauge, LinkMetrics.pendingName, LinkMetrics.pendingHelp,
+            wanted.map { ($0.labels, Double($0.link.pending)) })
+        metrics.family(
+            .gauge, "warren_link_last_progress_timestamp_seconds", "When a link's target last confirmed a message",
+            wanted.compactMap { labels, link in link.lastProgress.map { (labels, Double($0) / 1_000) } })
+    }
+}

@@ -1,0 +1,82 @@
+import ArgumentParser
+import Foundation
+import ManagementClient
+import ManagementFormat
+
+/// The options that the definitions of shovels and federation upstreams have in common.
+struct LinkOptions: ParsableArguments {
+    @Option(help: ArgumentHelp("Most messages in flight (default: 1000).", valueName: "count"))
+    var prefetchCount: Int64?
+
+    @Option(help: ArgumentHelp("Delay between attempts to reconnect (default: 5).", valueName: "seconds"))
+    var reconnectDelay: Int64?
+
+    @Option(
+        help: ArgumentHelp(
+            "Further keys of the definition, as a JSON object. Other options take precedence.", valueName: "json"))
+    var definition: JSONObject?
+
+    @Flag(help: "Store the definition as paused. Without this flag, an existing definition keeps its state.")
+    var paused = false
+
+    /// Returns the body of a request that sets the parameter. A key whose value is nil is left out.
+    func body(_ keys: [String: JSON?], defaults: [String: JSON] = [:]) -> JSON {
+        var value = defaults
+        if case .object(let given)? = definition?.json { value.merge(given) { _, given in given } }
+        value.merge(keys.compactMapValues { $0 }) { _, option in option }
+        if let reconnectDelay { value["reconnect-delay"] = .integer(reconnectDelay) }
+        return paused ? ["value": .object(value), "paused": true] : ["value": .object(value)]
+    }
+
+    /// Returns the URIs of an option and of its file as the value of a key; nil if there are none.
+    static func uris(_ given: [String], file: String?) throws(ManagementFailure) -> JSON? {
+        var uris = given
+        if let file {
+            let handle = file == "-" ? FileHandle.standardInput : FileHandle(forReadingAtPath: file)
+            let content = (try? handle?.read(upToCount: 1 << 20)) ?? Data()
+            let lines = String(decoding: content, as: UTF8.self).split(whereSeparator: \.isWhitespace)
+            guard !lines.isEmpty else { throw .refused(status: 400, reason: "\(file): cannot be read, or has no URI") }
+            uris += lines.map { String($0) }
+        }
+        return uris.count > 1 ? .array(uris.map { .string($0) }) : uris.first.map { .string($0) }
+    }
+}
+
+/// The arguments of a command about one shovel or upstream.
+struct LinkArguments: ParsableArguments {
+    @Argument(help: "The name of the shovel or upstream.")
+    var name: String
+
+    @OptionGroup var vhost: VirtualHostOption
+
+    /// The last two parts of its paths in the API.
+    var path: [String] { [vhost.name, name] }
+
+    func described(as kind: String) -> String { "\(kind) '\(name)' in virtual host '\(vhost.name)'" }
+}
+
+/// A command that prints a list of the API for one virtual host or for all.
+protocol LinkListCommand: NodeCommand {
+    var format: FormatOption { get }
+    var vhost: String? { get }
+    static var resource: String { get }
+    static func table(_ items: [JSON]) -> String
+}
+
+extension LinkListCommand {
+    func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
+        let path = [Self.resource] + (vhost.map { [$0] } ?? [])
+        let what = vhost.map { "virtual host '\($0)'" } ?? "support for shovels and federation on this node"
+        let found = try await finding(what) { () throws(ManagementFailure) in try await client.get(path) }
+        print(format.isJSON ? found.description : Self.table(found.array ?? []))
+        return true
+    }
+}
+
+extension NodeCommand {
+    /// Asks the API to pause or resume something, and names it if it does not exist.
+    func put(_ thing: String, at path: [String], by client: ManagementClient) async throws(ManagementFailure) -> Bool {
+        try await finding(thing) { () throws(ManagementFailure) in try await client.put(path, [:]) }
+        return true
+    }
+}

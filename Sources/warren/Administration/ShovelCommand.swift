@@ -1,0 +1,171 @@
+import ArgumentParser
+import ManagementClient
+import ManagementFormat
+
+struct ShovelCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "shovel",
+        abstract: "Manages shovels, which move messages between queues, exchanges and brokers.",
+        subcommands: [List.self, Show.self, Create.self, Delete.self, Pause.self, Resume.self, Restart.self])
+
+    struct List: LinkListCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "list", abstract: "Lists shovels with their state and progress.")
+        static let resource = "shovels"
+
+        @OptionGroup var connection: NodeOptions
+
+        @Option(help: "List only this virtual host. By default, all virtual hosts are listed.")
+        var vhost: String?
+
+        @OptionGroup var format: FormatOption
+
+        static func table(_ items: [JSON]) -> String { LinkListing.shovels(items) }
+    }
+
+    struct Show: NodeCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "show", abstract: "Shows a shovel's status, and its definition without credentials.")
+
+        @OptionGroup var link: LinkArguments
+        @OptionGroup var connection: NodeOptions
+        @OptionGroup var format: FormatOption
+
+        func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
+            let link = self.link
+            let parameter = try await finding(link.described(as: "shovel")) { () throws(ManagementFailure) in
+                try await client.get(["shovels", "vhost"] + link.path)
+            }
+            let all = try await client.get(["shovels", link.vhost.name]).array ?? []
+            guard case .object(var status)? = all.first(where: { $0["name"]?.string == link.name }) else {
+                throw .refused(status: 404, reason: "there is no \(link.described(as: "shovel"))")
+            }
+            let definition = parameter["value"] ?? .null
+            status["definition"] = definition
+            let json = JSON.object(status)
+            print(format.isJSON ? json.description : LinkListing.shovel(json, definition: definition))
+            return true
+        }
+    }
+
+    struct Create: NodeCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "create", abstract: "Creates a shovel, or replaces the shovel with the same name.",
+            discussion: """
+                An end without a URI is in the shovel's own virtual host. Other users of this machine can see a \
+                command line, so pass a URI that has a password in a file.
+                """, aliases: ["declare"])
+
+        @OptionGroup var link: LinkArguments
+
+        @Option(help: ArgumentHelp("URI of the source. Repeat it for several nodes.", valueName: "uri"))
+        var srcUri: [String] = []
+
+        @Option(help: ArgumentHelp("File with the source's URIs, or - for standard input.", valueName: "file"))
+        var srcUriFile: String?
+
+        @Option(help: ArgumentHelp("Queue to take messages from.", valueName: "name"))
+        var srcQueue: String?
+
+        @Option(help: ArgumentHelp("Exchange to take messages from, instead of a queue.", valueName: "name"))
+        var srcExchange: String?
+
+        @Option(help: ArgumentHelp("Binding key for the source exchange.", valueName: "key"))
+        var srcExchangeKey: String?
+
+        @Option(help: ArgumentHelp("URI of the destination. Repeat it for several nodes.", valueName: "uri"))
+        var destUri: [String] = []
+
+        @Option(help: ArgumentHelp("File with the destination's URIs, or - for standard input.", valueName: "file"))
+        var destUriFile: String?
+
+        @Option(help: ArgumentHelp("Queue to publish to.", valueName: "name"))
+        var destQueue: String?
+
+        @Option(help: ArgumentHelp("Exchange to publish to (default: each message's own).", valueName: "name"))
+        var destExchange: String?
+
+        @Option(help: ArgumentHelp("Routing key to publish with (default: each message's own).", valueName: "key"))
+        var destExchangeKey: String?
+
+        @Option(
+            help: ArgumentHelp(
+                "Delete the shovel after this many messages, or after those that the queue has at the start.",
+                valueName: "count|queue-length"))
+        var deleteAfter: String?
+
+        @OptionGroup var options: LinkOptions
+        @OptionGroup var connection: NodeOptions
+
+        func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
+            let names: [String: String?] = [
+                "src-queue": srcQueue, "src-exchange": srcExchange, "src-exchange-key": srcExchangeKey,
+                "dest-queue": destQueue, "dest-exchange": destExchange, "dest-exchange-key": destExchangeKey,
+            ]
+            var keys: [String: JSON?] = names.mapValues { $0.map(JSON.string) }
+            keys["src-uri"] = try LinkOptions.uris(srcUri, file: srcUriFile)
+            keys["dest-uri"] = try LinkOptions.uris(destUri, file: destUriFile)
+            keys["src-prefetch-count"] = options.prefetchCount.map(JSON.integer)
+            if let deleteAfter {
+                keys["src-delete-after"] = Int64(deleteAfter).map(JSON.integer) ?? JSON.string(deleteAfter)
+            }
+            let here = JSON.string("amqp:///" + link.vhost.name.escaped)
+            try await client.put(
+                ["parameters", "shovel"] + link.path, options.body(keys, defaults: ["src-uri": here, "dest-uri": here]))
+            return true
+        }
+    }
+
+    struct Delete: NodeCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "delete",
+            abstract: "Deletes a shovel. Exits with 1 if the shovel does not exist.")
+
+        @OptionGroup var link: LinkArguments
+        @OptionGroup var connection: NodeOptions
+
+        func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
+            try await delete(link.described(as: "shovel"), at: ["parameters", "shovel"] + link.path, by: client)
+        }
+    }
+
+    struct Pause: NodeCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "pause",
+            abstract: "Stops a shovel until it is resumed. Its messages wait at the source.")
+
+        @OptionGroup var link: LinkArguments
+        @OptionGroup var connection: NodeOptions
+
+        func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
+            try await put(link.described(as: "shovel"), at: ["shovels", "vhost"] + link.path + ["pause"], by: client)
+        }
+    }
+
+    struct Resume: NodeCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "resume",
+            abstract: "Starts a paused shovel, including one that an earlier release stored.")
+
+        @OptionGroup var link: LinkArguments
+        @OptionGroup var connection: NodeOptions
+
+        func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
+            try await put(link.described(as: "shovel"), at: ["shovels", "vhost"] + link.path + ["resume"], by: client)
+        }
+    }
+
+    struct Restart: NodeCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "restart",
+            abstract: "Closes a shovel's connections and opens them again.")
+
+        @OptionGroup var link: LinkArguments
+        @OptionGroup var connection: NodeOptions
+
+        func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
+            try await delete(
+                link.described(as: "shovel"), at: ["shovels", "vhost"] + link.path + ["restart"], by: client)
+        }
+    }
+}
