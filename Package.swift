@@ -142,6 +142,7 @@ let package = Package(
             "ManagementClient",
             ["CPlatform", "ManagementFormat", "Primitives", "Topology", nioCore, nioHTTP1, nioPosix, nioSSL],
             offMessagePath),
+        module("Migration", ["ManagementClient", "ManagementFormat", "Primitives", "Topology"], offMessagePath),
         .target(name: "CConsoleFiles", exclude: ["CConsoleFiles.docc", "Files"]),
         module(
             "Management",
@@ -159,7 +160,7 @@ let package = Package(
                 "Management",
                 "ManagementClient", "ManagementFormat", "PeerLink", "Primitives", "QueueHost", "QuorumQueue",
                 "Replication", "STOMPServer", "Settings", "SimulatorArguments", "StreamLog", "StreamServer", "Topology",
-                argumentParser, nioCore, nioPosix, logging, lifecycle, signals,
+                "Migration", argumentParser, nioCore, nioPosix, logging, lifecycle, signals,
             ], swiftSettings: settings + offMessagePath),
 
         module(
@@ -218,6 +219,7 @@ let package = Package(
                 nioPosix,
             ]),
         tests("MessagesTests", ["AMQP", "AMQP10", "Messages", "Primitives"]),
+        tests("MigrationTests", ["ManagementClient", "ManagementFormat", "Migration"]),
         tests("PeerLinkTests", ["PeerLink", "Primitives", nioCore, nioPosix, nioEmbedded, logging]),
         tests("PrimitivesTests", ["Primitives"]),
         tests("QueueClientTests", ["QueueClient", "QuorumQueue", "Primitives"]),

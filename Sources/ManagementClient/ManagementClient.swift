@@ -31,7 +31,7 @@ package enum ManagementFailure: Error, CustomStringConvertible {
 package actor ManagementClient {
     private var nodes: [NodeAddress]
     /// Who asks.
-    let user: String
+    package nonisolated let user: String
     private let authorization: String
     private let trust: ServerTrust
     /// Made for the first node that speaks HTTPS.
@@ -179,7 +179,7 @@ package actor ManagementClient {
     }
 
     /// The nodes, in the order in which they are asked.
-    var addresses: [NodeAddress] { nodes }
+    package var addresses: [NodeAddress] { nodes }
 
     /// Asks this node first from now on. Those before it come last, as they may be back when the others fail.
     func prefer(_ node: NodeAddress) {

@@ -33,7 +33,7 @@ package struct TextTable: Sendable {
 
 extension String {
     /// With spaces in place of control characters: clients choose names, and must not steer an operator's terminal.
-    var printable: String {
+    package var printable: String {
         String(String.UnicodeScalarView(unicodeScalars.map { $0.properties.generalCategory == .control ? " " : $0 }))
     }
 }

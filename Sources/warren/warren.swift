@@ -14,6 +14,6 @@ struct Warren: AsyncParsableCommand {
             DefinitionsCommand.self, BackupCommand.self, RestoreCommand.self, ExchangeCommand.self, BindingCommand.self,
             UserCommand.self, VirtualHostCommand.self, PolicyCommand.self, PermissionCommand.self, LimitCommand.self,
             ShovelCommand.self, FederationCommand.self, ConnectionCommand.self, TopCommand.self, TraceCommand.self,
-            ConfigCommand.self,
+            ConfigCommand.self, MigrateCommand.self,
         ])
 }

@@ -8,14 +8,15 @@ enum Arrows {
         "QuorumQueue", "QueueClient", "Topology", "LogStore", "PeerLink", "Replication", "QueueHost", "Gateway",
         "AMQPServer", "STOMPServer", "StreamServer", "Links",
         "Settings", "History", "CConsoleFiles", "ManagementFormat", "Management",
-        "ManagementClient", "AMQPClient", "Bench", "FaultProbes", "SimulatorArguments", "warren", "Simulation",
-        "Simulator",
+        "ManagementClient", "Migration", "AMQPClient", "Bench", "FaultProbes", "SimulatorArguments", "warren",
+        "Simulation", "Simulator",
     ]
 
     /// Targets that see a broker from outside only, and what of ours they may import.
     static let clientSide: [String: Set<String>] = [
         "AMQPClient": ["Primitives", "AMQP"],
         "ManagementClient": ["CPlatform", "Primitives", "Topology", "ManagementFormat"],
+        "Migration": ["Primitives", "Topology", "ManagementFormat", "ManagementClient"],
         "Bench": [
             "Primitives", "ManagementFormat", "AMQP", "AMQP10", "AMQPClient", "STOMP", "StreamLog", "StreamProtocol",
         ],
@@ -32,7 +33,7 @@ enum Arrows {
         "AMQPServer", "STOMPServer", "Settings", "History", "StreamLog", "StreamProtocol", "StreamServer",
     ]
     /// Pure but for the files in their `Shell` folder.
-    static let pureCore: Set = ["LogStore", "PeerLink", "Replication", "Gateway", "Links"]
+    static let pureCore: Set = ["LogStore", "PeerLink", "Replication", "Gateway", "Links", "Migration"]
 
     /// Libraries of a target; for one with a pure core, those of the core.
     static let libraries: [String: Set<String>] = [

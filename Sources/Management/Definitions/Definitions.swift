@@ -27,6 +27,12 @@ struct Definitions {
         group.post("definitions/:vhost") { request, context in
             try await take(request, context, into: try context.part("vhost"))
         }
+        // A route of its own, because an earlier release would ignore a query parameter and import the document.
+        group.post("warren/definitions/check") { request, context -> DefinitionsReport in
+            try context.principal.checkAdministrator()
+            let definitions = try await read(request, context, into: nil)
+            return try await DefinitionsImport(view: view, skipsUnsupported: true).check(definitions)
+        }
     }
 
     /// The document, with numbers of the kind that they are; with `?download=NAME` as a file for a browser.
@@ -44,10 +50,9 @@ struct Definitions {
         return response
     }
 
-    private func take(_ request: Request, _ context: ManagementContext, into vhost: String?) async throws -> Response {
-        let principal = context.principal
-        try principal.checkAdministrator()
-        if let vhost { _ = try await view.look { try VirtualHosts.find(vhost, principal, $0) } }
+    private func read(
+        _ request: Request, _ context: ManagementContext, into vhost: String?
+    ) async throws -> ImportedDefinitions {
         let body = try await request.bytes(
             context, upTo: ImportedDefinitions.sizeLimit, refusal: "definitions must not be larger than")
         var content = Data(body.readableBytesView)
@@ -57,7 +62,14 @@ struct Definitions {
             }
             content = file
         }
-        let definitions = try ImportedDefinitions(content, into: vhost, by: principal.name)
+        return try ImportedDefinitions(content, into: vhost, by: context.principal.name)
+    }
+
+    private func take(_ request: Request, _ context: ManagementContext, into vhost: String?) async throws -> Response {
+        let principal = context.principal
+        try principal.checkAdministrator()
+        if let vhost { _ = try await view.look { try VirtualHosts.find(vhost, principal, $0) } }
+        let definitions = try await read(request, context, into: vhost)
         let skips = request.uri.queryParameters.get(Queries.skipping)
         let report: DefinitionsReport
         do {

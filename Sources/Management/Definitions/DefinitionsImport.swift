@@ -20,12 +20,7 @@ struct DefinitionsImport {
     ///   for what somebody else's changes of the metadata made impossible meanwhile. `ProposeFailure` or
     ///   `NodeView.Timeout` when the cluster did not answer in time: it can be done again.
     func run(_ definitions: ImportedDefinitions) async throws -> DefinitionsReport {
-        let portions = definitions.stages.flatMap { stage in
-            stride(from: 0, to: stage.count, by: DefinitionsImport.portion).map {
-                Array(stage[$0..<min($0 + DefinitionsImport.portion, stage.count)])
-            }
-        }
-        let rehearsal = try await rehearse(portions, after: definitions.refusals)
+        let rehearsal = try await rehearse(definitions)
         guard skipsUnsupported || rehearsal.refusals.isEmpty else {
             throw DefinitionsRefused(refusals: rehearsal.refusals)
         }
@@ -34,9 +29,14 @@ struct DefinitionsImport {
         for link in definitions.links {
             if let note = try await LinkChanges(view: view).take(link) { notes.append("\(link.item): \(note)") }
         }
-        return DefinitionsReport(
-            kept: definitions.kept + notes,
-            skipped: (rehearsal.refusals + rehearsal.consequences).map(\.description) + definitions.strangers)
+        return DefinitionsReport(kept: definitions.kept + notes, skipped: rehearsal.skipped + definitions.strangers)
+    }
+
+    /// Reports what an import would skip, without changing anything. Unknown members do not stop an import, so they
+    /// are listed with what has no effect.
+    func check(_ definitions: ImportedDefinitions) async throws -> DefinitionsReport {
+        let skipped = try await rehearse(definitions).skipped
+        return DefinitionsReport(kept: definitions.kept + definitions.strangers, skipped: skipped)
     }
 
     /// What would become of steps.
@@ -46,14 +46,19 @@ struct DefinitionsImport {
         var refusals: [DefinitionsRefusal]
         /// What needs something that was refused.
         var consequences: [DefinitionsRefusal] = []
+
+        var skipped: [String] { (refusals + consequences).map(\.description) }
     }
 
-    private func rehearse(
-        _ portions: [[DefinitionStep]], after refusals: [DefinitionsRefusal]
-    ) async throws -> Rehearsal {
+    private func rehearse(_ definitions: ImportedDefinitions) async throws -> Rehearsal {
+        let portions = definitions.stages.flatMap { stage in
+            stride(from: 0, to: stage.count, by: DefinitionsImport.portion).map {
+                Array(stage[$0..<min($0 + DefinitionsImport.portion, stage.count)])
+            }
+        }
         // When this node knows of a command, it knows of all before it: here one that changes nothing.
         _ = try await view.propose { .nodeIncarnation($0.nodeID, $0.incarnation) }
-        var rehearsal = Rehearsal(refusals: refusals)
+        var rehearsal = Rehearsal(refusals: definitions.refusals)
         var changes: [Change] = []
         for (number, steps) in portions.enumerated() {
             let found = try await view.look { broker in

@@ -1,0 +1,93 @@
+import ManagementClient
+import ManagementFormat
+
+/// The ports on which the nodes of a cluster listen, from `/api/overview`.
+struct Listeners: Sendable {
+    private struct Listener {
+        var node: String
+        var name: String
+        var address: String
+        var port: Int
+
+        var isWildcard: Bool { ["", "::", "0.0.0.0"].contains(address) }
+        /// The host in a node's name, such as `mq-1` in `rabbit@mq-1`.
+        var nodeHost: String { String(node.split(separator: "@").last ?? "") }
+    }
+
+    private let listeners: [Listener]
+    /// The node that answered.
+    private let observer: String
+
+    init(overview: JSON) {
+        observer = overview.string("node")
+        listeners = overview.items("listeners").map {
+            Listener(
+                node: $0.string("node"), name: $0.string("protocol"), address: $0.string("ip_address"),
+                port: Int($0["port"]?.integer ?? 0))
+        }.sorted { ($0.node, $0.port) < ($1.node, $1.port) }
+    }
+
+    static func isLoopback(_ host: String) -> Bool { host == "localhost" || host == "::1" || host.hasPrefix("127.") }
+
+    /// Whether any node listens for a protocol, such as `stomp`.
+    func has(_ name: String) -> Bool { listeners.contains { $0.name == name } }
+
+    /// Whether an AMQP listener of this cluster is at the address.
+    ///
+    /// - Parameter hosts: further names of the cluster's nodes.
+    func accepts(_ address: SourceAddress, hosts: [String]) -> Bool {
+        listeners.contains { listener in
+            guard listener.name.hasPrefix("amqp"), listener.port == address.port else { return false }
+            let host = address.host == "localhost" ? "127.0.0.1" : address.host
+            guard listener.isWildcard else { return listener.address == host }
+            return Listeners.isLoopback(host) || host == listener.nodeHost || hosts.contains(address.host)
+        }
+    }
+
+    /// The likely AMQP addresses of all running nodes. They use TLS if the management API does and the nodes offer it.
+    ///
+    /// - Parameter management: where the overview came from.
+    func amqpAddresses(
+        management: NodeAddress, user: String, password: String, verifiesPeer: Bool
+    ) -> [SourceAddress] {
+        let isEncrypted = has("amqp/ssl") && (management.isEncrypted || !has("amqp"))
+        return endpoints(isEncrypted ? "amqp/ssl" : "amqp", isEncrypted: isEncrypted, management: management).map {
+            SourceAddress(
+                host: $0.host, port: $0.port, isEncrypted: isEncrypted, user: user, password: password,
+                query: isEncrypted && !verifiesPeer ? "verify=verify_none" : "")
+        }.withoutRepeats
+    }
+
+    /// The likely management addresses of the other nodes, each with the name of the node that should answer there.
+    func managementAddresses(beside management: NodeAddress) -> [(node: String, address: NodeAddress)] {
+        let scheme = management.isEncrypted ? "https" : "http"
+        return endpoints(scheme, isEncrypted: management.isEncrypted, management: management).compactMap { found in
+            let host = found.host.contains(":") ? "[\(found.host)]" : found.host
+            guard found.node != observer, let address = NodeAddress("\(scheme)://\(host):\(found.port)") else {
+                return nil
+            }
+            return (found.node, address)
+        }
+    }
+
+    private func endpoints(
+        _ name: String, isEncrypted: Bool, management: NodeAddress
+    ) -> [(node: String, host: String, port: Int)] {
+        // Behind a proxy or a port mapping, the host of the management address need not forward the other ports.
+        let isDirect = listeners.contains { $0.node == observer && $0.port == management.port }
+        var found: [(node: String, host: String, port: Int)] = []
+        for listener in listeners where listener.name == name {
+            var host = listener.nodeHost
+            if !listener.isWildcard && !isEncrypted {
+                // A certificate rarely names an IP address, so TLS keeps the host name.
+                host = listener.address
+            } else if listener.node == observer && isDirect {
+                host = management.host
+            }
+            // A loopback address of a remote node would lead to another machine.
+            guard !Listeners.isLoopback(host) || Listeners.isLoopback(management.host) else { continue }
+            found.append((listener.node, host, listener.port))
+        }
+        return found
+    }
+}

@@ -1,0 +1,42 @@
+import ManagementClient
+import ManagementFormat
+
+/// An AMQP address at which Warren's nodes reach a RabbitMQ node, with the login to use there.
+package struct SourceAddress: Hashable, Sendable, CustomStringConvertible {
+    var host: String
+    var port: Int
+    var isEncrypted: Bool
+    var user: String
+    var password: String
+    /// Options such as `cacertfile`, percent-encoded.
+    var query = ""
+
+    /// Without credentials.
+    package var description: String { "\(scheme)://\(authority)" }
+
+    private var scheme: String { isEncrypted ? "amqps" : "amqp" }
+    private var authority: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }
+
+    /// The URI for a shovel, with credentials.
+    func uri(vhost: String) -> String {
+        "\(scheme)://\(user.escaped):\(password.escaped)@\(authority)/\(vhost.escaped)"
+            + (query.isEmpty ? "" : "?\(query)")
+    }
+}
+
+extension SourceAddress {
+    /// Reads an address that the user gave. Nil unless it is an AMQP URI without a virtual host.
+    ///
+    /// - Parameters:
+    ///   - user: used if the URI names none, like `password`.
+    package init?(_ url: LoginURL, user: String, password: String) {
+        guard ["amqp", "amqps"].contains(url.scheme ?? "amqp"), url.path.isEmpty,
+            let address = NodeAddress(url.authority)
+        else { return nil }
+        let isEncrypted = url.scheme == "amqps"
+        let hasPort = url.authority.last != "]" && url.authority.contains(":")
+        self.init(
+            host: address.host, port: hasPort ? address.port : (isEncrypted ? 5_671 : 5_672),
+            isEncrypted: isEncrypted, user: url.user ?? user, password: url.password ?? password, query: url.query)
+    }
+}

@@ -1,0 +1,169 @@
+import ManagementFormat
+import Topology
+
+/// Finds what blocks a migration or would differ after it, other than in single queues.
+struct ClusterChecks {
+    let source: ClusterSnapshot
+    let target: ClusterSnapshot
+    /// With the addresses that the shovels would use.
+    let options: MigrationOptions
+    let transfer: DefinitionsTransfer
+    /// What Warren said about the transfer's document: the items without effect, and those that it cannot import.
+    let rehearsal: (kept: [String], skipped: [String])
+    /// The hosts by which the command reaches Warren.
+    let targetHosts: [String]
+
+    /// The plugins whose features Warren has, or that no client notices.
+    private static let coveredPlugins = Set(
+        [
+            "amqp_client", "auth_mechanism_ssl", "consistent_hash_exchange", "delayed_message_exchange",
+            "event_exchange", "exchange_federation", "federation", "federation_common", "federation_management",
+            "federation_prometheus", "management", "management_agent", "prometheus", "queue_federation",
+            "random_exchange", "recent_history_exchange", "shovel", "shovel_management", "shovel_prometheus", "stomp",
+            "stream", "stream_management", "web_dispatch", "web_stomp",
+        ].map { "rabbitmq_\($0)" })
+
+    var findings: [MigrationFinding] { access + definitions + clients }
+
+    private func items(_ section: String) -> [JSON] {
+        source.definitions.items(section).filter { options.selection.contains(vhost: $0.string("vhost")) }
+    }
+
+    private func titles(_ noun: String, _ items: [JSON]) -> [String] {
+        items.map { "\(noun) '\($0.string("name"))' in vhost '\($0.string("vhost"))'" }
+    }
+
+    /// Whether the shovels can reach and read the queues.
+    private var access: [MigrationFinding] {
+        let known = source.definitions.items("vhosts").map { $0.string("name") }
+        let sources = options.sources
+        let own = target.listeners
+        let limits = items("parameters").filter {
+            $0["component"] == "vhost-limits" && $0["value"]?["max-connections"]?.integer ?? -1 >= 0
+        }
+        return [
+            MigrationFinding(
+                .blocker, "unknown-vhosts", options.selection.vhosts.filter { !known.contains($0) },
+                "RabbitMQ does not have these virtual hosts."),
+            MigrationFinding(
+                .blocker, "no-amqp-address", sources.isEmpty ? ["RabbitMQ's listeners"] : [],
+                "No AMQP address that Warren's nodes could reach was found. Give the addresses with --from-amqp."),
+            MigrationFinding(
+                .blocker, "own-amqp-address", sources.filter { own.accepts($0, hosts: targetHosts) }.map(\.description),
+                "From Warren's nodes, these addresses lead to Warren itself. Give RabbitMQ's with --from-amqp."),
+            MigrationFinding(
+                .blocker, "permissions", unreadable,
+                "The shovels' user needs the read permission for these queues on RabbitMQ."),
+            MigrationFinding(
+                .warning, "guest-user",
+                sources.filter { $0.user == "guest" && !Listeners.isLoopback($0.host) }.map(\.description),
+                "The shovels would log in as guest, which RabbitMQ by default allows only from its own machine."),
+            MigrationFinding(
+                .warning, "unencrypted",
+                sources.filter { !$0.isEncrypted && !Listeners.isLoopback($0.host) }.map(\.description),
+                "The shovels send the password and the messages to these addresses without TLS."),
+            MigrationFinding(
+                .warning, "nodes-down", source.nodes.filter { $0["running"] == false }.map { $0.string("name") },
+                "These RabbitMQ nodes are down. Their classic queues can be moved only when they are back."),
+            MigrationFinding(
+                .warning, "connection-limits", limits.map { "vhost '\($0.string("vhost"))'" },
+                "These virtual hosts limit their connections, and each shovel needs one. See --max-shovels."),
+        ]
+    }
+
+    /// The definitions are searched too, because RabbitMQ may hide a virtual host's queues from such a user.
+    private var unreadable: [String] {
+        let queues = (source.queues + items("queues").map(QueueSnapshot.init)).filter {
+            options.selection.contains($0.id) && $0.exclusion == nil
+        }
+        let byVirtualHost = Dictionary(grouping: Set(queues.map(\.id)).sorted(), by: \.vhost)
+        let permissions = items("permissions")
+        let users = Set(source.definitions.items("users").map { $0.string("name") })
+        // A user of an external backend has permissions that the definitions do not show.
+        return options.sources.map(\.user).withoutRepeats.filter(users.contains).flatMap { user in
+            byVirtualHost.sorted { $0.key < $1.key }.flatMap { vhost, queues -> [String] in
+                let granted = permissions.first { $0.string("user") == user && $0.string("vhost") == vhost }
+                guard let granted else { return ["user '\(user)': all queues in vhost '\(vhost)'"] }
+                let pattern = PermissionPattern(granted.string("read"))
+                return queues.filter { !pattern.matches($0.name) }.map { "user '\(user)': \($0)" }
+            }
+        }
+    }
+
+    private var definitions: [MigrationFinding] {
+        let mirrored = items("policies").filter {
+            $0["definition"]?.members.keys.contains(where: DefinitionsTransfer.isMirroring) ?? false
+        }
+        let links = items("parameters").filter(DefinitionsTransfer.isLink)
+        let plugins = source.nodes.flatMap { $0.items("enabled_plugins") }.compactMap(\.string).withoutRepeats
+        return [
+            MigrationFinding(
+                .unsupported, "definitions", rehearsal.skipped, "Warren cannot import these definitions."),
+            MigrationFinding(
+                .warning, "no-effect", rehearsal.kept, "These definitions are imported, but have no effect."),
+            MigrationFinding(
+                .warning, "conflicts", transfer.conflicts,
+                "Warren already has these objects, with a difference in the named setting. It keeps its own."),
+            MigrationFinding(
+                .warning, "plugins", plugins.filter { !ClusterChecks.coveredPlugins.contains($0) }.sorted(),
+                "Warren does not have these plugins."),
+            MigrationFinding(
+                .warning, "links", links.flatMap { titles($0.string("component"), [$0]) },
+                "RabbitMQ's shovels and federation upstreams are imported paused, and keep running on RabbitMQ. Check "
+                    + "their URIs, and resume each on Warren when you have removed it there."),
+            MigrationFinding(
+                .warning, "delayed-messages",
+                titles("exchange", items("exchanges").filter { $0["type"] == "x-delayed-message" }),
+                "Messages that wait in these exchanges are in no queue yet, so RabbitMQ can count as drained before "
+                    + "they are due. Do not finish the migration until the longest delay has passed."),
+            MigrationFinding(
+                .note, "mirroring", titles("policy", mirrored),
+                "These policies lose their keys for mirrored queues, because Warren replicates every durable queue."),
+            MigrationFinding(
+                .note, "granted-permissions", transfer.grants,
+                "The Warren user that runs this command gets all permissions in these virtual hosts."),
+            MigrationFinding(
+                .note, "rabbitmq-3", source.version.hasPrefix("3.") ? ["RabbitMQ \(source.version)"] : [],
+                "Warren behaves like RabbitMQ 4. In particular, it refuses messages above 16 MiB unless you raise "
+                    + "max_message_size. The manual's page on differences lists the other changes."),
+        ]
+    }
+
+    /// The listener that Warren needs for a client; nil for a protocol that Warren does not speak.
+    private static func listeners(for name: String) -> [String]? {
+        if name.hasPrefix("Web STOMP") { return ["http/web-stomp", "https/web-stomp"] }
+        if name.hasPrefix("STOMP") { return ["stomp", "stomp/ssl"] }
+        if name.lowercased().hasPrefix("stream") { return ["stream", "stream/ssl"] }
+        // RabbitMQ names the protocol only after the handshake, and its own plugins connect directly.
+        return name.isEmpty || name.hasPrefix("AMQP 0-") || name.hasPrefix("Direct") ? [] : nil
+    }
+
+    private var clients: [MigrationFinding] {
+        let connections = source.connections.filter { options.selection.contains(vhost: $0.vhost) && !$0.isFromWarren }
+        func lines(where isMeant: (ClientConnection) -> Bool) -> [String] {
+            ClientConnection.summary(of: connections.filter(isMeant))
+        }
+        let users = Set(
+            (source.definitions.items("users") + target.definitions.items("users")).map { $0.string("name") })
+        let own = target.listeners
+        return [
+            MigrationFinding(
+                .unsupported, "protocols", lines { ClusterChecks.listeners(for: $0.protocolName) == nil },
+                "Warren does not speak the protocol of these clients."),
+            MigrationFinding(
+                .unsupported, "external-users",
+                lines { !$0.user.isEmpty && !users.contains($0.user) && !$0.protocolName.hasPrefix("Direct") },
+                "The users of these clients are not in RabbitMQ's database, so they come from a backend such as LDAP "
+                    + "or OAuth 2. Create them on Warren."),
+            MigrationFinding(
+                .warning, "listeners",
+                lines { client in
+                    let needed = ClusterChecks.listeners(for: client.protocolName) ?? []
+                    return !needed.isEmpty && !needed.contains(where: own.has)
+                }, "Warren speaks the protocol of these clients, but its configuration opens no port for it."),
+            MigrationFinding(
+                .note, "client-certificates", lines { $0.mechanism == "EXTERNAL" },
+                "These clients log in with certificates, which needs EXTERNAL in Warren's auth_mechanisms."),
+        ]
+    }
+}

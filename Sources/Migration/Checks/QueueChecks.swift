@@ -1,0 +1,154 @@
+import ManagementFormat
+
+/// Finds the queues that are not moved, that need care while they are moved, or that behave differently on Warren.
+struct QueueChecks {
+    private let source: ClusterSnapshot
+    private let target: ClusterSnapshot
+    private let options: MigrationOptions
+    private let selected: [QueueSnapshot]
+    private let moved: [QueueSnapshot]
+
+    init(source: ClusterSnapshot, target: ClusterSnapshot, options: MigrationOptions) {
+        (self.source, self.target, self.options) = (source, target, options)
+        selected = source.queues.filter { options.selection.contains($0.id) }.sorted { $0.id < $1.id }
+        moved = selected.filter { $0.exclusion == nil }
+    }
+
+    var findings: [MigrationFinding] { exclusions + conflicts + transit + behaviour }
+
+    private func names(where isMeant: (QueueSnapshot) -> Bool) -> [String] {
+        moved.filter(isMeant).map(\.id.description)
+    }
+
+    private var exclusions: [MigrationFinding] {
+        func names(_ exclusions: QueueSnapshot.Exclusion...) -> [String] {
+            selected.filter { $0.exclusion.map(exclusions.contains) ?? false }.map(\.id.description)
+        }
+        let unselected = source.queues.filter {
+            options.selection.contains(vhost: $0.id.vhost) && !options.selection.contains($0.id) && $0.isImported
+        }
+        return [
+            MigrationFinding(
+                .unsupported, "queue-types", names(.unknownType),
+                "Warren does not have the type of these queues. They are neither created nor moved."),
+            MigrationFinding(
+                .warning, "streams", names(.stream),
+                "These streams are created empty. Their messages and stored offsets are not moved, so let their "
+                    + "consumers finish on RabbitMQ."),
+            MigrationFinding(
+                .warning, "temporary-queues", names(.exclusive, .autoDelete, .serverNamed),
+                "Exclusive, auto-delete and server-named queues are neither created nor moved. Their clients declare "
+                    + "them again on Warren, and until then receive only what is published to RabbitMQ."),
+            MigrationFinding(
+                .warning, "federation-queues", names(.federation),
+                "Other brokers federate exchanges from this RabbitMQ through these queues, which are not moved. Add "
+                    + "Warren as an upstream of those brokers before you switch the publishers."),
+            MigrationFinding(
+                .warning, "unselected-queues", unselected.map(\.id).sorted().map(\.description),
+                "These queues do not match --queue, so they are not created. They miss the messages of publishers "
+                    + "that you switch to Warren, and the dead letters of queues on Warren."),
+        ]
+    }
+
+    private var conflicts: [MigrationFinding] {
+        let existing = target.queuesByName
+        let shovels = target.definitions.items("parameters").filter { $0["component"] == "shovel" }
+        let started = Set(shovels.compactMap(MigrationShovel.queue(of:)))
+        let returning = Set(
+            shovels.filter { $0["paused"] != true }.compactMap { shovel -> QueueName? in
+                guard let value = shovel["value"], let name = value["src-queue"]?.string,
+                    value["dest-queue"] == .string(name), hosts(value["src-uri"]).isEmpty,
+                    hosts(value["dest-uri"]).contains(where: isSource)
+                else { return nil }
+                return QueueName(vhost: shovel.string("vhost"), name: name)
+            })
+        return [
+            MigrationFinding(
+                .blocker, "incompatible-queues", names { existing[$0.id]?.exclusion != nil },
+                "Warren has a stream or a temporary queue with the name of each of these queues. Delete it, or leave "
+                    + "the queue out with --queue."),
+            MigrationFinding(
+                .blocker, "shovel-loops", names { returning.contains($0.id) },
+                "A shovel on Warren moves these queues to RabbitMQ, so their messages would go round in a loop. "
+                    + "Pause or delete that shovel."),
+            MigrationFinding(
+                .note, "queues-in-use", names { existing[$0.id]?.messages ?? 0 > 0 && !started.contains($0.id) },
+                "These queues already hold messages on Warren. RabbitMQ's messages are added behind them."),
+        ]
+    }
+
+    /// The URIs of a shovel's end that have a host.
+    private func hosts(_ uris: JSON?) -> [LoginURL] {
+        (uris?.array ?? [uris ?? .null]).compactMap { $0.string.flatMap { LoginURL($0) } }
+    }
+
+    private func isSource(_ url: LoginURL) -> Bool {
+        var url = url
+        url.path = ""
+        guard let address = SourceAddress(url, user: "", password: "") else { return false }
+        return options.sources.contains { $0.host == address.host && $0.port == address.port }
+    }
+
+    /// What can happen to messages while they are moved.
+    private var transit: [MigrationFinding] {
+        let bound = Set(
+            source.definitions.items("bindings").filter { $0["destination_type"] == "queue" }.map {
+                QueueName(vhost: $0.string("vhost"), name: $0.string("destination"))
+            })
+        let surplus = moved.count > options.maxShovels ? ["\(moved.count) queues, \(options.maxShovels) shovels"] : []
+        return [
+            MigrationFinding(
+                .warning, "routing-keys", names { bound.contains($0.id) },
+                "A moved message arrives through the default exchange, with its queue's name as the routing key. "
+                    + "This matters if a consumer reads the routing key, or if the queue dead-letters with it."),
+            MigrationFinding(
+                .warning, "expiring-queues", names { $0.setting("expires") != nil },
+                "These queues expire with their messages when they are unused. Each is moved only once it has a "
+                    + "consumer on Warren, unless you give --without-consumers."),
+            MigrationFinding(
+                .warning, "expiring-messages", names { $0.dropsWaitingMessages },
+                "These queues have a message TTL, which starts again on Warren, or a length limit that drops "
+                    + "messages. While such a queue has consumers only on RabbitMQ, it is not moved."),
+            MigrationFinding(
+                .warning, "low-delivery-limits",
+                names { $0.type == "quorum" && (0..<10).contains($0.setting("delivery-limit")?.integer ?? -1) },
+                "Each time a shovel loses its connection, RabbitMQ counts a failed delivery for the messages that it "
+                    + "held. Raise the delivery limit of these queues on RabbitMQ while they are moved."),
+            MigrationFinding(
+                .warning, "single-consumers",
+                names { $0.hasExclusiveConsumer || $0.arguments["x-single-active-consumer"] == true },
+                "These queues serve one consumer at a time. The shovel moves messages only after that consumer has "
+                    + "left RabbitMQ, and then keeps other consumers there from receiving any."),
+            MigrationFinding(
+                .note, "many-queues", surplus,
+                "There are more queues than --max-shovels. They take turns, so the command must keep running."),
+        ]
+    }
+
+    /// What applications notice afterwards.
+    private var behaviour: [MigrationFinding] {
+        let isVersion3 = source.version.hasPrefix("3.")
+        let quorumArguments = ["x-delivery-limit", "x-dead-letter-strategy", "x-delayed-retry-type"]
+        return [
+            MigrationFinding(
+                .warning, "default-delivery-limit",
+                names { isVersion3 && $0.type == "quorum" && $0.setting("delivery-limit") == nil },
+                "As in RabbitMQ 4, these quorum queues get a delivery limit of 20 and deliver by priority. A policy "
+                    + "with a delivery-limit of -1 removes the limit."),
+            MigrationFinding(
+                .warning, "quorum-arguments",
+                names { queue in queue.type == "classic" && quorumArguments.contains { queue.arguments[$0] != nil } },
+                "These classic queues have arguments of quorum queues, which RabbitMQ ignores and Warren applies."),
+            MigrationFinding(
+                .note, "failed-deliveries",
+                names { $0.type == "quorum" && $0.setting("delivery-limit")?.integer != -1 },
+                "In these quorum queues, basic.nack counts towards the delivery limit, retries are delayed after ten "
+                    + "failures, and a message over the limit is parked if there is no dead letter exchange."),
+            MigrationFinding(
+                .note, "classic-queues", names { $0.type == "classic" },
+                "These queues stay classic queues, but Warren replicates them and writes every message to disk."),
+            MigrationFinding(
+                .note, "non-durable-queues", names { !$0.isDurable }, "On Warren, these queues survive a restart."),
+        ]
+    }
+}

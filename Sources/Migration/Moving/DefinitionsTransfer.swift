@@ -1,0 +1,155 @@
+import ManagementFormat
+import Topology
+
+/// The part of RabbitMQ's definitions that Warren lacks.
+///
+/// Nothing that Warren already has is replaced. A repeated run therefore keeps what the operator has changed in the
+/// meantime, and no import can change the password, tags or permissions of the user that the command runs as.
+struct DefinitionsTransfer: Sendable {
+    /// The sections of a document, with the members that identify an item.
+    private static let sections: [(name: String, noun: String, key: [String])] = [
+        ("users", "user", ["name"]),
+        ("vhosts", "vhost", ["name"]),
+        ("permissions", "permissions of", ["user", "vhost"]),
+        ("topic_permissions", "topic permissions of", ["user", "vhost", "exchange"]),
+        ("global_parameters", "global parameter", ["name"]),
+        ("parameters", "parameter", ["name", "vhost", "component"]),
+        ("policies", "policy", ["name", "vhost"]),
+        ("exchanges", "exchange", ["name", "vhost"]),
+        ("queues", "queue", ["name", "vhost"]),
+        ("bindings", "binding", ["source", "vhost", "destination", "destination_type", "routing_key", "arguments"]),
+    ]
+
+    /// The missing items, by section.
+    private var missing: [String: [JSON]] = [:]
+    /// The items that both clusters have, but with different settings.
+    private(set) var conflicts: [String] = []
+    /// The virtual hosts in which the command's user is given permissions.
+    private(set) var grants: [String] = []
+
+    /// - Parameter user: the user that the command runs as on Warren.
+    init(from source: ClusterSnapshot, to target: ClusterSnapshot, selection: Selection, user: String) {
+        let wanted = DefinitionsTransfer.wanted(source, selection: selection, user: user)
+        for section in DefinitionsTransfer.sections {
+            func key(_ item: JSON) -> [UInt8] {
+                let values = section.key.map { name -> JSON in
+                    name == "arguments" ? .object(item[name]?.members ?? [:]) : item[name] ?? .null
+                }
+                return Array(JSON.array(values).description.utf8)
+            }
+            let existing = Dictionary(target.definitions.items(section.name).map { (key($0), $0) }) { a, _ in a }
+            var seen: Set<[UInt8]> = []
+            for item in wanted[section.name] ?? [] where seen.insert(key(item)).inserted {
+                let isOwn = section.name == "permissions" && item.string("user") == user
+                guard let present = existing[key(item)] else {
+                    missing[section.name, default: []].append(item)
+                    if isOwn { grants.append("vhost '\(item.string("vhost"))'") }
+                    continue
+                }
+                if section.name == "vhosts", present["default_queue_type"] == nil {
+                    // Without a default of its own, the virtual host would follow Warren's configuration.
+                    let type = item["default_queue_type"] ?? .null
+                    missing["vhosts", default: []].append(["name": item["name"] ?? .null, "default_queue_type": type])
+                } else if !isOwn, let member = DefinitionsTransfer.difference(item, present) {
+                    let place = item["vhost"]?.string.map { " in vhost '\($0)'" } ?? ""
+                    conflicts.append("\(section.noun) '\(item.string(section.key[0]))'\(place): \(member)")
+                }
+            }
+        }
+    }
+
+    var isEmpty: Bool { missing.isEmpty }
+
+    /// The document to import.
+    var document: JSON { .object(missing.mapValues { .array($0) }) }
+
+    /// Such as `users: 2, queues: 50`.
+    var summary: String {
+        DefinitionsTransfer.sections.compactMap { section in
+            missing[section.name].map { "\(section.name): \($0.count)" }
+        }.joined(separator: ", ")
+    }
+
+    /// The first member in which two items of the same identity differ.
+    private static func difference(_ item: JSON, _ present: JSON) -> String? {
+        func comparable(_ item: JSON, _ name: String) -> JSON? {
+            guard name == "arguments" || name == "definition" else { return item[name]?.withWholeNumbers }
+            // The type is compared by itself, and an import removes the keys for mirroring.
+            let members = item[name]?.members.filter { $0.key != "x-queue-type" && !isMirroring($0.key) }
+            return JSON.object(members ?? [:]).withWholeNumbers
+        }
+        return [
+            "password_hash", "default_queue_type", "configure", "write", "read", "type", "durable", "arguments",
+            "pattern", "definition", "priority", "apply-to",
+        ].first { item[$0] != nil && comparable(item, $0) != comparable(present, $0) }
+    }
+
+    /// Whether a policy key configures RabbitMQ 3's mirrored queues.
+    static func isMirroring(_ key: String) -> Bool { key.hasPrefix("ha-") || key == "queue-master-locator" }
+
+    /// All items that Warren should have, by section.
+    private static func wanted(_ source: ClusterSnapshot, selection: Selection, user: String) -> [String: [JSON]] {
+        func items(_ section: String) -> [JSON] {
+            source.definitions.items(section).filter { selection.contains(vhost: $0.string("vhost")) }
+        }
+        let vhosts = source.definitions.items("vhosts").filter { selection.contains(vhost: $0.string("name")) }
+        // Creating a shovel needs access to its virtual host.
+        let own = vhosts.map { vhost -> JSON in
+            ["user": .string(user), "vhost": vhost["name"] ?? .null, "configure": ".*", "write": ".*", "read": ".*"]
+        }
+        let permitted = Set((items("permissions") + items("topic_permissions")).map { $0.string("user") })
+        let queues = source.queues.filter { selection.contains($0.id) && $0.isImported }
+        let queueNames = Set(queues.map(\.id))
+        let federationExchanges = Set(
+            items("exchanges").filter { $0["arguments"]?["x-internal-purpose"] != nil }.map {
+                [$0.string("vhost"), $0.string("name")]
+            })
+        let globals = selection.vhosts.isEmpty ? source.definitions.items("global_parameters") : []
+
+        var wanted: [String: [JSON]] = [:]
+        wanted["users"] = source.definitions.items("users").filter {
+            selection.vhosts.isEmpty || permitted.contains($0.string("name"))
+        }
+        wanted["vhosts"] = vhosts.map { vhost in
+            vhost.setting("default_queue_type", to: .string(source.defaultQueueType(of: vhost.string("name"))))
+        }
+        wanted["permissions"] = own + items("permissions")
+        wanted["topic_permissions"] = items("topic_permissions")
+        wanted["global_parameters"] = globals.filter {
+            $0["name"] != "cluster_name" && !$0.string("name").hasPrefix("internal_")
+                && $0["name"] != "imported_definition_hash_value"
+        }
+        wanted["parameters"] = items("parameters").map { isLink($0) ? $0.setting("paused", to: true) : $0 }
+        wanted["policies"] = items("policies")
+        wanted["exchanges"] = items("exchanges").filter {
+            !$0.string("name").hasPrefix("amq.") && $0["arguments"]?["x-internal-purpose"] == nil
+        }
+        wanted["queues"] = queues.map(definition)
+        wanted["bindings"] = items("bindings").filter { binding in
+            let (vhost, destination) = (binding.string("vhost"), binding.string("destination"))
+            guard !federationExchanges.contains([vhost, binding.string("source")]) else { return false }
+            guard binding["destination_type"] == "queue" else {
+                // Federation's exchanges are internal, so an export may have their bindings without them.
+                return binding["arguments"]?["x-bound-from"] == nil
+                    && !federationExchanges.contains([vhost, destination])
+            }
+            return queueNames.contains(QueueName(vhost: vhost, name: destination))
+        }
+        return wanted
+    }
+
+    /// Whether a parameter would start to move messages by itself.
+    static func isLink(_ parameter: JSON) -> Bool {
+        let component = LinkParameter.Component(rawValue: parameter.string("component"))
+        return component == .shovel || component == .upstream
+    }
+
+    /// The queue's actual type becomes an argument, because a queue without one would get Warren's default.
+    private static func definition(of queue: QueueSnapshot) -> JSON {
+        [
+            "vhost": .string(queue.id.vhost), "name": .string(queue.id.name), "type": .string(queue.type),
+            "durable": .bool(queue.isDurable), "auto_delete": false,
+            "arguments": JSON.object(queue.arguments).setting("x-queue-type", to: .string(queue.type)),
+        ]
+    }
+}

@@ -1,0 +1,19 @@
+/// What the operator can choose about a migration.
+package struct MigrationOptions: Sendable {
+    package var selection: Selection
+    /// The addresses that the shovels connect to. If this is empty, they are derived from RabbitMQ's listeners.
+    package var sources: [SourceAddress] = []
+    /// The most shovels that run at once. Each has one connection to RabbitMQ.
+    package var maxShovels = 100
+    /// The most messages that one shovel holds.
+    package var prefetch = 1_000
+    /// How long RabbitMQ must be empty and without publishes to count as drained. Its statistics are collected
+    /// every five seconds by default, and then cached.
+    package var quietPeriod = Duration.seconds(15)
+    /// Whether a queue that can lose waiting messages is moved only when it has a consumer on Warren.
+    package var waitsForConsumers = true
+    /// Whether to proceed without the definitions and clients that Warren does not support.
+    package var skipsUnsupported = false
+
+    package init(selection: Selection) { self.selection = selection }
+}

@@ -1,0 +1,93 @@
+import ManagementClient
+package import ManagementFormat
+
+/// The report on one observation of a running migration.
+package struct MigrationProgress: Sendable {
+    private static let listLimit = 10
+
+    let phase: DrainWatch.Phase
+    private let remaining: Int64
+    private let moved: Int64
+    private let queues: Int
+    private let emptyQueues: Int
+    private let shovels: Int
+    /// One line for each queue that is not being moved, with the reason.
+    let problems: [String]
+    /// The queues that are not moved and hold messages.
+    private let leftBehind: [String]
+    /// The clients that are connected to RabbitMQ. They are read only when the queues are empty.
+    var clients: [String] = []
+
+    /// - Parameter needsShovels: whether a shovel that does not work keeps RabbitMQ from counting as drained. It
+    ///   would not move a message that is published later.
+    init(_ state: MigrationState, phase: DrainWatch.Phase, moved: Int64, needsShovels: Bool) {
+        let isBroken = state.rows.contains { ["starting", "failed"].contains($0.shovel?.state ?? "") }
+        self.phase = phase == .drained && needsShovels && (isBroken || !state.starts.isEmpty) ? .settling : phase
+        self.moved = moved
+        remaining = state.rows.reduce(0) { $0 &+ ($1.source.messages ?? 0) }
+        queues = state.rows.count
+        emptyQueues = state.rows.count { $0.isEmpty }
+        shovels = state.rows.count { $0.shovel?.state == "running" }
+        problems = state.rows.compactMap { row in MigrationProgress.problem(row).map { "\(row.id): \($0)" } }
+        leftBehind = state.excluded.compactMap { queue in
+            guard let exclusion = queue.exclusion, let messages = queue.messages, messages > 0 else { return nil }
+            return "\(queue.id) (\(exclusion.rawValue), messages: \(messages))"
+        }
+    }
+
+    private static func problem(_ row: MigrationState.Row) -> String? {
+        if let shovel = row.shovel, !["running", "starting"].contains(shovel.state) {
+            let state = shovel.state == "failed" ? "has failed" : "is \(shovel.state)"
+            return "its shovel \(state)" + (shovel.reason.isEmpty ? "" : ": \(shovel.reason.withoutCredentials)")
+        }
+        if let hold = row.hold, !(hold == .slot && row.isEmpty) { return hold.rawValue }
+        return row.source.messages == nil ? "RabbitMQ does not report its length; it may be down" : nil
+    }
+
+    package var isDrained: Bool { phase == .drained }
+    package var phaseName: String { phase.rawValue }
+
+    package var json: JSON {
+        func list(_ lines: [String]) -> JSON { .array(lines.map { .string($0) }) }
+        return [
+            "phase": .string(phase.rawValue), "remaining": .integer(remaining), "moved": .integer(moved),
+            "queues": .integer(Int64(queues)), "empty_queues": .integer(Int64(emptyQueues)),
+            "running_shovels": .integer(Int64(shovels)), "problems": list(problems), "not_moved": list(leftBehind),
+            "clients": list(clients),
+        ]
+    }
+
+    /// The figures, in one line.
+    package var headline: String {
+        let figures =
+            "\(remaining) messages on RabbitMQ, \(moved) moved by this run, \(emptyQueues) of \(queues) queues empty, "
+            + "\(shovels) shovels running"
+        return switch phase {
+        case .moving: "Moving: \(figures)."
+        case .publishing: "Waiting for RabbitMQ's publishers to stop: \(figures)."
+        case .settling: "Confirming that RabbitMQ stays empty: \(figures)."
+        case .drained: "RabbitMQ is drained: \(figures)."
+        }
+    }
+
+    /// The lines below the headline.
+    package var details: [String] {
+        var lines = problems.indented(limit: MigrationProgress.listLimit)
+        if !clients.isEmpty {
+            lines += ["Clients that are still connected to RabbitMQ:"]
+            lines += clients.indented(limit: isDrained ? .max : MigrationProgress.listLimit)
+        }
+        if isDrained && !leftBehind.isEmpty {
+            lines += ["Queues that are not moved and still hold messages:"] + leftBehind.indented(limit: .max)
+        }
+        return lines
+    }
+}
+
+extension [String] {
+    /// The first lines, indented and safe to print, and the number of the remaining ones.
+    func indented(limit: Int) -> [String] {
+        let more = count > limit ? ["  and \(count - limit) more (see --format json)"] : []
+        return prefix(limit).map { "  \($0.printable)" } + more
+    }
+}

@@ -1,0 +1,153 @@
+package import ManagementClient
+import ManagementFormat
+
+/// How the command reaches RabbitMQ's management API.
+package struct SourceLogin: Sendable {
+    /// Not empty.
+    var nodes: [NodeAddress]
+    var user: String
+    var password: String
+    var trust: ServerTrust
+
+    package init(nodes: [NodeAddress], user: String, password: String, trust: ServerTrust) {
+        (self.nodes, self.user, self.password, self.trust) = (nodes, user, password, trust)
+    }
+
+    func client(for nodes: [NodeAddress], timeout: Duration = .seconds(60)) -> ManagementClient {
+        ManagementClient(nodes: nodes, user: user, password: password, trust: trust, silenceLimit: timeout)
+    }
+}
+
+/// Reads RabbitMQ's management API. This type sends only GET requests, and no other has a client for RabbitMQ.
+struct SourceBroker: Sendable {
+    private let client: ManagementClient
+    let overview: JSON
+    /// The AMQP addresses that follow from the overview.
+    let derivedAddresses: [SourceAddress]
+
+    /// Finds the cluster's other nodes too, so that the command survives the loss of the one that it was given.
+    init(_ login: SourceLogin) async throws(ManagementFailure) {
+        let first = login.client(for: login.nodes)
+        overview = try await SourceBroker.get(["overview"], from: first)
+        guard overview["product_name"] != "Warren" else {
+            throw .refused(status: 400, reason: "--from names a Warren cluster; use shovels to move its messages")
+        }
+        let management = await first.addresses[0]
+        let listeners = Listeners(overview: overview)
+        derivedAddresses = listeners.amqpAddresses(
+            management: management, user: login.user, password: login.password, verifiesPeer: login.trust != .anybody)
+        var nodes = [management] + login.nodes
+        for (node, address) in listeners.managementAddresses(beside: management) where !nodes.contains(address) {
+            // Another broker at a derived address would report its own queues as RabbitMQ's.
+            let answer = try? await login.client(for: [address], timeout: .seconds(3)).get(["overview"])
+            if answer?["node"]?.string == node { nodes.append(address) }
+        }
+        client = login.client(for: nodes.withoutRepeats)
+    }
+
+    private static func get(
+        _ path: [String], query: String = "", from client: ManagementClient
+    ) async throws(ManagementFailure) -> JSON {
+        do {
+            return try await client.get(path, query: query)
+        } catch .refused(let status, let reason) {
+            let advice = status == 401 ? "; its user needs the administrator tag" : ""
+            let request = "GET /api/" + path.joined(separator: "/")
+            throw .refused(status: status, reason: "RabbitMQ answers \(request) with \(status) \(reason)\(advice)")
+        }
+    }
+
+    private func list(_ name: String, query: String = "") async throws(ManagementFailure) -> [JSON] {
+        // Taking anything else for an empty list would make RabbitMQ look drained.
+        guard let items = try await SourceBroker.get([name], query: query, from: client).array else {
+            throw .malformed("RabbitMQ's \(name) are not a list")
+        }
+        return items
+    }
+
+    func snapshot() async throws(ManagementFailure) -> ClusterSnapshot {
+        var snapshot = ClusterSnapshot(overview: overview)
+        // The queues come first, so that the definitions have the virtual host and the bindings of each.
+        snapshot.queues = try await queues()
+        snapshot.definitions = try await SourceBroker.get(["definitions"], from: client)
+        snapshot.vhosts = try await vhosts()
+        snapshot.nodes = try await list("nodes", query: "columns=name,running,enabled_plugins")
+        snapshot.connections = try await connections()
+        let columns = "columns=vhost,name,type,durable,auto_delete,internal,arguments"
+        let hidden = try await list("exchanges", query: columns).filter {
+            $0["internal"] == true && !$0.string("name").hasPrefix("amq.")
+        }
+        if !hidden.isEmpty { snapshot.addInternal(exchanges: hidden, bindings: try await list("bindings")) }
+        return snapshot
+    }
+
+    func queues() async throws(ManagementFailure) -> [QueueSnapshot] {
+        var queues = try await list("queues", query: QueueSnapshot.query).map(QueueSnapshot.init)
+        guard queues.contains(where: { $0.exclusion == nil && $0.messages == nil }) else { return queues }
+        // A new queue has no statistics, and they can be turned off. This request asks the queues themselves.
+        let totals = try await list("queues", query: "disable_stats=true&enable_queue_totals=true")
+        let counts = Dictionary(totals.map(QueueSnapshot.init).map { ($0.id, $0.messages) }) { first, _ in first }
+        for index in queues.indices where queues[index].messages == nil {
+            queues[index].messages = counts[queues[index].id] ?? nil
+        }
+        return queues
+    }
+
+    func vhosts() async throws(ManagementFailure) -> [JSON] { try await list("vhosts") }
+
+    func connections() async throws(ManagementFailure) -> [ClientConnection] {
+        try await list("connections", query: ClientConnection.query).map(ClientConnection.init)
+    }
+}
+
+/// Reads and changes the Warren cluster.
+struct TargetBroker: Sendable {
+    let client: ManagementClient
+    let overview: JSON
+
+    /// Refuses any other broker, because both use the same port by default.
+    init(_ client: ManagementClient) async throws(ManagementFailure) {
+        self.client = client
+        overview = try await client.get(["overview"])
+        guard overview["product_name"] == "Warren" else {
+            throw .refused(status: 400, reason: "--node must name the Warren cluster, and --from RabbitMQ")
+        }
+    }
+
+    func snapshot() async throws(ManagementFailure) -> ClusterSnapshot {
+        let definitions = try await client.definitions(of: nil, isCurrent: true)
+        return ClusterSnapshot(overview: overview, definitions: definitions, queues: try await queues())
+    }
+
+    func queues() async throws(ManagementFailure) -> [QueueSnapshot] {
+        try await (client.get(["queues"], query: QueueSnapshot.query).array ?? []).map(QueueSnapshot.init)
+    }
+
+    func shovels() async throws(ManagementFailure) -> [MigrationShovel] {
+        let parameters = try await client.get(["parameters", "shovel"]).array ?? []
+        return MigrationShovel.all(parameters: parameters, statuses: try await client.get(["shovels"]).array ?? [])
+    }
+
+    /// What an import of the document would report. It changes nothing.
+    func rehearse(_ document: JSON) async throws(ManagementFailure) -> (kept: [String], skipped: [String]) {
+        do {
+            let report = try await client.post(["warren", "definitions", "check"], document)
+            return (report.items("kept").compactMap(\.string), report.items("skipped").compactMap(\.string))
+        } catch .refused(let status, _) where status == 404 || status == 405 {
+            throw .refused(status: status, reason: "this Warren release has no shovels; upgrade all nodes first")
+        }
+    }
+
+    func putShovel(for queue: QueueName, _ value: JSON) async throws(ManagementFailure) {
+        try await client.put(MigrationShovel.path(for: queue), ["value": value])
+    }
+
+    /// A shovel that is already gone is not an error.
+    func deleteShovel(for queue: QueueName) async throws(ManagementFailure) {
+        do {
+            try await client.delete(MigrationShovel.path(for: queue))
+        } catch .refused(status: 404, _) {
+            return
+        }
+    }
+}

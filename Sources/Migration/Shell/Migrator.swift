@@ -1,0 +1,193 @@
+package import ManagementClient
+import ManagementFormat
+
+/// Performs the steps of `warren migrate`. It keeps nothing that a later run would need.
+package struct Migrator: Sendable {
+    /// What the operator is told while a step runs.
+    package enum Event: Sendable {
+        case notice(String)
+        case progress(MigrationProgress)
+    }
+
+    private let source: SourceBroker
+    private let target: TargetBroker
+    private let options: MigrationOptions
+    private let report: @Sendable (Event) -> Void
+    private let start = ContinuousClock.now
+    private var watch: DrainWatch
+    /// When each queue that Warren lacks was last offered for import.
+    private var offered: [QueueName: Duration] = [:]
+    private var hasUpdatedShovels = false
+
+    private static let importRetryDelay = Duration.seconds(30)
+
+    package init(
+        from login: SourceLogin, to client: ManagementClient, options: MigrationOptions,
+        report: @escaping @Sendable (Event) -> Void
+    ) async throws(ManagementFailure) {
+        let target = try await TargetBroker(client)
+        let source = try await SourceBroker(login)
+        var options = options
+        if options.sources.isEmpty { options.sources = source.derivedAddresses }
+        (self.source, self.target, self.options, self.report) = (source, target, options, report)
+        watch = DrainWatch(quietPeriod: options.quietPeriod)
+    }
+
+    private var now: Duration { ContinuousClock.now - start }
+
+    /// Lists what blocks the migration or would differ after it. Nothing is changed on either broker.
+    package func check() async throws(ManagementFailure) -> CheckReport {
+        let old = try await source.snapshot()
+        let new = try await target.snapshot()
+        let transfer = DefinitionsTransfer(from: old, to: new, selection: options.selection, user: target.client.user)
+        let rehearsal = try await target.rehearse(transfer.document)
+        let hosts = await target.client.addresses.map(\.host)
+        let cluster = ClusterChecks(
+            source: old, target: new, options: options, transfer: transfer, rehearsal: rehearsal, targetHosts: hosts)
+        let queues = QueueChecks(source: old, target: new, options: options)
+        return CheckReport(cluster.findings + queues.findings, source: old, options: options)
+    }
+
+    /// Imports the definitions that Warren lacks.
+    package func importDefinitions() async throws(ManagementFailure) {
+        if try await importDefinitions(skipsUnsupported: options.skipsUnsupported) { return }
+        report(.notice("Warren already has all definitions."))
+    }
+
+    /// - Returns: whether Warren lacked any.
+    @discardableResult
+    private func importDefinitions(skipsUnsupported: Bool) async throws(ManagementFailure) -> Bool {
+        let old = try await source.snapshot()
+        let new = try await target.snapshot()
+        let transfer = DefinitionsTransfer(from: old, to: new, selection: options.selection, user: target.client.user)
+        guard !transfer.isEmpty else { return false }
+        let result = try await target.client.take(
+            Array(transfer.document.description.utf8), into: nil, skipsUnsupported: skipsUnsupported)
+        report(.notice("Imported definitions (\(transfer.summary))."))
+        for line in result.skipped { report(.notice("Skipped \(line.withoutCredentials.printable)")) }
+        return true
+    }
+
+    /// Creates the shovels and reports their progress until RabbitMQ is drained, or forever if `follows` is set.
+    /// Failures of either broker are reported and retried, unless it refuses the login or a shovel.
+    package mutating func move(follows: Bool) async throws(ManagementFailure) {
+        var lastFailure: String?
+        while !Task.isCancelled {
+            let began = now
+            do throws(ManagementFailure) {
+                let state = try await observe()
+                let progress = try await progress(of: state, needsShovels: true)
+                try await adjust(to: state)
+                lastFailure = nil
+                if progress.isDrained && !follows {
+                    // Applications may have declared bindings or exchanges since the last import.
+                    try await importDefinitions(skipsUnsupported: true)
+                    return report(.progress(progress))
+                }
+                report(.progress(progress))
+            } catch {
+                guard error.isTemporary else { throw error }
+                watch.interrupt()
+                let text = error.description.withoutCredentials.printable
+                if text != lastFailure { report(.notice("Retrying, while the shovels keep running: \(text)")) }
+                lastFailure = text
+                _ = await target.client.preferMajority()
+            }
+            await pause(after: now - began)
+        }
+    }
+
+    /// Watches RabbitMQ for the quiet period, and removes the shovels if it is drained.
+    ///
+    /// - Returns: false, without a change, as soon as a message or a publisher is seen.
+    package mutating func finish() async throws(ManagementFailure) -> Bool {
+        while !Task.isCancelled {
+            let (began, moved) = (now, watch.moved)
+            let progress = try await progress(of: try await observe(), needsShovels: false)
+            report(.progress(progress))
+            if progress.isDrained {
+                try await Migrator.removeShovels(of: options.selection, at: target.client, report: report)
+                return true
+            }
+            guard progress.phase == .settling, watch.moved == moved else { break }
+            await pause(after: now - began)
+        }
+        return false
+    }
+
+    /// Removes the migration's shovels from Warren, without asking RabbitMQ.
+    package static func removeShovels(
+        of selection: Selection, at client: ManagementClient, report: @Sendable (Event) -> Void
+    ) async throws(ManagementFailure) {
+        let target = try await TargetBroker(client)
+        let shovels = try await target.shovels().filter { selection.contains($0.queue) }
+        for shovel in shovels { try await target.deleteShovel(for: shovel.queue) }
+        report(.notice("Removed \(shovels.count) shovels from Warren."))
+    }
+
+    /// Listing thousands of queues is expensive for RabbitMQ, so slow rounds are repeated less often.
+    private func pause(after work: Duration) async {
+        try? await Task.sleep(for: min(max(work * 2, .milliseconds(500)), .seconds(5)))
+    }
+
+    private func observe() async throws(ManagementFailure) -> MigrationState {
+        let queues = try await source.queues()
+        let vhosts = try await source.vhosts()
+        let existing = try await target.queues()
+        let shovels = try await target.shovels()
+        return MigrationState(
+            source: queues, vhosts: vhosts, target: existing, shovels: shovels, idle: watch.idleQueues(at: now),
+            options: options)
+    }
+
+    private mutating func progress(
+        of state: MigrationState, needsShovels: Bool
+    ) async throws(ManagementFailure) -> MigrationProgress {
+        let time = now
+        let phase = watch.observe(state, at: time)
+        var progress = MigrationProgress(state, phase: phase, moved: watch.moved, needsShovels: needsShovels)
+        guard phase != .moving else { return progress }
+        let selection = options.selection
+        let clients = try await source.connections().filter { selection.contains(vhost: $0.vhost) && !$0.isFromWarren }
+        progress.clients = ClientConnection.summary(of: clients)
+        return progress
+    }
+
+    private mutating func adjust(to state: MigrationState) async throws(ManagementFailure) {
+        for queue in state.stops { try await target.deleteShovel(for: queue) }
+        let options = options
+        func value(_ queue: QueueName) -> JSON {
+            MigrationShovel.value(for: queue, sources: options.sources, prefetch: options.prefetch)
+        }
+        if !hasUpdatedShovels {
+            for shovel in state.rows.compactMap(\.shovel)
+            where !shovel.isPaused && !state.stops.contains(shovel.queue) && shovel.isOutdated(by: value(shovel.queue))
+            {
+                try await target.putShovel(for: shovel.queue, value(shovel.queue))
+            }
+            hasUpdatedShovels = true
+        }
+        for queue in state.starts { try await target.putShovel(for: queue, value(queue)) }
+
+        // A queue that stays missing is offered again only if it has messages to move.
+        let time = now
+        let isDue = state.missing.contains { queue in
+            offered[queue.id].map { queue.messages ?? 0 > 0 && time - $0 >= Migrator.importRetryDelay } ?? true
+        }
+        guard isDue else { return }
+        // An unsupported object that has appeared since the check must not keep the new queues from being moved.
+        try await importDefinitions(skipsUnsupported: true)
+        offered = Dictionary(state.missing.map { ($0.id, time) }) { first, _ in first }
+    }
+}
+
+extension ManagementFailure {
+    /// Whether the request may succeed later, because a node is down or starting, or an object has just been deleted.
+    fileprivate var isTemporary: Bool {
+        switch self {
+        case .unreachable, .malformed: true
+        case .unauthorized: false
+        case .refused(let status, _): status >= 500 || status == 404 || status == 409
+        }
+    }
+}

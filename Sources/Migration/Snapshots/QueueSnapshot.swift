@@ -1,0 +1,95 @@
+import ManagementFormat
+import Topology
+
+/// A queue's virtual host and name. Both are compared as bytes, as the brokers compare them.
+struct QueueName: Hashable, Comparable, Sendable, CustomStringConvertible {
+    var vhost: String
+    var name: String
+
+    static func == (a: QueueName, b: QueueName) -> Bool {
+        a.vhost.hasSameBytes(as: b.vhost) && a.name.hasSameBytes(as: b.name)
+    }
+
+    static func < (a: QueueName, b: QueueName) -> Bool { (a.vhost, a.name) < (b.vhost, b.name) }
+
+    var description: String { "queue '\(name)' in vhost '\(vhost)'" }
+}
+
+/// What `/api/queues` of either broker says about a queue.
+struct QueueSnapshot: Sendable {
+    /// Why a queue's messages are not moved.
+    enum Exclusion: String, CaseIterable, Sendable {
+        case exclusive
+        /// RabbitMQ would delete the queue, with its messages, whenever the shovel's connection broke.
+        case autoDelete = "auto-delete"
+        case serverNamed = "server-named"
+        /// The queue buffers messages for a federation link of another broker.
+        case federation
+        /// Consuming does not drain a stream, and a shovel that restarts would copy it again.
+        case stream
+        case unknownType = "unknown-type"
+    }
+
+    /// The query that selects the members which are read here.
+    static let query =
+        "columns=vhost,name,type,state,durable,auto_delete,exclusive,arguments,effective_policy_definition,consumers,"
+        + "exclusive_consumer_tag,messages,messages_ready,messages_unacknowledged,messages_dlx,message_stats.publish"
+
+    let id: QueueName
+    let type: String
+    let isDurable: Bool
+    let arguments: [String: JSON]
+    let consumers: Int64
+    /// False for a new queue, whose consumers RabbitMQ has not counted yet.
+    let hasStatistics: Bool
+    let hasExclusiveConsumer: Bool
+    /// A counter of the messages that were published to the queue.
+    let published: Int64
+    let exclusion: Exclusion?
+    /// Ready, unacknowledged and waiting to be dead-lettered. Nil if the queue is down or has no statistics yet.
+    var messages: Int64?
+    private let policy: [String: JSON]
+
+    init(_ item: JSON) {
+        id = QueueName(vhost: item.string("vhost"), name: item.string("name"))
+        type = item["type"]?.string ?? "classic"
+        isDurable = item["durable"]?.bool ?? true
+        arguments = item["arguments"]?.members ?? [:]
+        policy = item["effective_policy_definition"]?.members ?? [:]
+        consumers = item["consumers"]?.integer ?? 0
+        hasStatistics = item["consumers"]?.integer != nil
+        hasExclusiveConsumer = !item.string("exclusive_consumer_tag").isEmpty
+        published = item["message_stats"]?["publish"]?.integer ?? 0
+        exclusion = QueueSnapshot.exclusion(of: item)
+        // RabbitMQ keeps showing the last figures of a queue that is down.
+        let isUp = ["", "running", "idle", "flow", "live"].contains(item.string("state"))
+        let parts = ["messages_ready", "messages_unacknowledged", "messages_dlx"].compactMap { item[$0]?.integer }
+        messages = isUp ? item["messages"]?.integer.map { max($0, parts.reduce(0, &+)) } : nil
+    }
+
+    private static func exclusion(of item: JSON) -> Exclusion? {
+        if item["exclusive"] == true { return .exclusive }
+        if item["auto_delete"] == true { return .autoDelete }
+        if item.string("name").hasPrefix("amq.") { return .serverNamed }
+        if item["arguments"]?["x-internal-purpose"] != nil { return .federation }
+        switch item["type"]?.string ?? "classic" {
+        case "classic", "quorum": return nil
+        case "stream": return .stream
+        default: return .unknownType
+        }
+    }
+
+    /// Whether Warren gets a queue of this name. A stream is created, although it starts empty.
+    var isImported: Bool { exclusion == nil || exclusion == .stream }
+
+    /// The value of a policy key, or of the argument that corresponds to it.
+    func setting(_ key: String) -> JSON? { arguments["x-\(key)"] ?? policy[key] }
+
+    /// Whether the queue removes messages that no consumer takes in time.
+    var dropsWaitingMessages: Bool {
+        let isLimited = setting("max-length") != nil || setting("max-length-bytes") != nil
+        // `reject-publish-dlx` dead-letters each attempt of a shovel, so only `reject-publish` is harmless.
+        let overflow = policy["overflow"] ?? arguments["x-overflow"]
+        return setting("message-ttl") != nil || (isLimited && overflow != "reject-publish")
+    }
+}

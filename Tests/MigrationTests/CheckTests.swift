@@ -1,0 +1,78 @@
+import ManagementFormat
+import Testing
+
+@testable import Migration
+
+@Suite struct CheckTests {
+    private func report(
+        _ source: ClusterSnapshot, target: ClusterSnapshot = ClusterSnapshot(), skipped: [String] = [],
+        skips: Bool = false
+    ) throws -> CheckReport {
+        var options = try options()
+        options.skipsUnsupported = skips
+        let transfer = DefinitionsTransfer(from: source, to: target, selection: options.selection, user: "guest")
+        let cluster = ClusterChecks(
+            source: source, target: target, options: options, transfer: transfer, rehearsal: ([], skipped),
+            targetHosts: [])
+        let queues = QueueChecks(source: source, target: target, options: options)
+        return CheckReport(cluster.findings + queues.findings, source: source, options: options)
+    }
+
+    @Test(
+        arguments: [
+            ("streams", ["type": "stream"]), ("temporary-queues", ["auto_delete": true]),
+            ("queue-types", ["type": "rabbit_mqtt_qos0_queue"]),
+            ("expiring-queues", ["effective_policy_definition": ["expires": .integer(5)]]),
+            ("expiring-messages", ["arguments": ["x-max-length": .integer(5)]]),
+            ("low-delivery-limits", ["type": "quorum", "arguments": ["x-delivery-limit": .integer(2)]]),
+            ("single-consumers", ["exclusive_consumer_tag": "tag"]),
+            ("quorum-arguments", ["arguments": ["x-delivery-limit": .integer(2)]]),
+        ] as [(String, [String: JSON])])
+    func aFindingNamesOnlyItsQueues(code: String, members: [String: JSON]) throws {
+        let findings = try report(ClusterSnapshot(queues: [queue("plain"), queue("special", members)])).findings
+        #expect(findings.first { $0.code == code }?.objects == ["queue 'special' in vhost '/'"])
+    }
+
+    @Test func aMissingPermissionCannotBeSkipped() throws {
+        let source = ClusterSnapshot(
+            definitions: [
+                "users": [["name": "admin"]], "permissions": [["user": "admin", "vhost": "/", "read": "^a"]],
+                "queues": [["vhost": "hidden", "name": "q"]],
+            ], queues: [queue("a"), queue("b")])
+        let report = try report(source, skips: true)
+        #expect(report.isBlocked)
+        #expect(
+            report.findings.first?.objects
+                == ["user 'admin': queue 'b' in vhost '/'", "user 'admin': all queues in vhost 'hidden'"])
+    }
+
+    @Test func unsupportedItemsBlockUnlessSkipped() throws {
+        let clients = ["MQTT 5.0", "AMQP 0-9-1", "STOMP 1.2"].map { name in
+            ClientConnection(["vhost": "/", "user": "app", "peer_host": "h", "protocol": .string(name)])
+        }
+        let source = ClusterSnapshot(definitions: ["users": [["name": "app"]]], connections: clients)
+        let blocked = try report(source, skipped: ["shovel 's': amqp://u:s3cret@h is invalid"])
+        #expect(blocked.findings.map(\.code) == ["definitions", "protocols", "listeners"])
+        #expect(blocked.findings[1].objects == ["user 'app' from h in vhost '/' (MQTT 5.0)"])
+        #expect(blocked.isBlocked && blocked.json["blocked"] == true)
+        #expect(!blocked.text.contains("s3cret") && !blocked.json.description.contains("s3cret"))
+        #expect(try !report(source, skips: true).isBlocked)
+    }
+
+    @Test func aShovelBackToRabbitMQBlocksUnlessItIsPaused() throws {
+        let back: JSON = [
+            "vhost": "/", "component": "shovel", "name": "back",
+            "value": [
+                "src-uri": "amqp:///%2F", "src-queue": "q", "dest-uri": "amqp://u:p@127.0.0.1:5681/%2F",
+                "dest-queue": "q",
+            ],
+        ]
+        func isBlocked(by parameter: JSON) throws -> Bool {
+            let target = ClusterSnapshot(definitions: ["parameters": [parameter]])
+            return try report(ClusterSnapshot(queues: [queue("q")]), target: target).isBlocked
+        }
+        #expect(try isBlocked(by: back))
+        #expect(try !isBlocked(by: back.setting("paused", to: true)))
+        #expect(try !isBlocked(by: shovelParameter("q")))
+    }
+}
