@@ -1,8 +1,7 @@
 import ManagementClient
 import ManagementFormat
+import Migration
 import Testing
-
-@testable import Migration
 
 @Suite struct AddressTests {
     private func listeners(_ rows: [(node: String, name: String, address: String, port: Int64)]) -> Listeners {

@@ -1,7 +1,6 @@
 import ManagementFormat
+import Migration
 import Testing
-
-@testable import Migration
 
 @Suite struct DefinitionsTransferTests {
     private static func binding(to queue: String) -> JSON {

@@ -1,7 +1,6 @@
 import ManagementFormat
+import Migration
 import Testing
-
-@testable import Migration
 
 /// A queue in the virtual host `/`, as `/api/queues` lists it.
 func queue(_ name: String, messages: Int64? = 0, _ members: [String: JSON] = [:]) -> QueueSnapshot {

@@ -1,7 +1,6 @@
 import ManagementFormat
+import Migration
 import Testing
-
-@testable import Migration
 
 @Suite struct SchedulingTests {
     @Test func onlyQueuesThatConsumingDrainsSafelyGetAShovel() throws {

@@ -1,8 +1,8 @@
-import ManagementClient
-import ManagementFormat
+package import ManagementClient
+package import ManagementFormat
 
 /// The ports on which the nodes of a cluster listen, from `/api/overview`.
-struct Listeners: Sendable {
+package struct Listeners: Sendable {
     private struct Listener {
         var node: String
         var name: String
@@ -18,7 +18,7 @@ struct Listeners: Sendable {
     /// The node that answered.
     private let observer: String
 
-    init(overview: JSON) {
+    package init(overview: JSON) {
         observer = overview.string("node")
         listeners = overview.items("listeners").map {
             Listener(
@@ -35,7 +35,7 @@ struct Listeners: Sendable {
     /// Whether an AMQP listener of this cluster is at the address.
     ///
     /// - Parameter hosts: further names of the cluster's nodes.
-    func accepts(_ address: SourceAddress, hosts: [String]) -> Bool {
+    package func accepts(_ address: SourceAddress, hosts: [String]) -> Bool {
         listeners.contains { listener in
             guard listener.name.hasPrefix("amqp"), listener.port == address.port else { return false }
             let host = address.host == "localhost" ? "127.0.0.1" : address.host
@@ -47,7 +47,7 @@ struct Listeners: Sendable {
     /// The likely AMQP addresses of all running nodes. They use TLS if the management API does and the nodes offer it.
     ///
     /// - Parameter management: where the overview came from.
-    func amqpAddresses(
+    package func amqpAddresses(
         management: NodeAddress, user: String, password: String, verifiesPeer: Bool
     ) -> [SourceAddress] {
         let isEncrypted = has("amqp/ssl") && (management.isEncrypted || !has("amqp"))
@@ -59,7 +59,7 @@ struct Listeners: Sendable {
     }
 
     /// The likely management addresses of the other nodes, each with the name of the node that should answer there.
-    func managementAddresses(beside management: NodeAddress) -> [(node: String, address: NodeAddress)] {
+    package func managementAddresses(beside management: NodeAddress) -> [(node: String, address: NodeAddress)] {
         let scheme = management.isEncrypted ? "https" : "http"
         return endpoints(scheme, isEncrypted: management.isEncrypted, management: management).compactMap { found in
             let host = found.host.contains(":") ? "[\(found.host)]" : found.host

@@ -4,12 +4,17 @@ import ManagementFormat
 /// An AMQP address at which Warren's nodes reach a RabbitMQ node, with the login to use there.
 package struct SourceAddress: Hashable, Sendable, CustomStringConvertible {
     var host: String
-    var port: Int
+    package var port: Int
     var isEncrypted: Bool
     var user: String
-    var password: String
+    package var password: String
     /// Options such as `cacertfile`, percent-encoded.
-    var query = ""
+    var query: String
+
+    package init(host: String, port: Int, isEncrypted: Bool, user: String, password: String, query: String = "") {
+        (self.host, self.port, self.isEncrypted) = (host, port, isEncrypted)
+        (self.user, self.password, self.query) = (user, password, query)
+    }
 
     /// Without credentials.
     package var description: String { "\(scheme)://\(authority)" }
@@ -18,7 +23,7 @@ package struct SourceAddress: Hashable, Sendable, CustomStringConvertible {
     private var authority: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }
 
     /// The URI for a shovel, with credentials.
-    func uri(vhost: String) -> String {
+    package func uri(vhost: String) -> String {
         "\(scheme)://\(user.escaped):\(password.escaped)@\(authority)/\(vhost.escaped)"
             + (query.isEmpty ? "" : "?\(query)")
     }

@@ -3,7 +3,7 @@ package import ManagementFormat
 import Primitives
 
 /// One way in which Warren would differ from this RabbitMQ cluster, with the objects that it concerns.
-struct MigrationFinding: Sendable {
+package struct MigrationFinding: Sendable {
     enum Severity: String, CaseIterable, Sendable {
         /// The migration cannot work.
         case blocker
@@ -16,8 +16,8 @@ struct MigrationFinding: Sendable {
 
     var severity: Severity
     /// A stable name for scripts.
-    var code: String
-    var objects: [String]
+    package var code: String
+    package var objects: [String]
     var message: String
 
     init(_ severity: Severity, _ code: String, _ objects: [String], _ message: String) {
@@ -29,7 +29,7 @@ struct MigrationFinding: Sendable {
 /// The result of `warren migrate --check`.
 package struct CheckReport: Sendable {
     /// The most serious first. Each has at least one object.
-    let findings: [MigrationFinding]
+    package let findings: [MigrationFinding]
     private let version: String
     private let sources: [String]
     private let queues: Int
@@ -37,7 +37,7 @@ package struct CheckReport: Sendable {
     private let skipsUnsupported: Bool
 
     /// - Parameter options: with the addresses that the shovels would use.
-    init(_ findings: [MigrationFinding], source: ClusterSnapshot, options: MigrationOptions) {
+    package init(_ findings: [MigrationFinding], source: ClusterSnapshot, options: MigrationOptions) {
         self.findings = MigrationFinding.Severity.allCases.flatMap { severity in
             findings.filter { $0.severity == severity && !$0.objects.isEmpty }
         }

@@ -2,7 +2,7 @@ import ManagementFormat
 import Topology
 
 /// Finds what blocks a migration or would differ after it, other than in single queues.
-struct ClusterChecks {
+package struct ClusterChecks {
     let source: ClusterSnapshot
     let target: ClusterSnapshot
     /// With the addresses that the shovels would use.
@@ -12,6 +12,14 @@ struct ClusterChecks {
     let rehearsal: (kept: [String], skipped: [String])
     /// The hosts by which the command reaches Warren.
     let targetHosts: [String]
+
+    package init(
+        source: ClusterSnapshot, target: ClusterSnapshot, options: MigrationOptions, transfer: DefinitionsTransfer,
+        rehearsal: (kept: [String], skipped: [String]), targetHosts: [String]
+    ) {
+        (self.source, self.target, self.options) = (source, target, options)
+        (self.transfer, self.rehearsal, self.targetHosts) = (transfer, rehearsal, targetHosts)
+    }
 
     /// The plugins whose features Warren has, or that no client notices.
     private static let coveredPlugins = Set(
@@ -23,7 +31,7 @@ struct ClusterChecks {
             "stream", "stream_management", "web_dispatch", "web_stomp",
         ].map { "rabbitmq_\($0)" })
 
-    var findings: [MigrationFinding] { access + definitions + clients }
+    package var findings: [MigrationFinding] { access + definitions + clients }
 
     private func items(_ section: String) -> [JSON] {
         source.definitions.items(section).filter { options.selection.contains(vhost: $0.string("vhost")) }

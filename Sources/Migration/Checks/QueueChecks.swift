@@ -1,20 +1,20 @@
 import ManagementFormat
 
 /// Finds the queues that are not moved, that need care while they are moved, or that behave differently on Warren.
-struct QueueChecks {
+package struct QueueChecks {
     private let source: ClusterSnapshot
     private let target: ClusterSnapshot
     private let options: MigrationOptions
     private let selected: [QueueSnapshot]
     private let moved: [QueueSnapshot]
 
-    init(source: ClusterSnapshot, target: ClusterSnapshot, options: MigrationOptions) {
+    package init(source: ClusterSnapshot, target: ClusterSnapshot, options: MigrationOptions) {
         (self.source, self.target, self.options) = (source, target, options)
         selected = source.queues.filter { options.selection.contains($0.id) }.sorted { $0.id < $1.id }
         moved = selected.filter { $0.exclusion == nil }
     }
 
-    var findings: [MigrationFinding] { exclusions + conflicts + transit + behaviour }
+    package var findings: [MigrationFinding] { exclusions + conflicts + transit + behaviour }
 
     private func names(where isMeant: (QueueSnapshot) -> Bool) -> [String] {
         moved.filter(isMeant).map(\.id.description)

@@ -1,11 +1,11 @@
-import ManagementFormat
+package import ManagementFormat
 import Topology
 
 /// The part of RabbitMQ's definitions that Warren lacks.
 ///
 /// Nothing that Warren already has is replaced. A repeated run therefore keeps what the operator has changed in the
 /// meantime, and no import can change the password, tags or permissions of the user that the command runs as.
-struct DefinitionsTransfer: Sendable {
+package struct DefinitionsTransfer: Sendable {
     /// The sections of a document, with the members that identify an item.
     private static let sections: [(name: String, noun: String, key: [String])] = [
         ("users", "user", ["name"]),
@@ -23,12 +23,12 @@ struct DefinitionsTransfer: Sendable {
     /// The missing items, by section.
     private var missing: [String: [JSON]] = [:]
     /// The items that both clusters have, but with different settings.
-    private(set) var conflicts: [String] = []
+    package private(set) var conflicts: [String] = []
     /// The virtual hosts in which the command's user is given permissions.
-    private(set) var grants: [String] = []
+    package private(set) var grants: [String] = []
 
     /// - Parameter user: the user that the command runs as on Warren.
-    init(from source: ClusterSnapshot, to target: ClusterSnapshot, selection: Selection, user: String) {
+    package init(from source: ClusterSnapshot, to target: ClusterSnapshot, selection: Selection, user: String) {
         let wanted = DefinitionsTransfer.wanted(source, selection: selection, user: user)
         for section in DefinitionsTransfer.sections {
             func key(_ item: JSON) -> [UInt8] {
@@ -58,13 +58,13 @@ struct DefinitionsTransfer: Sendable {
         }
     }
 
-    var isEmpty: Bool { missing.isEmpty }
+    package var isEmpty: Bool { missing.isEmpty }
 
     /// The document to import.
-    var document: JSON { .object(missing.mapValues { .array($0) }) }
+    package var document: JSON { .object(missing.mapValues { .array($0) }) }
 
     /// Such as `users: 2, queues: 50`.
-    var summary: String {
+    package var summary: String {
         DefinitionsTransfer.sections.compactMap { section in
             missing[section.name].map { "\(section.name): \($0.count)" }
         }.joined(separator: ", ")

@@ -2,8 +2,8 @@
 ///
 /// A single observation cannot tell, because RabbitMQ's statistics are several seconds old. If all counts are zero
 /// and no counter changes for longer than that delay, then the statistics describe a time at which it was true.
-struct DrainWatch: Sendable {
-    enum Phase: String, Sendable {
+package struct DrainWatch: Sendable {
+    package enum Phase: String, Sendable {
         /// Messages remain on RabbitMQ, or a queue does not report how many it has.
         case moving
         /// The queues are empty, but messages are still being published to RabbitMQ.
@@ -25,13 +25,13 @@ struct DrainWatch: Sendable {
     private var lastPublish: Duration?
     private var start: Duration?
     /// The messages that the shovels have moved since the first observation.
-    private(set) var moved: Int64 = 0
+    package private(set) var moved: Int64 = 0
     private var forwarded: [QueueName: Int64]?
 
-    init(quietPeriod: Duration) { self.quietPeriod = quietPeriod }
+    package init(quietPeriod: Duration) { self.quietPeriod = quietPeriod }
 
     /// Starts the quiet period again, because a broker could not be observed.
-    mutating func interrupt() { (queues, start) = ([:], nil) }
+    package mutating func interrupt() { (queues, start) = ([:], nil) }
 
     /// The queues that have been empty and unused for the quiet period.
     func idleQueues(at now: Duration) -> Set<QueueName> {
@@ -39,7 +39,7 @@ struct DrainWatch: Sendable {
     }
 
     /// - Parameter now: the time since any fixed moment.
-    mutating func observe(_ state: MigrationState, at now: Duration) -> Phase {
+    package mutating func observe(_ state: MigrationState, at now: Duration) -> Phase {
         count(state)
         let start = start ?? now
         self.start = start

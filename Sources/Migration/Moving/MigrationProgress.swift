@@ -20,7 +20,7 @@ package struct MigrationProgress: Sendable {
 
     /// - Parameter needsShovels: whether a shovel that does not work keeps RabbitMQ from counting as drained. It
     ///   would not move a message that is published later.
-    init(_ state: MigrationState, phase: DrainWatch.Phase, moved: Int64, needsShovels: Bool) {
+    package init(_ state: MigrationState, phase: DrainWatch.Phase, moved: Int64, needsShovels: Bool) {
         let isBroken = state.rows.contains { ["starting", "failed"].contains($0.shovel?.state ?? "") }
         self.phase = phase == .drained && needsShovels && (isBroken || !state.starts.isEmpty) ? .settling : phase
         self.moved = moved

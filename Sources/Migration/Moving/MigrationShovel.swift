@@ -1,12 +1,12 @@
-import ManagementFormat
+package import ManagementFormat
 import Primitives
 import Topology
 
 /// The shovel on Warren that moves the messages of one queue.
-struct MigrationShovel: Sendable {
+package struct MigrationShovel: Sendable {
     private static let prefix = "migrate-"
 
-    let queue: QueueName
+    package let queue: QueueName
     /// Warren's `detailed_state`; `starting` while no node reports the shovel.
     let state: String
     let reason: String
@@ -18,7 +18,7 @@ struct MigrationShovel: Sendable {
     var isPaused: Bool { state == "paused" }
 
     /// The same queue always gets the same name, which is how a later run finds the shovel.
-    static func name(for queue: String) -> String {
+    package static func name(for queue: String) -> String {
         guard queue.utf8.count > 200 else { return prefix + queue }
         var start = String.UnicodeScalarView()
         start.append(contentsOf: queue.unicodeScalars.prefix(50))
@@ -29,7 +29,7 @@ struct MigrationShovel: Sendable {
     static func path(for queue: QueueName) -> [String] { ["parameters", "shovel", queue.vhost, name(for: queue.name)] }
 
     /// The value of the shovel's parameter. Both ends are predeclared, so the shovel creates nothing on RabbitMQ.
-    static func value(for queue: QueueName, sources: [SourceAddress], prefetch: Int) -> JSON {
+    package static func value(for queue: QueueName, sources: [SourceAddress], prefetch: Int) -> JSON {
         [
             "src-uri": .array(sources.map { .string($0.uri(vhost: queue.vhost)) }),
             "src-queue": .string(queue.name), "src-predeclared": true, "src-prefetch-count": .integer(Int64(prefetch)),
@@ -39,7 +39,7 @@ struct MigrationShovel: Sendable {
     }
 
     /// The queue that a shovel parameter moves; nil if a migration did not create the parameter.
-    static func queue(of parameter: JSON) -> QueueName? {
+    package static func queue(of parameter: JSON) -> QueueName? {
         guard let value = parameter["value"], let name = value["src-queue"]?.string,
             value["dest-queue"] == .string(name), parameter.string("name").hasSameBytes(as: self.name(for: name))
         else { return nil }
@@ -47,7 +47,7 @@ struct MigrationShovel: Sendable {
     }
 
     /// Combines the answers of `/api/parameters/shovel` and `/api/shovels`, and leaves out all other shovels.
-    static func all(parameters: [JSON], statuses: [JSON]) -> [MigrationShovel] {
+    package static func all(parameters: [JSON], statuses: [JSON]) -> [MigrationShovel] {
         func key(_ item: JSON) -> QueueName { QueueName(vhost: item.string("vhost"), name: item.string("name")) }
         let byName = Dictionary(statuses.map { (key($0), $0) }) { first, _ in first }
         return parameters.compactMap { parameter in
@@ -63,7 +63,7 @@ struct MigrationShovel: Sendable {
 
     /// Whether the shovel lacks an address or has another prefetch count. Additional addresses are no reason to
     /// restart it: they may belong to a RabbitMQ node that is down at the moment.
-    func isOutdated(by wanted: JSON) -> Bool {
+    package func isOutdated(by wanted: JSON) -> Bool {
         !Set(wanted.items("src-uri")).isSubset(of: value.items("src-uri"))
             || value["src-prefetch-count"] != wanted["src-prefetch-count"]
     }

@@ -1,9 +1,9 @@
-import ManagementFormat
+package import ManagementFormat
 
 /// The selected queues on both brokers and their shovels at one moment, and the changes that they call for.
-struct MigrationState: Sendable {
+package struct MigrationState: Sendable {
     /// Why a queue has no shovel.
-    enum Hold: String, Sendable {
+    package enum Hold: String, Sendable {
         case missing = "Warren does not have the queue"
         case incompatible = "Warren has a stream or a temporary queue of this name"
         case consumer = "waits for a consumer on Warren, where its messages could expire or be dropped"
@@ -11,31 +11,31 @@ struct MigrationState: Sendable {
     }
 
     /// A queue whose messages are moved.
-    struct Row: Sendable {
+    package struct Row: Sendable {
         var source: QueueSnapshot
         var shovel: MigrationShovel?
         /// Nil if the queue has a shovel, or gets one now.
-        var hold: Hold?
+        package var hold: Hold?
 
         var id: QueueName { source.id }
         var isEmpty: Bool { source.messages == 0 && shovel?.pending ?? 0 == 0 }
     }
 
     /// Sorted by name.
-    private(set) var rows: [Row] = []
+    package private(set) var rows: [Row] = []
     /// The selected queues whose messages stay on RabbitMQ.
     let excluded: [QueueSnapshot]
     /// The sum of the publish counters of the selected virtual hosts; 0 if only some of their queues are selected.
     let published: Int64
     /// The queues that get a shovel now.
-    private(set) var starts: [QueueName] = []
+    package private(set) var starts: [QueueName] = []
     /// The queues whose shovels are removed now.
-    private(set) var stops: [QueueName] = []
+    package private(set) var stops: [QueueName] = []
     /// The selected queues that should exist on Warren and do not.
-    let missing: [QueueSnapshot]
+    package let missing: [QueueSnapshot]
 
     /// - Parameter idle: the queues that have been empty and unused for the quiet period.
-    init(
+    package init(
         source: [QueueSnapshot], vhosts: [JSON], target: [QueueSnapshot], shovels: [MigrationShovel],
         idle: Set<QueueName>, options: MigrationOptions
     ) {

@@ -1,14 +1,22 @@
-import ManagementFormat
+package import ManagementFormat
 
 /// The configuration of a cluster, as its management API reports it.
-struct ClusterSnapshot: Sendable {
-    var overview: JSON = [:]
-    var definitions: JSON = [:]
-    var queues: [QueueSnapshot] = []
+package struct ClusterSnapshot: Sendable {
+    var overview: JSON
+    var definitions: JSON
+    var queues: [QueueSnapshot]
     /// The remaining members are read from RabbitMQ only.
-    var vhosts: [JSON] = []
-    var nodes: [JSON] = []
-    var connections: [ClientConnection] = []
+    var vhosts: [JSON]
+    var nodes: [JSON]
+    var connections: [ClientConnection]
+
+    package init(
+        overview: JSON = [:], definitions: JSON = [:], queues: [QueueSnapshot] = [], vhosts: [JSON] = [],
+        nodes: [JSON] = [], connections: [ClientConnection] = []
+    ) {
+        (self.overview, self.definitions, self.queues) = (overview, definitions, queues)
+        (self.vhosts, self.nodes, self.connections) = (vhosts, nodes, connections)
+    }
 
     var isWarren: Bool { overview["product_name"] == "Warren" }
     var listeners: Listeners { Listeners(overview: overview) }
@@ -24,7 +32,7 @@ struct ClusterSnapshot: Sendable {
     }
 
     /// Adds the internal exchanges and their bindings, which RabbitMQ leaves out of its export.
-    mutating func addInternal(exchanges: [JSON], bindings: [JSON]) {
+    package mutating func addInternal(exchanges: [JSON], bindings: [JSON]) {
         let names = Set(exchanges.map { [$0.string("vhost"), $0.string("name")] })
         let attached = bindings.filter { binding in
             let ends = binding["destination_type"] == "exchange" ? ["source", "destination"] : ["source"]
@@ -36,7 +44,7 @@ struct ClusterSnapshot: Sendable {
 }
 
 /// A connection to RabbitMQ.
-struct ClientConnection: Sendable, CustomStringConvertible {
+package struct ClientConnection: Sendable, CustomStringConvertible {
     static let query = "columns=name,vhost,user,protocol,peer_host,auth_mechanism,client_properties"
 
     let vhost: String
@@ -47,9 +55,9 @@ struct ClientConnection: Sendable, CustomStringConvertible {
     /// Whether one of Warren's shovels or federation links has opened the connection.
     let isFromWarren: Bool
     /// Leaves out the port, so that the connections of one application look alike.
-    let description: String
+    package let description: String
 
-    init(_ item: JSON) {
+    package init(_ item: JSON) {
         (vhost, user) = (item.string("vhost"), item.string("user"))
         (protocolName, mechanism) = (item.string("protocol"), item.string("auth_mechanism"))
         let properties = item["client_properties"] ?? .null
@@ -61,7 +69,7 @@ struct ClientConnection: Sendable, CustomStringConvertible {
     }
 
     /// One line for each group of connections that look alike.
-    static func summary(of connections: [ClientConnection]) -> [String] {
+    package static func summary(of connections: [ClientConnection]) -> [String] {
         Dictionary(grouping: connections, by: \.description).map { line, group in
             group.count == 1 ? line : "\(line), \(group.count) connections"
         }.sorted()

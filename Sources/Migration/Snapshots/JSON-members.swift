@@ -1,19 +1,19 @@
-import ManagementFormat
+package import ManagementFormat
 
 extension JSON {
     /// A string member; empty if it is missing.
-    func string(_ name: String) -> String { self[name]?.string ?? "" }
+    package func string(_ name: String) -> String { self[name]?.string ?? "" }
 
     /// An array member; empty if it is missing.
-    func items(_ name: String) -> [JSON] { self[name]?.array ?? [] }
+    package func items(_ name: String) -> [JSON] { self[name]?.array ?? [] }
 
     /// The members of an object. RabbitMQ writes some empty objects as arrays, which have none either.
-    var members: [String: JSON] {
+    package var members: [String: JSON] {
         if case .object(let members) = self { members } else { [:] }
     }
 
     /// A copy of the object with one member replaced, or removed if `value` is nil.
-    func setting(_ name: String, to value: JSON?) -> JSON {
+    package func setting(_ name: String, to value: JSON?) -> JSON {
         var members = members
         members[name] = value
         return .object(members)

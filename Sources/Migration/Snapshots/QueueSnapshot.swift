@@ -1,22 +1,24 @@
-import ManagementFormat
+package import ManagementFormat
 import Topology
 
 /// A queue's virtual host and name. Both are compared as bytes, as the brokers compare them.
-struct QueueName: Hashable, Comparable, Sendable, CustomStringConvertible {
+package struct QueueName: Hashable, Comparable, Sendable, CustomStringConvertible {
     var vhost: String
-    var name: String
+    package var name: String
 
-    static func == (a: QueueName, b: QueueName) -> Bool {
+    package init(vhost: String, name: String) { (self.vhost, self.name) = (vhost, name) }
+
+    package static func == (a: QueueName, b: QueueName) -> Bool {
         a.vhost.hasSameBytes(as: b.vhost) && a.name.hasSameBytes(as: b.name)
     }
 
-    static func < (a: QueueName, b: QueueName) -> Bool { (a.vhost, a.name) < (b.vhost, b.name) }
+    package static func < (a: QueueName, b: QueueName) -> Bool { (a.vhost, a.name) < (b.vhost, b.name) }
 
-    var description: String { "queue '\(name)' in vhost '\(vhost)'" }
+    package var description: String { "queue '\(name)' in vhost '\(vhost)'" }
 }
 
 /// What `/api/queues` of either broker says about a queue.
-struct QueueSnapshot: Sendable {
+package struct QueueSnapshot: Sendable {
     /// Why a queue's messages are not moved.
     enum Exclusion: String, CaseIterable, Sendable {
         case exclusive
@@ -35,7 +37,7 @@ struct QueueSnapshot: Sendable {
         "columns=vhost,name,type,state,durable,auto_delete,exclusive,arguments,effective_policy_definition,consumers,"
         + "exclusive_consumer_tag,messages,messages_ready,messages_unacknowledged,messages_dlx,message_stats.publish"
 
-    let id: QueueName
+    package let id: QueueName
     let type: String
     let isDurable: Bool
     let arguments: [String: JSON]
@@ -50,7 +52,7 @@ struct QueueSnapshot: Sendable {
     var messages: Int64?
     private let policy: [String: JSON]
 
-    init(_ item: JSON) {
+    package init(_ item: JSON) {
         id = QueueName(vhost: item.string("vhost"), name: item.string("name"))
         type = item["type"]?.string ?? "classic"
         isDurable = item["durable"]?.bool ?? true
@@ -83,7 +85,7 @@ struct QueueSnapshot: Sendable {
     var isImported: Bool { exclusion == nil || exclusion == .stream }
 
     /// The value of a policy key, or of the argument that corresponds to it.
-    func setting(_ key: String) -> JSON? { arguments["x-\(key)"] ?? policy[key] }
+    package func setting(_ key: String) -> JSON? { arguments["x-\(key)"] ?? policy[key] }
 
     /// Whether the queue removes messages that no consumer takes in time.
     var dropsWaitingMessages: Bool {

@@ -15,7 +15,9 @@ package struct Selection: Sendable {
 
     var hasAllQueues: Bool { pattern == nil }
 
-    func contains(vhost: String) -> Bool { vhosts.isEmpty || vhosts.contains { $0.hasSameBytes(as: vhost) } }
+    package func contains(vhost: String) -> Bool { vhosts.isEmpty || vhosts.contains { $0.hasSameBytes(as: vhost) } }
 
-    func contains(_ queue: QueueName) -> Bool { contains(vhost: queue.vhost) && pattern?.matches(queue.name) ?? true }
+    package func contains(_ queue: QueueName) -> Bool {
+        contains(vhost: queue.vhost) && pattern?.matches(queue.name) ?? true
+    }
 }
