@@ -5,12 +5,15 @@ import NIOSSL
 struct LinkTLSError: Error, CustomStringConvertible {
     let description: String
 
+    static let wrongName = LinkTLSError(
+        "the broker's certificate is not valid for its host name; see server_name_indication")
+
     init(_ reason: String) { description = "TLS: " + reason }
 
     /// Explains an error that the TLS library has reported for a connection.
     init(connection error: any Error) {
         if let error = error as? NIOSSLExtraError, error == .failedToValidateHostname {
-            self.init("the broker's certificate is not valid for its host name; see server_name_indication")
+            self = .wrongName
             return
         }
         // The library's text has its name for the error between numbers and the paths of source files.
@@ -24,6 +27,19 @@ struct LinkTLSError: Error, CustomStringConvertible {
             self.init("the broker's certificate has expired or is not signed by a trusted authority; see cacertfile")
         case "WRONG_VERSION_NUMBER"?: self.init("the broker does not use TLS on this port")
         case let name?: self.init(String(name.lowercased().map { $0 == "_" ? " " : $0 }))
+        }
+    }
+}
+
+extension NIOSSLCertificate {
+    /// Whether a certificate that the TLS library has accepted for a name or an address is valid for the name.
+    func confirmsMatch(with name: String) -> Bool {
+        let names = _subjectAlternativeNames()
+        guard names.contains(where: { $0.nameType == .ipAddress }) else { return true }
+        let host = (name.hasSuffix(".") ? name.dropLast() : name[...]).lowercased()
+        let accepted = [host, "*" + host.drop { $0 != "." }]
+        return names.contains {
+            $0.nameType == .dnsName && accepted.contains(String(decoding: $0.contents, as: UTF8.self).lowercased())
         }
     }
 }

@@ -29,6 +29,7 @@ private final class NIOLinkSocket: LinkSocket, ChannelInboundHandler {
     private var channel: (any Channel)?
     private var timeout: Scheduled<Void>?
     private var isReading = true
+    private var hasCheckedName = false
     /// NIO reads the remaining input inside a write that fails. The delegate must get it after the write has returned.
     private var defersInput = false
 
@@ -120,9 +121,21 @@ private final class NIOLinkSocket: LinkSocket, ChannelInboundHandler {
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        guard hasCheckedName || checkName(context) else { return fail(LinkTLSError.wrongName.description) }
         let buffer = Self.unwrapInboundIn(data)
         guard defersInput else { return deliver(buffer) }
         eventLoop.assumeIsolated().execute { self.deliver(buffer) }
+    }
+
+    /// The TLS library also accepts a certificate for the address that the name resolved to, which DNS can forge. The
+    /// link sends its password only after the broker's first frame, so this check comes in time.
+    private func checkName(_ context: ChannelHandlerContext) -> Bool {
+        if uri.tls?.verifiesPeer == true, let serverName {
+            let certificate = try? context.pipeline.syncOperations.nioSSL_peerCertificate()
+            guard certificate?.confirmsMatch(with: serverName) == true else { return false }
+        }
+        hasCheckedName = true
+        return true
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) { fail(Self.describe(error)) }
