@@ -21,7 +21,10 @@ package enum ManagementFailure: Error, CustomStringConvertible {
         switch self {
         case .unreachable(let reasons): "no node answers: " + reasons.joined(separator: "; ")
         case .unauthorized(let node): "\(node) refuses user or password"
-        case .refused(let status, let reason): reason.isEmpty ? "refused with HTTP status \(status)" : reason
+        case .refused(let status, ""): "refused with HTTP status \(status)"
+        case .refused(_, let reason) where reason.hasPrefix("Validation failed\n"):
+            reason.split(separator: "\n").joined(separator: ": ")
+        case .refused(_, let reason): reason
         case .malformed(let what): "unexpected answer: \(what)"
         }
     }

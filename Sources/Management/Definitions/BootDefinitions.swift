@@ -73,14 +73,16 @@ package struct BootDefinitions: Sendable {
         into view: NodeView, nodes: Int, skipsKnown: Bool, skipsUnsupported: Bool, logger: Logger
     ) async throws {
         let take = DefinitionsImport(view: view, skipsUnsupported: skipsUnsupported)
-        let start = ContinuousClock.now
+        let (start, hasLinks) = (ContinuousClock.now, !definitions.links.isEmpty)
         while true {
             let isOurs = try await view.look { broker -> Bool? in
                 guard broker.loadsDefinitions == true, !broker.topology.isBootstrapped else {
                     return broker.loadsDefinitions
                 }
-                return broker.topology.nodes.count >= nodes || ContinuousClock.now > start + BootDefinitions.patience
-                    ? true : nil
+                // A new cluster enables its features once all nodes are linked. Until then, links would be paused.
+                let isComplete =
+                    broker.topology.nodes.count >= nodes && (!hasLinks || broker.topology.isEnabled(.links))
+                return isComplete || ContinuousClock.now > start + BootDefinitions.patience ? true : nil
             }
             do {
                 if let isOurs {

@@ -83,6 +83,10 @@ struct FederationRoutes {
         members["type"] = .string(id.kind.rawValue)
         members[id.kind.rawValue] = .string(id.name)
         members["upstream"] = .string(id.upstream)
+        members["upstream_\(id.kind.rawValue)"] = .string(id.source)
+        if case .federation(let upstream) = plan.definition, id.kind == .queue {
+            members["consumer_tag"] = .string(upstream.consumerTag ?? "federation-link-\(id.upstream)")
+        }
         members["status"] = .string(status.state.federationWord)
         if status.state == .failed { members["error"] = .string(status.reason ?? "") }
         members["uri"] = .string(status.sourceURI)
@@ -94,7 +98,7 @@ extension LinkID {
     /// The eight hexadecimal digits that name a federation link in the API. They are the same on every node.
     fileprivate var digest: String {
         var writer = ByteWriter()
-        for part in [kind.rawValue, vhost, name, upstream] { writer.writeLengthPrefixed(part) }
+        for part in [kind.rawValue, vhost, name, upstream, source] { writer.writeLengthPrefixed(part) }
         let digits = String(writer.withUnsafeBytes { CRC32C.checksum($0) }, radix: 16)
         return String(repeating: "0", count: 8 - digits.count) + digits
     }
