@@ -60,7 +60,7 @@ package final class BrokerLoop {
     var flushing = Flushing()
     package internal(set) var listeners: [Listener] = []
     /// The node stops: no client is taken any more.
-    var isShuttingDown = false
+    package internal(set) var isShuttingDown = false
     package internal(set) var statistics = Statistics()
 
     /// - Parameters:

@@ -28,8 +28,7 @@ package final class Simulation {
     private var soundSkew: UInt64 = 0
     private(set) var failure: SimulationFailure?
     private(set) var operations: UInt64 = 0
-    var crashes: UInt64 = 0
-    var segmentsRetired: UInt64 = 0
+    var totals = (crashes: UInt64(0), segmentsRetired: UInt64(0))
     var coverage = Coverage()
     /// The node whose disk is being damaged, or is away, lost or put back.
     var damagedNode = NodeID(1)
@@ -255,7 +254,7 @@ package final class Simulation {
             if isMachine { losePowerOfDisk(node) }
             return
         }
-        crashes += 1
+        totals.crashes += 1
         trace.note(node, isMachine ? "power loss" : "crash", 0, 0)
         running[Int(node.rawValue) - 1] = nil
         network.lost(process, isMachine: isMachine)
@@ -330,8 +329,8 @@ package final class Simulation {
         for volume in volumes + strays.volumes { count(volume.disk) }
         let result = SimulationResult(
             seed: options.seed, nodes: size, queues: plan.queues, hash: trace.hash, operations: operations,
-            elections: checker.totals.elections, crashes: crashes, snapshotsTaken: checker.totals.snapshotsTaken,
-            snapshotsInstalled: checker.totals.snapshotsInstalled, segmentsRetired: segmentsRetired,
+            elections: checker.totals.elections, crashes: totals.crashes, snapshotsTaken: checker.totals.snapshotsTaken,
+            snapshotsInstalled: checker.totals.snapshotsInstalled, segmentsRetired: totals.segmentsRetired,
             repairs: checker.totals.repairs,
             confirmed: checker.confirmedCount, events: scheduler.count, simulated: simulated, coverage: coverage,
             failure: failure)

@@ -101,6 +101,7 @@ private func describe(_ event: LeaderEvent) -> String {
         "s\(session) c\(consumer) \(first): " + bodies.map { String(decoding: $0) }.joined(separator: " ")
             + (history.redelivered ? " again" : "")
     case .consumerGone(let session, let consumer): "s\(session) c\(consumer) gone"
+    case .positions(let session, let consumer, let offset): "s\(session) c\(consumer) positions \(offset)"
     case .held(let session, let consumer, let through): "s\(session) c\(consumer) held \(through)"
     }
 }

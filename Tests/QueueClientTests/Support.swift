@@ -169,6 +169,7 @@ func describe(_ event: QueueClientEvent) -> String {
     case .status(let requestID, let ready, let unacknowledged, let consumers):
         "status \(requestID): \(ready) \(unacknowledged) \(consumers)"
     case .consumerGone(let session, let consumer): "s\(session.number) c\(consumer) gone"
+    case .positions(let session, let consumer, let offset): "s\(session.number) c\(consumer) positions \(offset)"
     case .queueGone: "gone"
     }
 }

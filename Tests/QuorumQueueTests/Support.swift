@@ -50,6 +50,7 @@ extension CommandEncoder {
         case .seal(let conditions): seal(conditions)
         case .sealUnused: sealUnused()
         case .stream(let embedded), .leaderStream(let embedded): stream(embedded.command, isLeaders: command.isLeaders)
+        case .link(let round): link(round)
         case .serve: serve()
         case .look(let skipped, let count): look(skipped: skipped, count: count)
         case .reviveDeadLetters: perform(.reviveDeadLetters)

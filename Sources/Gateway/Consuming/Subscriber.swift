@@ -44,7 +44,7 @@ package struct SubscriptionOptions {
     package var arguments = FieldTable()
     /// Whether the client can be told that its subscription has ended. If not, a timeout fails the channel.
     package var supportsCancellation = false
-    /// The shovel or federation link that consumes; 0 for other consumers. See ``ConsumerOptions/link``.
+    /// The shovel or federation link that consumes; 0 for other consumers. See `ConsumerOptions.link`.
     package var link: UInt64 = 0
 
     package init(tag: String, acknowledgement: Acknowledgement) {

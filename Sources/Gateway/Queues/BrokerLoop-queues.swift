@@ -9,17 +9,13 @@ extension BrokerLoop {
         node.topology.queue(group: group).map { _ in handle(for: group) }
     }
 
-    /// What a queue holds, asked of its leader.
-    package func counts(of record: QueueRecord, _ answer: @escaping (CountsAnswer) -> Void) {
+    /// Asks a queue's leader for its numbers of messages and consumers.
+    ///
+    /// - Parameter asDemand: counts only the consumers of priority 0 or more that can take a message. Such a request
+    ///   writes nothing to the log and does not keep the queue from expiring. It requires the feature `links`.
+    package func counts(of record: QueueRecord, asDemand: Bool = false, _ answer: @escaping (CountsAnswer) -> Void) {
         guard let handle = existing(record.group) else { return answer(.queueGone) }
-        handle.requestCounts(deadline: now + configuration.countsTimeout, answer)
-    }
-
-    /// Like `counts(of:_:)`, but counts only the consumers of priority 0 or more that can take a message. It writes
-    /// nothing to the log and does not keep the queue from expiring. It requires the feature `links`.
-    package func demand(of record: QueueRecord, _ answer: @escaping (CountsAnswer) -> Void) {
-        guard let handle = existing(record.group) else { return answer(.queueGone) }
-        handle.requestCounts(deadline: now + configuration.countsTimeout, isDemand: true, answer)
+        handle.requestCounts(deadline: now + configuration.countsTimeout, isDemand: asDemand, answer)
     }
 
     /// What must not happen later than its asker waits for it is said to a queue only once that answers.

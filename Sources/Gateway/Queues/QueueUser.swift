@@ -10,7 +10,7 @@ protocol QueueUser: AnyObject {
     /// What a command came to beyond plain success.
     func outcome(_ outcome: Outcome, of sequence: UInt64)
     func delivered(consumer: UInt32, firstNumber: UInt64, _ history: MessageHistory, _ bodies: MessageBodies)
-    /// See ``QueueClientEvent/positions(_:consumer:offset:)``.
+    /// See `QueueClientEvent.positions`.
     func locate(_ consumer: UInt32, offset: UInt64)
     /// Another consumer has taken the place of this one.
     func consumerGone(_ consumer: UInt32)

@@ -3,8 +3,8 @@ import Gateway
 import Primitives
 import Topology
 
-/// The link of a federated queue. It consumes from the upstream queue, behind that queue's own consumers, and only while
-/// the local queue is empty and has a consumer that waits.
+/// The link of a federated queue. It consumes from the upstream queue, behind that queue's own consumers, and only
+/// while the local queue is empty and has a consumer that waits.
 ///
 /// The link polls the local queue's leader. It asks often while messages move, so that it takes few more than the
 /// consumers need, and less often while nothing changes.
@@ -65,7 +65,7 @@ final class QueueFederationRole: LinkRole {
     private func poll() {
         guard let due = nextPoll, due <= context.now, link != nil, let queue else { return }
         nextPoll = nil
-        context.broker.demand(of: queue) { [weak self] in self?.take($0.counts) }
+        context.broker.counts(of: queue, asDemand: true) { [weak self] in self?.take($0.counts) }
     }
 
     private func take(_ answer: QueueCounts?) {

@@ -4,7 +4,7 @@ package import Topology
 /// Which node runs which links. The metadata leader maintains it.
 ///
 /// Links are hashed into a fixed number of slots, so that a failover is one small change however many links there are.
-/// A slot stays with its node for as long as that node is up.
+/// A slot stays with its node for as long as that node is up and not drained.
 package struct LinkPlacement: Equatable, Sendable {
     package struct Runner: Equatable, Sendable {
         package var node: NodeID
@@ -16,11 +16,17 @@ package struct LinkPlacement: Equatable, Sendable {
     private static let slotCount: UInt64 = 256
 
     private var runners: [Int: Runner] = [:]
+    /// The processes that accept no clients. The local ends of their links could not connect.
+    private var drained: [NodeID: Incarnation] = [:]
 
     package init() {}
 
     package init(in topology: Topology) {
         guard case .list(let entries)? = topology.parameter(LinkParameter.placementKey)?.value else { return }
+        for case .list(let entry) in entries where entry.count == 2 {
+            guard case (.int(let node), .int(let incarnation)) = (entry[0], entry[1]) else { continue }
+            drained[NodeID(UInt16(clamping: node))] = Incarnation(UInt32(clamping: incarnation))
+        }
         for case .list(let entry) in entries where entry.count == 4 {
             guard
                 case (.int(let slot), .int(let node), .int(let incarnation), .int(let epoch)) = (
@@ -35,11 +41,14 @@ package struct LinkPlacement: Equatable, Sendable {
 
     /// The command that stores the placement, unless the stored one is no longer that of `topology`.
     func command(replacing topology: Topology) -> TopologyCommand {
-        let entries = runners.sorted { $0.key < $1.key }.map { slot, runner in
+        var entries = runners.sorted { $0.key < $1.key }.map { slot, runner in
             let numbers = [
                 UInt64(slot), UInt64(runner.node.rawValue), UInt64(runner.incarnation.rawValue), runner.epoch,
             ]
             return TopologyValue.list(numbers.map { .int(Int64(clamping: $0)) })
+        }
+        for (node, incarnation) in drained.sorted(by: { $0.key < $1.key }) {
+            entries.append(.list([.int(Int64(node.rawValue)), .int(Int64(incarnation.rawValue))]))
         }
         let key = LinkParameter.placementKey
         return .ifUnchanged(
@@ -53,7 +62,13 @@ package struct LinkPlacement: Equatable, Sendable {
 
     package subscript(slot: Int) -> Runner? { runners[slot] }
 
-    /// Gives each of the slots that has no live runner to a node that is up.
+    package func isDrained(_ node: NodeID, _ incarnation: Incarnation) -> Bool { drained[node] == incarnation }
+
+    package mutating func setDrained(_ isDrained: Bool, _ node: NodeID, _ incarnation: Incarnation) {
+        drained[node] = isDrained ? incarnation : nil
+    }
+
+    /// Gives each of the slots that has no live runner to a node that is up and not drained.
     ///
     /// - Parameters:
     ///   - slots: the slots that have links, ascending.
@@ -63,6 +78,7 @@ package struct LinkPlacement: Equatable, Sendable {
     package mutating func assign(
         _ slots: [Int], to nodes: [(id: NodeID, incarnation: Incarnation)], now: WallTime, preferred: (Int) -> NodeID?
     ) {
+        let nodes = nodes.filter { !isDrained($0.id, $0.incarnation) }
         var loads = nodes.map { _ in 0 }
         var orphans: [Int] = []
         for slot in slots {

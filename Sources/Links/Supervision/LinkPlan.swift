@@ -9,7 +9,7 @@ package struct LinkPlan: Hashable, Sendable {
     }
 
     package var id: LinkID
-    /// See ``LinkParameter/token``.
+    /// See `LinkParameter.token`.
     package var token: UInt64
     package var isPaused: Bool
     package var definition: Definition

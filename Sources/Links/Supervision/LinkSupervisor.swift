@@ -118,6 +118,7 @@ package final class LinkSupervisor {
             isResponsible = slots.contains { epoch(of: $0.slot) != nil }
         }
         if !isStopped {
+            announceDrain()
             assignSlots()
             renewLease()
             if needsReconciling { reconcile() }
@@ -141,6 +142,21 @@ package final class LinkSupervisor {
         placement[slot].flatMap { $0.node == node.nodeID && $0.incarnation == node.incarnation ? $0.epoch : nil }
     }
 
+    private func announceDrain() {
+        let isDrained = context.broker.isShuttingDown
+        guard !slots.isEmpty, !isAssigning, placement.isDrained(node.nodeID, node.incarnation) != isDrained else {
+            return
+        }
+        var next = placement
+        next.setDrained(isDrained, node.nodeID, node.incarnation)
+        propose(next)
+    }
+
+    private func propose(_ next: LinkPlacement) {
+        isAssigning = true
+        node.propose(next.command(replacing: node.topology)) { [weak self] _ in self?.isAssigning = false }
+    }
+
     private func assignSlots() {
         guard !slots.isEmpty, !isAssigning, node.leader(of: .topology).node == node.nodeID else { return }
         let topology = node.topology
@@ -149,9 +165,7 @@ package final class LinkSupervisor {
         next.assign(slots.map(\.slot), to: nodes, now: node.wallTime) { slot in
             slots.first { $0.slot == slot }?.plan.localQueue(in: topology).flatMap { node.leader(of: $0.group).node }
         }
-        guard next != placement else { return }
-        isAssigning = true
-        node.propose(next.command(replacing: topology)) { [weak self] _ in self?.isAssigning = false }
+        if next != placement { propose(next) }
     }
 
     private func renewLease() {

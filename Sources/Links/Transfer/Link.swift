@@ -41,6 +41,7 @@ package final class Link {
     private var target: LinkEnd
     private var queue: SourceQueue?
     private var consumer = Consumer.none
+    private var stream = StreamPosition()
     private var window = TransferWindow()
     private var limit: TransferLimit
     private var phase = Phase.running
@@ -161,6 +162,7 @@ package final class Link {
         guard consumer == .none, wantsMessages, window.isEmpty, target.prepared != nil, let queue else { return }
         var consume = BasicConsume(
             queue: queue.name, consumerTag: queue.consumerTag, arguments: queue.consumerArguments)
+        stream.resume(&consume.arguments)
         if connection.supportsLinks { consume.arguments[LinkFrame.consumerArgument] = .int64(Int64(bitPattern: token)) }
         consumer = .changing
         connection.call(.basicConsume(consume)) { [self] reply in
@@ -177,6 +179,7 @@ package final class Link {
             return connection.fail("the broker delivers more messages than the prefetch count allows")
         }
         for index in messages.indices { messages[index].fingerprint = fingerprint(of: messages[index]) }
+        if let last = messages.last { stream.move(past: last) }
         role.rewrite(&messages, from: connection, to: target.uri)
         for message in messages { window.append(message) }
     }
@@ -184,6 +187,8 @@ package final class Link {
     private func fingerprint(of message: LinkMessage) -> UInt64 {
         if hashesContent { return Fingerprint.ofContent(message) }
         if let identity = message.identity { return Fingerprint.of(identity: identity, message) }
+        // A stream does not identify its messages, because it never delivers one again.
+        reporter.status.guarantee = .atLeastOnce
         lastFingerprint += 1
         return lastFingerprint
     }
@@ -311,18 +316,19 @@ extension Link: LinkConnectionOwner {
                 // With a prefetch count of 1, the anchor would keep the source from delivering.
                 hashesContent =
                     !connection.supportsLinks && options.hasSingleTarget && options.deduplicatesByContent
-                    && options.prefetch > 1
+                    && options.prefetch > 1 && !isStream
                 endsChanged()
             }
         }
     }
 
+    private var isStream: Bool { queue?.consumerArguments[StreamPosition.key] != nil }
+
     private func endsChanged() {
         needsRound = true
         if let source = source.prepared, let target = target.prepared {
             window.keepsAnchor = hashesContent && target.supportsLinks && !context.planted(.acknowledgesAnchor)
-            // The readers of a stream get no redeliveries.
-            let isIdentified = source.supportsLinks && queue?.consumerArguments["x-stream-offset"] == nil
+            let isIdentified = source.supportsLinks && !isStream
             reporter.status.guarantee =
                 !target.supportsLinks
                 ? .atLeastOnce : isIdentified ? .exactlyOnce : hashesContent ? .deduplicated : .atLeastOnce
@@ -357,6 +363,7 @@ extension Link: LinkConnectionOwner {
         let delay: Interval?
         if connection === source.connection {
             delay = source.noteFailure(reason, at: context.now)
+            if let oldest = window.oldest { stream.move(to: oldest) }
             window.resetSource()
             consumer = .none
         } else {

@@ -42,6 +42,7 @@ package struct TransferWindow {
 
     package var count: Int { messages.count }
     package var isEmpty: Bool { messages.isEmpty }
+    var oldest: LinkMessage? { messages.first }
     /// The sequence number that the next message gets.
     private var end: Int { base + messages.count }
     /// The sequence number of the first message that is not confirmed.

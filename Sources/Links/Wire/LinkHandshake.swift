@@ -17,7 +17,7 @@ struct LinkHandshake {
     private(set) var frameMax = FrameFormat.minimumMaximumSize
     /// In seconds; 0 for none.
     private(set) var heartbeat: UInt16 = 0
-    /// Whether the broker understands ``LinkFrame``.
+    /// Whether the broker understands `LinkFrame`.
     private(set) var supportsLinks = false
 
     init(_ uri: LinkURI, name: String) { (self.uri, self.name) = (uri, name) }

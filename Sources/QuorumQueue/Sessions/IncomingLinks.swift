@@ -74,7 +74,7 @@ struct IncomingLink: Sendable {
     }
 
     /// Redeliveries repeat the end of the previous round, and at least its last message, which the link has not
-    /// acknowledged. Where identical messages make it ambiguous where the repetition begins, only that last one is sure.
+    /// acknowledged. Where identical messages make it ambiguous where the repetition begins, only that one is sure.
     private mutating func matchContent(_ fingerprint: UInt64, at time: WallTime) -> Int? {
         if cursor == 0 && !isStale(at: time) {
             guard let last = previous.lastIndex(of: fingerprint) else { return nil }

@@ -129,12 +129,12 @@ final class OperatorActions {
         simulation.crash(node, isMachine: simulation.random.oneIn(2))
         simulation.keptDown.insert(node)
         simulation.trace.note(node, "maintained", 0, 0)
-        let (stoppedAt, crashesBefore) = (simulation.now, simulation.crashes)
+        let (stoppedAt, crashesBefore) = (simulation.now, simulation.totals.crashes)
         simulation.wait(for: .seconds(4), step: .milliseconds(20)) { [self] in
             simulation.leaderlessGroup == nil
         } then: { [self] isLed in
             guard simulation.hasFaults else { return }
-            if !isLed, simulation.crashes == crashesBefore, isCalm(since: stoppedAt) {
+            if !isLed, simulation.totals.crashes == crashesBefore, isCalm(since: stoppedAt) {
                 simulation.fail(
                     "check quorum",
                     "\(node) was reported safe to stop, but 4 s after it stopped \(simulation.leaderlessGroup ?? "")")

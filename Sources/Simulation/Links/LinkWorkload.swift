@@ -29,8 +29,8 @@ struct LinkRoute {
     var isExact: Bool { from != .foreign }
 }
 
-/// The shovels of a run with `SimulationOptions.hasShovels`: their definitions, the clients of their queues, the faults of
-/// their connections, and an operator who pauses and restarts them.
+/// The shovels of a run with `SimulationOptions.hasShovels`: their definitions, the clients of their queues, the
+/// faults of their connections, and an operator who pauses and restarts them.
 final class LinkWorkload {
     private unowned let simulation: Simulation
     let checker: LinkChecker

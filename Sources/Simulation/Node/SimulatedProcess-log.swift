@@ -198,7 +198,7 @@ extension SimulatedProcess {
         case .retired(let segment):
             simulation.trace.note(node, "retired", UInt64(segment), 0)
             simulation.setAtlas(of: node) { $0.retired(segment) }
-            simulation.segmentsRetired += 1
+            simulation.totals.segmentsRetired += 1
             pause = .milliseconds(1)
         }
         loop(after: pause) { [unowned self] in reclaim() }

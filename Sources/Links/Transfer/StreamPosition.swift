@@ -1,0 +1,28 @@
+import AMQP
+import Primitives
+
+/// Where a link that reads a stream continues on a new connection. A stream does not redeliver, so the link would
+/// otherwise begin again at the offset in its definition.
+struct StreamPosition {
+    /// The name of the consumer's argument, and of the header with a message's offset.
+    static let key = "x-stream-offset"
+
+    private var isStream = false
+    private var next: Int64?
+
+    /// Replaces the offset in a consumer's arguments, if they have one and the link has read messages before.
+    mutating func resume(_ arguments: inout FieldTable) {
+        isStream = arguments[StreamPosition.key] != nil
+        if isStream, let next { arguments[StreamPosition.key] = .int64(next) }
+    }
+
+    mutating func move(to message: LinkMessage) { next = offset(of: message) ?? next }
+
+    mutating func move(past message: LinkMessage) { next = offset(of: message).map { $0 &+ 1 } ?? next }
+
+    private func offset(of message: LinkMessage) -> Int64? {
+        guard isStream else { return nil }
+        let properties = try? message.properties.withUnsafeBytes { try BasicProperties(decoding: $0) }
+        return properties?.headers?[StreamPosition.key]?.integer
+    }
+}

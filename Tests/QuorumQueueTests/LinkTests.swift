@@ -1,0 +1,148 @@
+import Primitives
+import QuorumQueue
+import Testing
+
+/// A queue as the target and as the source of shovels and federation links.
+@Suite struct LinkTests {
+    /// A queue that is restored from its own snapshot after every entry, with one session per runner of a link.
+    private struct Target {
+        var queue = Dialogue()
+        private var sequences: [UInt64: UInt64] = [:]
+
+        var length: Int { Int(queue.machine.messagesReady) }
+
+        @discardableResult mutating func apply(_ command: Command, by runner: UInt64 = 1) throws -> [QueueEffect] {
+            if sequences[runner] == nil { _ = queue.say(.session(session(runner), 1), .open) }
+            sequences[runner, default: 1] += 1
+            let effects = queue.say(.session(session(runner), sequences[runner, default: 0]), command)
+            if case .enqueue(let run) = command { sequences[runner, default: 0] += UInt64(run.count - 1) }
+            queue.machine = try QueueMachine(snapshot: queue.machine.snapshot, settings: QueueSettings())
+            return effects
+        }
+
+        mutating func begin(
+            _ number: UInt64, epoch: UInt64 = 1, byContent: Bool = false, forgets: Bool = false
+        ) throws {
+            var round = LinkRound(link: 7, epoch: epoch, number: number, window: 4, matchesContent: byContent)
+            round.forgets = forgets
+            try apply(.link(round), by: epoch)
+        }
+
+        /// Returns a letter for each message: stored, dropped or refused.
+        mutating func send(_ fingerprints: UInt64..., again: Bool = false, epoch: UInt64 = 1) throws -> String {
+            var verdicts = ""
+            for fingerprint in fingerprints {
+                var options = PublishOptions()
+                options.setLink(7, fingerprint: fingerprint, mayRepeat: again)
+                let before = length
+                let isRefused = try apply(.enqueue(1, options), by: epoch).contains {
+                    if case .outcome(_, _, .rejected) = $0 { true } else { false }
+                }
+                verdicts += isRefused ? "r" : length > before ? "s" : "d"
+            }
+            return verdicts
+        }
+
+        mutating func limit(to length: UInt64?) {
+            var rules = QueueRules()
+            (rules.maxLength, rules.overflow) = (length, .rejectPublish)
+            _ = queue.say(.configure(rules, asOf: LogIndex(queue.index + 1)))
+        }
+    }
+
+    private var target = Target()
+
+    @Test mutating func aMessageWithoutARoundIsRefused() throws {
+        #expect(try target.send(1) == "r")
+    }
+
+    @Test mutating func redeliveriesAreDroppedInAnyOrder() throws {
+        try target.begin(1)
+        #expect(try target.send(1, 2, 3) == "sss")
+        try target.begin(2)
+        #expect(try target.send(3, 4, 1, again: true) == "dsd")
+        try target.begin(3)
+        #expect(try target.send(2, 3, 4, 5, again: true) == "ddds")
+    }
+
+    @Test mutating func aFirstDeliveryIsAlwaysStored() throws {
+        try target.begin(1)
+        #expect(try target.send(1) == "s")
+        try target.begin(2)
+        #expect(try target.send(1) == "s")
+    }
+
+    @Test mutating func nothingOvertakesARefusedMessage() throws {
+        target.limit(to: 1)
+        try target.begin(1)
+        #expect(try target.send(1, 2) == "sr")
+        target.limit(to: nil)
+        #expect(try target.send(3) == "r")
+        try target.begin(2)
+        #expect(try target.send(2, 3, again: true) == "ss")
+    }
+
+    @Test mutating func aFormerRunnerIsFenced() throws {
+        try target.begin(5)
+        #expect(try target.send(1) == "s")
+        try target.begin(1, epoch: 2)
+        #expect(try target.send(2) == "r")
+        try target.begin(6)
+        #expect(try target.send(2, again: true) == "r")
+        #expect(try target.send(1, 2, again: true, epoch: 2) == "ds")
+    }
+
+    @Test mutating func contentIsMatchedFromWhereTheRepetitionBegins() throws {
+        try target.begin(1, byContent: true)
+        #expect(try target.send(1, 2, 3) == "sss")
+        try target.begin(2, byContent: true)
+        #expect(try target.send(2, 3, 3, 2, again: true) == "ddss")
+    }
+
+    /// The source redelivers the last stored message for certain. Dropping more of the same could lose some.
+    @Test mutating func ofIdenticalMessagesOnlyTheLastIsTakenForARepetition() throws {
+        try target.begin(1, byContent: true)
+        #expect(try target.send(9, 9, 9) == "sss")
+        try target.begin(2, byContent: true)
+        #expect(try target.send(9, 9, 9, again: true) == "dss")
+    }
+
+    @Test mutating func forgottenContentMatchesNothing() throws {
+        try target.begin(1, byContent: true)
+        #expect(try target.send(9) == "s")
+        try target.begin(1, byContent: true, forgets: true)
+        try target.begin(2, byContent: true)
+        #expect(try target.send(9, again: true) == "s")
+    }
+
+    @Test mutating func contentIsForgottenAfterTenMinutes() throws {
+        try target.begin(1, byContent: true)
+        #expect(try target.send(9) == "s")
+        try target.begin(2, byContent: true)
+        // An entry's time is its index in milliseconds.
+        target.queue.index += 11 * 60_000
+        #expect(try target.send(9, again: true) == "s")
+    }
+
+    @Test mutating func theMemoryForLinksIsBounded() throws {
+        var queue = Dialogue()
+        _ = queue.say(.session(session(1), 1), .open)
+        for link in 1...3_000 as ClosedRange<UInt64> {
+            let round = LinkRound(link: link, epoch: 1, number: 1, window: 1, matchesContent: false)
+            _ = queue.say(.session(session(1), 1 + link), .link(round))
+        }
+        #expect(queue.machine.snapshot.count < 1_100 * 64)
+    }
+
+    @Test mutating func aLinksConsumerReplacesItsPredecessorAndCountsNoFailure() throws {
+        var options = ConsumerOptions(prefetch: 2)
+        options.link = 7
+        try target.apply(.enqueue(3))
+        try target.apply(.attach(consumer: 1, options))
+        let effects = try target.apply(.attach(consumer: 1, options), by: 2)
+        #expect(effects.contains(.consumerGone(ConsumerID(session: session(1), number: 1))))
+        let deliveries = effects.compactMap { if case .deliver(let delivery) = $0 { delivery } else { nil } }
+        #expect(deliveries.map(\.ordinals) == [0..<2])
+        #expect(deliveries.allSatisfy { $0.isForLink && $0.history.redelivered && $0.history.deliveryCount == 0 })
+    }
+}
