@@ -149,8 +149,11 @@ def warren_cluster(tmp_path):
     """Starts further clusters with different names: `warren_cluster(size, *settings)`."""
     numbers = itertools.count(1)
     with contextlib.ExitStack() as stack:
-        yield lambda size=1, *settings, name=None: stack.enter_context(
-            WarrenCluster(tmp_path, size, *settings, name=name or f"peer{next(numbers)}"))
+        def start(size=1, *settings, name=None):
+            unique = f"peer{next(numbers)}"
+            return stack.enter_context(WarrenCluster(tmp_path / unique, size, *settings, name=name or unique))
+
+        yield start
 
 
 @pytest.fixture

@@ -298,7 +298,8 @@ class Proxy:
 
     def __init__(self, target):
         self.target, self.port = target, reserve_port()
-        self.accepted = 0
+        self.accepted = self.forwarded = 0
+        self.planned_cuts = []
         self.lock = threading.Lock()
         self.sockets, self.muted = set(), set()
         self.is_refusing = self.is_black_hole = False
@@ -311,6 +312,11 @@ class Proxy:
             self.is_refusing = True
             for one in self.sockets:
                 self.shut(one)
+
+    def cut_at(self, *totals):
+        """Closes all connections each time the forwarded bytes reach one of these totals. New ones still work."""
+        with self.lock:
+            self.planned_cuts = sorted(totals)
 
     def black_hole(self):
         """Silently discards the bytes of all connections from now on, and of those that open before `restore`."""
@@ -357,10 +363,19 @@ class Proxy:
             while data := source.recv(65536):
                 if source not in self.muted:
                     sink.sendall(data)
+                    self.count(len(data))
         # A black hole does not pass on the end of a connection either.
         if source not in self.muted:
             self.shut(source)
             self.shut(sink)
+
+    def count(self, size):
+        with self.lock:
+            self.forwarded += size
+            if self.planned_cuts and self.forwarded >= self.planned_cuts[0]:
+                del self.planned_cuts[0]
+                for one in self.sockets:
+                    self.shut(one)
 
     @staticmethod
     def shut(one):

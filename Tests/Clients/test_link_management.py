@@ -308,7 +308,7 @@ def test_what_an_earlier_release_stored_stays_paused_until_it_is_resumed(api, ho
 def test_boot_definitions_start_links_and_a_restore_pauses_them(node, tmp_path):
     shovel = {"vhost": "/", "component": "shovel", "name": "s",
               "value": {"src-uri": "amqp://", "src-queue": "a", "dest-uri": "amqp://", "dest-queue": "b"}}
-    (tmp_path / "boot.json").write_text(json.dumps({"parameters": [shovel]}))
+    (tmp_path / "boot.json").write_text(json.dumps({"vhosts": [{"name": "/"}], "parameters": [shovel]}))
     first = Management(node(f"load_definitions={tmp_path / 'boot.json'}").http)
     first.wait(lambda: [one["state"] for one in first.get("shovels")] == ["running"])
 
