@@ -185,6 +185,11 @@ final class LinkWorkload {
         guard checker.hasReadyMessages(queue), let channel = channel(for: queue, on: process), channel.isSettled else {
             return
         }
+        guard random.oneIn(3) else {
+            // Single messages keep the target near its limit, so that room appears between two batches of a shovel.
+            for _ in 0..<12 { channel.ask(.basicGet(BasicGet(queue: queue, noAck: true))) { _ in } }
+            return
+        }
         channel.onNews = { [unowned channel] heard in
             guard case .basicDeliver(let delivery) = heard.method else { return }
             channel.send(.basicAck(BasicAck(deliveryTag: delivery.deliveryTag)))
