@@ -8,6 +8,8 @@ extension ClientChannel {
         switch frame {
         case .round(let round): try asking(for: frame.id) { () throws(Refusal) in try publisher.begin(round) }
         case .mark(let fingerprint, let mayRepeat): linkMark = (fingerprint, mayRepeat)
+        case .origin(let exchange, let key):
+            try asking(for: frame.id) { () throws(Refusal) in try publisher.setOrigin(exchange: exchange, key: key) }
         case .forget:
             let token = begin(frame.id)
             publisher.forgetRound { [self] in

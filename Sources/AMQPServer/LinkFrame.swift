@@ -10,6 +10,8 @@ package enum LinkFrame: Hashable, Sendable {
     case round(LinkRound)
     /// Precedes a publish, where it carries the message's fingerprint, or a delivery, where it carries its identity.
     case mark(UInt64, mayRepeat: Bool)
+    /// From the link: the next message is stored with this exchange and routing key, of at most 255 bytes each.
+    case origin(exchange: Bytes, key: Bytes)
     /// From the link: none of the round's messages so far will come again.
     case forget
     /// The answer to `forget`, once the queues have committed it.
@@ -25,6 +27,7 @@ package enum LinkFrame: Hashable, Sendable {
         switch self {
         case .round: 10
         case .mark: 20
+        case .origin: 21
         case .forget: 30
         case .forgotten: 31
         }
@@ -40,6 +43,10 @@ package enum LinkFrame: Hashable, Sendable {
             switch try reader.readBigEndian(UInt16.self) {
             case 10: self = .round(try LinkRound(decoding: &reader))
             case 20: self = .mark(try reader.read(), mayRepeat: try reader.read(UInt8.self) != 0)
+            case 21:
+                self = .origin(
+                    exchange: Bytes(copying: try reader.readShortBytes()),
+                    key: Bytes(copying: try reader.readShortBytes()))
             case 30: self = .forget
             case 31: self = .forgotten
             default: throw .invalid("method")
@@ -60,6 +67,11 @@ package enum LinkFrame: Hashable, Sendable {
         case .mark(let value, let mayRepeat):
             writer.write(value)
             writer.write((mayRepeat ? 1 : 0) as UInt8)
+        case .origin(let exchange, let key):
+            for name in [exchange, key] {
+                writer.write(UInt8(truncatingIfNeeded: name.count))
+                writer.write(name)
+            }
         case .forget, .forgotten: break
         }
         writer.overwrite(at: start - 4, with: UInt32(writer.count - start).bigEndian)

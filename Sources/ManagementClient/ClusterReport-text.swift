@@ -9,7 +9,7 @@ extension ClusterReport {
     package var text: String {
         let title = "Cluster \(overview["cluster_name"]?.text ?? ""), as seen by \(view.names[view.observer])"
         var sections = [title.printable, nodeTable]
-        let notes = readinessNotes + setAsideNotes + clockNotes + unstartedLinkNotes
+        let notes = readinessNotes + setAsideNotes + clockNotes + unstartedLinkNotes + failedLinkNotes
         sections += notes.map { $0.printable.wrapped(to: Self.width) }
         if let course = ClusterCourse.table(overview) { sections.append(course.text) }
         if !page.queues.isEmpty {
@@ -59,6 +59,16 @@ extension ClusterReport {
                     + "messages may exist only there. The node's log says which happened. Delete the directory once "
                     + "you know that no message is missing."
             }
+        }
+    }
+
+    private var failedLinkNotes: [String] {
+        [
+            (failedLinks.shovels, "shovel", "shovel list"),
+            (failedLinks.federation, "federation link", "federation status"),
+        ]
+        .filter { $0.0 > 0 }.map { count, noun, command in
+            "\(count) \(count == 1 ? "\(noun) has" : "\(noun)s have") failed. 'warren \(command)' shows why."
         }
     }
 

@@ -8,6 +8,8 @@ package struct ClusterReport: Sendable {
     /// Covers all queues, including those that are not shown.
     let leaders: QueueLeaders
     let page: QueuePage
+    /// The shovels and federation links that have failed. They do not make the cluster unhealthy.
+    private(set) var failedLinks = (shovels: 0, federation: 0)
 
     /// Which queues a report lists. The health verdict always covers all of them.
     package enum Extent: Sendable {
@@ -47,6 +49,12 @@ package struct ClusterReport: Sendable {
         }
         self.overview = overview
         self.view = view
+        // Their status comes from all nodes, so asking would be slow during a fault.
+        guard case .page = extent, reachesAllNodes else { return }
+        func failed(_ name: String) async -> Int {
+            (try? await client.get([name]))?.array?.count { $0["detailed_state"]?.string == "failed" } ?? 0
+        }
+        failedLinks = (await failed("shovels"), await failed("federation-links"))
     }
 
     private static func look(

@@ -122,6 +122,7 @@ enum HTTPExchangeFailure: Error, CustomStringConvertible {
             return "no connection within \(seconds(limit)) s"
         }
         let text = "\(error)"
+        if text.contains("WRONG_VERSION_NUMBER") { return "it does not use TLS on this port" }
         return text.contains("CERTIFICATE_VERIFY_FAILED") ? "its certificate is not trusted (see --cacert)" : text
     }
 }

@@ -178,7 +178,7 @@ def test_a_queue_pulls_for_its_consumers_through_a_cut_and_a_full_queue(brokers,
     assert (properties.headers["x-original-exchange"], properties.headers["x-original-routing-key"]) == ("x", "k")
 
     up.publish(numbered(0, 400))
-    bodies = down.collect(numbered(0, 400), {10: way.cut, 11: way.restore})
+    bodies = down.collect(numbered(0, 400), {10: lambda: (way.cut(), way.restore())})
     if brokers == clusters:
         assert bodies == numbered(0, 400)
 
@@ -208,6 +208,21 @@ def test_the_upstream_queue_lasts_as_long_as_the_definition(clusters, site):
     up.publish([b"kept"])
     down.set_upstream(up.uri())
     assert down.bodies_through(b"kept") == [b"kept"]
+
+
+def test_an_upstream_that_never_ran_deletes_nothing(clusters, site, proxy):
+    """A restored copy of a cluster has such upstreams, and their queues belong to the original."""
+    up, down = site(clusters[0]), site(clusters[1], "k")
+    way = proxy(up.broker.amqp)
+    path = f"parameters/federation-upstream/{down.vhost}/up"
+    down.broker.put(path, {"value": {"uri": up.uri(way.port)}, "paused": True})
+    down.federate("exchanges", up.uri(way.port))
+    down.await_links(lambda link: link["node"] and link["status"] == "paused")
+    down.broker.delete(path)
+    # The new link starts only when the old one is completely gone.
+    down.set_upstream(up.uri())
+    down.await_running()
+    assert way.accepted == 0
 
 
 def test_messages_and_bindings_stop_at_the_hop_limit(clusters, site):

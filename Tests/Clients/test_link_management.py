@@ -359,7 +359,7 @@ def test_the_commands(api, host, hosts, tmp_path):
     fine("federation", "restart", link["id"])
     for command in ("pause", "resume", "delete"):
         fine("federation", command, "u", *here)
-    assert refused("federation", "restart", link["id"]) == f"there is no federation link '{link['id']}'"
+    assert refused("federation", "restart", link["id"]).startswith("there is no federation link with the ID")
 
 
 def test_the_node_that_runs_a_link_has_its_metrics(api, host):

@@ -116,7 +116,7 @@ def test_mistaken_addresses_are_refused_without_printing_the_password(migration)
     assert "--node must name the Warren cluster" in migration.run("--node", f"127.0.0.1:{rabbit.http}", status=1)
     assert "names a Warren cluster" in migration.run(
         "--from", f"http://guest:guest@127.0.0.1:{warren.http}", status=1)
-    assert "refuses user or password" in migration.run(
+    assert "password" in migration.run(
         "--from", f"http://{migration.name}:s3cret@127.0.0.1:{rabbit.http}", status=1)
     assert "--from must be" in migration.run("--from", f"amqp://user:{quote(PASSWORD)}@127.0.0.1", status=64)
 
@@ -163,6 +163,22 @@ def test_definitions_are_kept_and_queues_are_moved_when_that_is_safe(migration):
 
     assert "Removed 3 shovels" in migration.run("--finish", "--force")
     assert (definitions(rabbit, vhost), rabbit.depth("replies", vhost)) == (before, 2)
+
+
+def test_a_retry_queue_still_dead_letters_with_the_original_key(migration):
+    rabbit, warren, vhost = migration.source, migration.target[0], migration.name
+    rabbit.declare("jobs", vhost=vhost)
+    rabbit.declare("retry", {"x-dead-letter-exchange": "amq.direct"}, vhost)
+    rabbit.require("POST", f"bindings/{vhost}/e/amq.direct/q/jobs", {"routing_key": "job"})
+    rabbit.require("POST", f"bindings/{vhost}/e/amq.fanout/q/retry", {})
+    rabbit.publish("job", [b"again"], "amq.fanout", vhost)
+    migration.start()
+    migration.wait(lambda: migration.shovels() and warren.depth("retry", vhost))
+    with warren.channel(vhost) as channel:
+        method, _, _ = channel.basic_get("retry")
+        assert (method.exchange, method.routing_key) == ("amq.fanout", "job")
+        channel.basic_reject(method.delivery_tag, requeue=False)
+    assert [body for _, _, body in warren.take("jobs", 1, vhost)] == [b"again"]
 
 
 class Clients:

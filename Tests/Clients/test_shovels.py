@@ -1,6 +1,7 @@
 """Shovels within Warren and between two Warren nodes: their options, and the failures of their ends."""
 import json
 import os
+import subprocess
 import time
 
 import pytest
@@ -8,6 +9,7 @@ import pytest
 from authority import Authority, openssl
 from peers import WarrenCluster, reserve_port, wait_for
 from shovels import Shovel, bodies, collect, numbered
+from single import BINARY
 
 
 @pytest.fixture(scope="module")
@@ -64,6 +66,70 @@ def test_a_shovel_from_a_stream_continues_after_a_cut(here, there, proxy, name):
         assert len(collect(here, name, sent)) <= len(sent) + 200
         assert shovel.status()["guarantee"] == "at-least-once"
     assert link.accepted > 2
+
+
+def test_a_shovel_from_the_end_of_a_stream_misses_nothing_while_it_is_cut_off(here, there, proxy, name):
+    there.declare(name, {"x-queue-type": "stream"})
+    link = proxy(there.amqp)
+    with Shovel(
+            here, name, there.uri(port=link.port), src_queue=name, dest_queue=name,
+            src_consumer_args={"x-stream-offset": "next"}) as shovel:
+        shovel.wait_until(state="running")
+        link.cut()
+        shovel.wait_until(state="terminated")
+        there.publish(name, numbered(0, 5))
+        link.restore()
+        assert bodies(here, name, 5) == numbered(0, 5)
+
+
+def test_a_shovel_that_was_cut_off_while_it_was_full_asks_for_fewer_messages(here, there, proxy, name):
+    there.declare(name)
+    here.declare(name, {"x-max-length": 1, "x-overflow": "reject-publish"})
+    for start in range(0, 80, 10):
+        there.publish(name, numbered(start, start + 10, 1 << 20))
+    link = proxy(there.amqp)
+    with Shovel(here, name, there.uri(port=link.port) + "?heartbeat=1", src_queue=name, dest_queue=name) as shovel:
+        wait_for(lambda: shovel.status().get("pending", 0) >= 64, 60, shovel.status)
+        link.cut()
+        link.restore()
+        wait_for(lambda: 0 < sum(one["prefetch_count"] for one in there.get(f"queues/%2F/{name}")["consumer_details"])
+                 < 64, 60, shovel.status)
+    for broker in (here, there):
+        broker.delete(f"queues/%2F/{name}")
+
+
+def test_a_changed_binding_key_keeps_what_the_old_one_collected(here, name):
+    def buffers():
+        return [one["name"] for one in here.get("queues") if one["name"].startswith(f"shovel: {name}")]
+
+    def define(key):
+        return Shovel(here, name, src_exchange="amq.topic", src_exchange_key=f"{name}.{key}", dest_queue=name)
+
+    with define("old") as shovel:
+        shovel.wait_until(state="running")
+        shovel.pause()
+        here.publish(f"{name}.old", [b"kept"], exchange="amq.topic")
+        old, = buffers()
+        define("new")
+        wait_for(lambda: "former queue still has messages" in here.log())
+        here.publish(f"{name}.old", [b"unbound"], exchange="amq.topic")
+        assert here.depth(old) == 1
+
+
+def test_a_missing_target_exchange_is_reported_before_the_first_message(here, name):
+    with Shovel(here, name, src_queue=name, dest_exchange="missing") as shovel:
+        shovel.wait_until(state="terminated", reason="NOT_FOUND")
+        status = subprocess.run(
+            [BINARY, "status", "--node", f"127.0.0.1:{here.http}"], capture_output=True, text=True, check=True)
+        assert "1 shovel has failed" in status.stdout
+
+
+@pytest.mark.parametrize("arguments", [
+    ["shovel", "create", "s", "--dest-uri-file"], ["shovel", "create", "s"], ["shovel", "list", "--node"]])
+def test_a_misplaced_uri_is_quoted_without_its_password(here, arguments):
+    command = [BINARY, *arguments, "amqp://app:s3cr3t@127.0.0.1", "--node", f"127.0.0.1:{here.http}"]
+    done = subprocess.run(command[:-2] if "--node" in arguments else command, capture_output=True, text=True, check=False)
+    assert done.returncode != 0 and "amqp://***@127.0.0.1" in done.stderr and "s3cr3t" not in done.stderr
 
 
 def test_heartbeats_detect_a_silent_target(here, there, proxy, name):

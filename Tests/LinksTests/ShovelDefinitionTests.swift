@@ -86,6 +86,13 @@ import Topology
         (["dest-exchange": .string("x")], "only one"),
         (["dest-queue": .string(String(repeating: "q", count: 256))], "255 bytes"),
         (["dest-queue": .string("a")], "same queue"),
+        (["dest-queue": .void], "same queue"),
+        (
+            ["src-queue": .void, "src-exchange": .string("x"), "dest-queue": .void, "dest-exchange": .string("x")],
+            "same"
+        ),
+        (["dest-keep-routing": .bool(true), "dest-uri": .string("amqp://host")], "without host or user"),
+        (["dest-uri": .string("amqp://a,amqp://b")], "several URIs"),
         (["dest-queue": .void, "dest-exchange": .string(""), "dest-exchange-key": .string("a")], "same queue"),
         (["ack-mode": .string("no-ack"), "src-delete-after": .int(1)], "no-ack"),
         (["delete-after": .int(-1)], "'delete-after' must be"),

@@ -62,7 +62,7 @@ import Testing
         let back: JSON = [
             "vhost": "/", "component": "shovel", "name": "back",
             "value": [
-                "src-uri": "amqp:///%2F", "src-queue": "q", "dest-uri": "amqp://u:p@127.0.0.1:5681/%2F",
+                "src-uri": "amqp:///%2F", "src-queue": "q", "dest-uri": "amqp://u:p@localhost:5681/%2F",
                 "dest-queue": "q",
             ],
         ]

@@ -21,10 +21,10 @@ import Testing
         }
 
         mutating func begin(
-            _ number: UInt64, epoch: UInt64 = 1, byContent: Bool = false, forgets: Bool = false
+            _ number: UInt64, epoch: UInt64 = 1, byContent: Bool = false, forgets: Bool = false, shared: Bool = false
         ) throws {
             var round = LinkRound(link: 7, epoch: epoch, number: number, window: 4, matchesContent: byContent)
-            round.forgets = forgets
+            (round.forgets, round.sharesSource) = (forgets, shared)
             try apply(.link(round), by: epoch)
         }
 
@@ -105,6 +105,13 @@ import Testing
         #expect(try target.send(9, 9, 9) == "sss")
         try target.begin(2, byContent: true)
         #expect(try target.send(9, 9, 9, again: true) == "dss")
+    }
+
+    @Test(arguments: [true, false]) mutating func withOtherConsumersOnlyTheLastContentMatches(before: Bool) throws {
+        try target.begin(1, byContent: true, shared: before)
+        #expect(try target.send(1, 2, 3) == "sss")
+        try target.begin(2, byContent: true, shared: !before)
+        #expect(try target.send(1, 2, 3, again: true) == "ssd")
     }
 
     @Test mutating func forgottenContentMatchesNothing() throws {

@@ -23,7 +23,8 @@ const stateColumn = member => ({
 
 /** @returns {Column[]} */
 const progressColumns = () => [
-  column("Guarantee", "guarantee"), figure("Forwarded", "forwarded", number), figure("Pending", "pending", number),
+  { title: "Forwarded", sort: "forwarded", value: row => [
+    number(row.forwarded), h("small", null, `${number(row.pending)} pending`), h("small", null, row.guarantee)] },
   figure("Last progress", "last_progress", time => time ? duration(Math.max(now() - time, 1000)) + " ago" : "–"),
   column("Node", "node", nodeLink), column("Virtual host", "vhost"),
 ]

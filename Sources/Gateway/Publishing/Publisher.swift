@@ -47,6 +47,8 @@ package final class Publisher {
     var publish = PublishState()
     /// Set if the client is a shovel or a federation link.
     var linkRound: LinkRound?
+    /// The exchange and the routing key that a link's next message is stored with.
+    var linkOrigin: (exchange: Bytes, key: Bytes)?
     var head = EnvelopeHead()
     var room = BodyRoom.none
     var routes = RouteCache()
@@ -230,6 +232,7 @@ package final class Publisher {
         publish.ways = broker.certainty.openedWays
         broker.statistics.exchanges.count(copies: targets.count, at: publish.tally)
         if targets.isEmpty { countUnroutable() }
+        if publish.options.isLinked { restoreOrigin() }
         if publish.trace != nil || broker.tracing.isCopying { channel.noteReceived(targets, body) }
         if mode == .transactional {
             try hold(targets, body)

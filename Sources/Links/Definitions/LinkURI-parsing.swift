@@ -29,6 +29,9 @@ extension LinkURI {
         guard scheme == "amqp" || scheme == "amqps", let afterScheme, afterScheme.starts(with: "//".utf8) else {
             throw InvalidDefinition("the URI must start with amqp:// or amqps://")
         }
+        guard ![",amqp://", " amqp://", ",amqps://", " amqps://"].contains(where: { text.contains($0) }) else {
+            throw InvalidDefinition("several URIs must be given as a list, or by repeating the option")
+        }
         let (beforeQuery, query) = Self.split(afterScheme.dropFirst(2), at: "?")
         let (authority, path) = Self.split(beforeQuery, at: "/")
         let at = UInt8(ascii: "@")

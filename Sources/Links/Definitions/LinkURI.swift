@@ -30,7 +30,7 @@ package struct LinkURI: Hashable, Sendable {
     package var usesExternalLogin = false
     /// In seconds; 0 for none.
     package var heartbeat: UInt16 = 10
-    package var frameMax: UInt32 = 131_072
+    package var frameMax = LinkConnection.frameLimit
     package var connectionTimeout = Interval.seconds(10)
     /// The URI without user, password and query. Only this form may appear in logs, headers and the status.
     package var redacted: String

@@ -10,7 +10,7 @@ extension ShovelDefinition {
         "src-consumer-args", "src-consumer-name", "src-prefetch-count", "src-delete-after", "src-delete-after-duration",
         "dest-protocol", "dest-uri", "dest-queue", "dest-queue-args", "dest-exchange", "dest-exchange-key",
         "dest-predeclared", "dest-add-forward-headers", "dest-add-timestamp-header", "dest-publish-properties",
-        "dest-deduplicate",
+        "dest-deduplicate", "dest-keep-routing",
         // The names that RabbitMQ used before 3.7.
         "prefetch-count", "delete-after", "add-forward-headers", "add-timestamp-header", "publish-properties",
     ]
@@ -31,8 +31,8 @@ extension ShovelDefinition {
         try readLifetime(fields)
         guard !isEndlessLoop else {
             throw InvalidDefinition(
-                "the source and the destination are the same queue, so 'src-delete-after' must be queue-length or "
-                    + "a number")
+                "the shovel would publish each message to the same queue or exchange that it came from; give another "
+                    + "destination, or set 'src-delete-after' to queue-length or a number")
         }
     }
 
@@ -75,6 +75,12 @@ extension ShovelDefinition {
         addsForwardHeaders = try fields.flag(key("add-forward-headers")) ?? false
         addsTimestampHeader = try fields.flag(key("add-timestamp-header")) ?? false
         deduplicatesByContent = try fields.flag("dest-deduplicate") ?? true
+        keepsRouting = try fields.flag("dest-keep-routing") ?? false
+        if keepsRouting {
+            guard case .queue = target, targetURIs.allSatisfy({ $0.host == nil && $0.user == nil }) else {
+                throw InvalidDefinition("'dest-keep-routing' needs 'dest-queue', and a 'dest-uri' without host or user")
+            }
+        }
         let propertiesKey = key("publish-properties")
         if let value = fields[propertiesKey] { publishProperties = try Self.properties(value, key: propertiesKey) }
     }
@@ -148,12 +154,15 @@ extension ShovelDefinition {
         return properties
     }
 
-    /// Whether the shovel would publish to its own source queue in this cluster forever.
+    /// Whether the shovel would publish to its own source in this cluster forever.
     private var isEndlessLoop: Bool {
-        guard deleteAfter == .never, case .queue(let queue) = source else { return false }
-        switch target {
-        case .queue(let name), .exchange(""?, key: let name?): if !name.hasSameBytes(as: queue) { return false }
-        case .exchange: return false
+        guard deleteAfter == .never else { return false }
+        switch (source, target) {
+        case (_, .exchange(nil, key: nil)): break
+        case (.queue(let from), .queue(let to)), (.queue(let from), .exchange(""?, key: let to?)),
+            (.exchange(let from, _), .exchange(let to?, key: nil)):
+            if !from.hasSameBytes(as: to) { return false }
+        default: return false
         }
         return sourceURIs.contains { from in
             from.host == nil

@@ -51,6 +51,8 @@ package struct ShovelDefinition: Hashable, Sendable {
     package var publishProperties = BasicProperties()
     /// Whether a Warren target recognizes redeliveries of another broker by their content (`dest-deduplicate`).
     package var deduplicatesByContent = true
+    /// Whether messages enter the target queue with their own exchange and routing key (`dest-keep-routing`).
+    package var keepsRouting = false
     /// Whether the shovel is protected from `DELETE /api/shovels`.
     package var isInternal = false
 

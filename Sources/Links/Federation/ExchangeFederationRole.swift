@@ -115,7 +115,7 @@ final class ExchangeFederationRole: LinkRole {
     var needsCleanUp: Bool { !definition.keepsQueue }
 
     /// The internal exchanges are auto-delete, so they go with the queue.
-    func cleanUp(_ source: LinkConnection, done: @escaping () -> Void) {
+    func cleanUp(_ source: LinkConnection, _ reason: CleanUpReason, done: @escaping () -> Void) {
         source.require(.queueDelete(QueueDelete(queue: queueName(at: source)))) { _ in done() }
     }
 

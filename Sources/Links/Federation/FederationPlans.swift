@@ -101,7 +101,7 @@ struct FederationPlans {
             writer.write(upstream.parameter.token)
             for part in [kind.rawValue, name, id.source] { writer.writeLengthPrefixed(part) }
             let token = writer.withUnsafeBytes { StableHash.hash($0) }
-            plans.append(LinkPlan(id, token: token, isPaused: upstream.parameter.isPaused, .federation(definition)))
+            plans.append(LinkPlan(id, token: token, of: upstream.parameter, .federation(definition)))
         }
     }
 }

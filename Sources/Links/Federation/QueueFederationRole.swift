@@ -53,7 +53,7 @@ final class QueueFederationRole: LinkRole {
 
     var needsCleanUp: Bool { false }
 
-    func cleanUp(_ source: LinkConnection, done: @escaping () -> Void) { done() }
+    func cleanUp(_ source: LinkConnection, _ reason: CleanUpReason, done: @escaping () -> Void) { done() }
 
     // MARK: Demand
 

@@ -12,10 +12,13 @@ package struct LinkPlan: Hashable, Sendable {
     /// See `LinkParameter.token`.
     package var token: UInt64
     package var isPaused: Bool
+    /// See `LinkParameter.hasStarted`.
+    var hasStarted: Bool
     package var definition: Definition
 
-    package init(_ id: LinkID, token: UInt64, isPaused: Bool, _ definition: Definition) {
-        (self.id, self.token, self.isPaused, self.definition) = (id, token, isPaused, definition)
+    init(_ id: LinkID, token: UInt64, of parameter: LinkParameter, _ definition: Definition) {
+        (self.id, self.token, self.definition) = (id, token, definition)
+        (isPaused, hasStarted) = (parameter.isPaused, parameter.hasStarted)
     }
 
     /// All links of the cluster, in a fixed order.
@@ -26,9 +29,15 @@ package struct LinkPlan: Hashable, Sendable {
             guard let definition = try? ShovelDefinition(parameter.value) else { return nil }
             return LinkPlan(
                 LinkID(.shovel, vhost: parameter.vhost, name: parameter.name), token: parameter.token,
-                isPaused: parameter.isPaused, .shovel(definition))
+                of: parameter, .shovel(definition))
         }
         return shovels + FederationPlans.all(parameters, in: topology)
+    }
+
+    /// Whether a changed shovel takes its messages from somewhere else.
+    func hasOtherSource(than other: LinkPlan) -> Bool {
+        guard case (.shovel(let own), .shovel(let others)) = (definition, other.definition) else { return false }
+        return own.source != others.source
     }
 
     func makeRole(_ context: LinkContext) -> any LinkRole {

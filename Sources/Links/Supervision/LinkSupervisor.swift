@@ -68,7 +68,7 @@ package final class LinkSupervisor {
     /// Restarts a link, and returns false if this node does not run it.
     package func restart(_ id: LinkID) -> Bool {
         guard let entry = entries[id] else { return false }
-        retire(entry, isDeleted: false)
+        retire(entry)
         return true
     }
 
@@ -197,11 +197,13 @@ package final class LinkSupervisor {
         let wanted = Dictionary(plans.map { ($0.plan.id, $0) }) { first, _ in first }
         for entry in order.compactMap({ entries[$0] }) where !entry.isLeaving {
             guard let (plan, slot) = wanted[entry.plan.id], plan.token == entry.plan.token else {
-                retire(entry, isDeleted: true)
+                retire(entry, cleanUp: .deleted)
                 continue
             }
             let hasLease = confirmedAt != nil || entry.isFinished
-            if plan != entry.plan || epoch(of: slot) != entry.epoch || !hasLease { retire(entry, isDeleted: false) }
+            if plan != entry.plan || epoch(of: slot) != entry.epoch || !hasLease {
+                retire(entry, cleanUp: plan.hasOtherSource(than: entry.plan) ? .sourceChanged : nil)
+            }
         }
         order.removeAll { entries[$0] == nil }
         guard confirmedAt != nil else { return }
@@ -224,7 +226,7 @@ package final class LinkSupervisor {
         entry.link = link
     }
 
-    private func retire(_ entry: Entry, isDeleted: Bool) {
+    private func retire(_ entry: Entry, cleanUp reason: CleanUpReason? = nil) {
         guard !entry.isLeaving else { return }
         entry.isLeaving = true
         let remove = { [weak self] in
@@ -234,8 +236,8 @@ package final class LinkSupervisor {
         }
         let stopped = { [context] in
             let role = entry.link?.role ?? entry.plan.makeRole(context)
-            guard isDeleted, role.needsCleanUp else { return remove() }
-            entry.cleanUp = LinkCleanUp(entry.plan.id, role: role, context, done: remove)
+            guard let reason, entry.plan.hasStarted, role.needsCleanUp else { return remove() }
+            entry.cleanUp = LinkCleanUp(entry.plan.id, role: role, reason, context, done: remove)
         }
         if let link = entry.link { link.stop(then: stopped) } else { stopped() }
     }

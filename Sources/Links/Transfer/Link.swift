@@ -42,6 +42,9 @@ package final class Link {
     private var queue: SourceQueue?
     private var consumer = Consumer.none
     private var stream = StreamPosition()
+    private var sharing = SourceSharing()
+    /// Lower than that of the options while the messages are too large for it.
+    private var prefetch: UInt16
     private var window = TransferWindow()
     private var limit: TransferLimit
     private var phase = Phase.running
@@ -65,7 +68,7 @@ package final class Link {
 
     init(_ id: LinkID, token: UInt64, epoch: UInt64, role: any LinkRole, _ context: LinkContext) {
         (self.token, self.epoch, self.role, self.context) = (max(token, 1), epoch, role, context)
-        options = role.options
+        (options, prefetch) = (role.options, role.options.prefetch)
         reporter = LinkReporter(id, context)
         let random = context.broker.randomNumber()
         source = LinkEnd(options.sourceURIs, longestDelay: options.reconnectDelay, random: random)
@@ -101,7 +104,7 @@ package final class Link {
                 connection.acknowledge(through: tag)
                 limit.acknowledged(count, fresh: fresh)
             }
-            connection.setReading(window.bytes < Link.byteLimit)
+            connection.setReading(!isFull)
             adjustConsumer(connection)
         }
         if case .draining = phase { drain() }
@@ -109,12 +112,17 @@ package final class Link {
         reporter.report(state, reason: source.failure ?? target.failure ?? target.connection?.blockedReason)
     }
 
+    /// A confirmed anchor does not count, because releasing it needs an answer from the source.
+    private var isFull: Bool { window.bytes >= Link.byteLimit && window.pending > 0 }
+
     private var state: LinkStatus.State {
         if source.failure != nil || target.failure != nil { return .failed }
         guard source.prepared != nil, let target = target.prepared else { return .starting }
         if target.blockedReason != nil { return .blocked }
         if backoff > .zero && window.pending > 0 { return .refused }
-        if consumer == .changing && reporter.status.state != .running { return reporter.status.state }
+        if consumer == .changing && reporter.status.state != .running {
+            return reporter.status.state == .standby ? .standby : .starting
+        }
         return role.wantsMessages ? .running : .standby
     }
 
@@ -123,10 +131,11 @@ package final class Link {
         while let (message, mayRepeat) = window.takeNext() {
             if window.inFlight == 1 { lastAnswer = context.now }
             if needsRound {
-                connection.begin(
-                    LinkRound(
-                        link: token, epoch: epoch, number: context.nextNumber(), window: options.prefetch,
-                        matchesContent: hashesContent))
+                var round = LinkRound(
+                    link: token, epoch: epoch, number: context.nextNumber(), window: options.prefetch,
+                    matchesContent: hashesContent)
+                round.sharesSource = hashesContent && sharing.isShared != false
+                connection.begin(round)
                 needsRound = false
             }
             guard connection.publish(message, mayRepeat: mayRepeat, mandatory: options.hasSingleTarget) else { return }
@@ -159,12 +168,26 @@ package final class Link {
             }
         }
         // A Warren source would requeue what the link still holds from its previous consumer.
-        guard consumer == .none, wantsMessages, window.isEmpty, target.prepared != nil, let queue else { return }
+        guard consumer == .none, wantsMessages, window.isEmpty, let queue, let target = target.prepared,
+            target.blockedReason == nil, context.now >= sharing.nextCheck
+        else { return }
+        consumer = .changing
+        guard hashesContent, target.supportsLinks else { return consume(queue, on: connection) }
+        connection.countConsumers(of: queue.name) { [self] count in
+            let wasShared = sharing.isShared
+            guard phase == .running, sharing.found(otherConsumers: count != 0, at: context.now) else {
+                return consumer = .none
+            }
+            needsRound = needsRound || sharing.isShared != wasShared
+            consume(queue, on: connection)
+        }
+    }
+
+    private func consume(_ queue: SourceQueue, on connection: LinkConnection) {
         var consume = BasicConsume(
             queue: queue.name, consumerTag: queue.consumerTag, arguments: queue.consumerArguments)
-        stream.resume(&consume.arguments)
+        stream.resume(&consume.arguments, at: context.broker.node.wallTime)
         if connection.supportsLinks { consume.arguments[LinkFrame.consumerArgument] = .int64(Int64(bitPattern: token)) }
-        consumer = .changing
         connection.call(.basicConsume(consume)) { [self] reply in
             guard case .basicConsumeOk(let accepted) = reply else { return connection.fail("unexpected \(reply.name)") }
             (consumer, lastDelivery) = (.active(tag: accepted.consumerTag), context.now)
@@ -223,7 +246,7 @@ package final class Link {
             return
         }
         isAsking = true
-        source.call(.basicQos(BasicQos(prefetchCount: options.prefetch))) { [self] _ in
+        source.call(.basicQos(BasicQos(prefetchCount: prefetch))) { [self] _ in
             guard window.awaitsRelease, target === self.target.prepared, !needsRound else { return isAsking = false }
             let end = window.confirmedEnd
             target.forget { [self] in
@@ -281,7 +304,7 @@ package final class Link {
         if let connection = target.connection { connection.close(then: closed) } else { closed() }
         guard let connection = source.prepared else { return closed() }
         // The reply shows that the source has taken the last acknowledgement.
-        connection.call(.basicQos(BasicQos(prefetchCount: options.prefetch))) { _ in connection.close(then: closed) }
+        connection.call(.basicQos(BasicQos(prefetchCount: prefetch))) { _ in connection.close(then: closed) }
         connection.setReading(true)
     }
 
@@ -309,10 +332,11 @@ extension Link: LinkConnectionOwner {
             }
         }
         role.prepareSource(connection) { [self] queue in
-            connection.call(.basicQos(BasicQos(prefetchCount: options.prefetch))) { [self] _ in
+            connection.call(.basicQos(BasicQos(prefetchCount: prefetch))) { [self] _ in
                 self.queue = queue
                 source.notePrepared(at: context.now)
                 limit.sourceOpened(length: queue.length)
+                sharing.connected(heartbeat: connection.uri.heartbeat, at: context.now)
                 // With a prefetch count of 1, the anchor would keep the source from delivering.
                 hashesContent =
                     !connection.supportsLinks && options.hasSingleTarget && options.deduplicatesByContent
@@ -363,6 +387,12 @@ extension Link: LinkConnectionOwner {
         let delay: Interval?
         if connection === source.connection {
             delay = source.noteFailure(reason, at: context.now)
+            // RabbitMQ closes a connection that is not read, and counts a failed delivery each time.
+            if isFull {
+                prefetch = min(options.prefetch, UInt16(clamping: max(2, window.count / 2)))
+            } else if !window.isEmpty && window.bytes / window.count * Int(options.prefetch) < Link.byteLimit {
+                prefetch = options.prefetch
+            }
             if let oldest = window.oldest { stream.move(to: oldest) }
             window.resetSource()
             consumer = .none

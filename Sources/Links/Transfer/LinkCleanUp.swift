@@ -2,18 +2,20 @@ import Gateway
 import Logging
 import Primitives
 
-/// Connects to the source of a deleted link once more, so that its role can remove what it has left there.
+/// Connects to the source of a deleted or changed link once more, so that its role can remove what it has left there.
 final class LinkCleanUp: LinkConnectionOwner {
     private let id: LinkID
     private let role: any LinkRole
+    private let reason: CleanUpReason
     private let context: LinkContext
     private var untried: ArraySlice<LinkURI>
     private var connection: LinkConnection?
     private var done: (() -> Void)?
     private var closeDeadline: Instant?
 
-    init(_ id: LinkID, role: any LinkRole, _ context: LinkContext, done: @escaping () -> Void) {
-        (self.id, self.role, self.context, self.done) = (id, role, context, done)
+    init(_ id: LinkID, role: any LinkRole, _ reason: CleanUpReason, _ context: LinkContext, done: @escaping () -> Void)
+    {
+        (self.id, self.role, self.reason, self.context, self.done) = (id, role, reason, context, done)
         untried = role.options.sourceURIs[...]
         connect()
     }
@@ -33,7 +35,7 @@ final class LinkCleanUp: LinkConnectionOwner {
     }
 
     func opened(_ connection: LinkConnection) {
-        role.cleanUp(connection) { [self] in
+        role.cleanUp(connection, reason) { [self] in
             closeDeadline = context.now + .seconds(2)
             connection.close { [self] in done.take()?() }
         }

@@ -22,8 +22,15 @@ package protocol LinkRole: AnyObject {
 
     /// Whether `cleanUp` has anything to do.
     var needsCleanUp: Bool { get }
-    /// Removes what the link has left at its source, over a new connection, after its definition was deleted.
-    func cleanUp(_ source: LinkConnection, done: @escaping () -> Void)
+    /// Removes what the link has left at its source, over a new connection.
+    func cleanUp(_ source: LinkConnection, _ reason: CleanUpReason, done: @escaping () -> Void)
+}
+
+/// Why a link no longer needs what it has declared at its source.
+package enum CleanUpReason: Sendable {
+    case deleted
+    /// A shovel continues with another queue, exchange or binding key.
+    case sourceChanged
 }
 
 /// The settings that all kinds of link have.

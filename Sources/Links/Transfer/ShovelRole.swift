@@ -1,5 +1,6 @@
 import AMQP
 import Gateway
+import Logging
 import Primitives
 import Topology
 
@@ -84,15 +85,35 @@ final class ShovelRole: LinkRole {
         case .queue(let name):
             let arguments = definition.isTargetPredeclared ? nil : definition.targetQueueArguments
             target.ensureQueue(name, declaring: arguments) { _ in done() }
+        case .exchange(let name?, _) where !name.isEmpty:
+            // A user who may not look at the exchange may still be allowed to publish to it.
+            target.ask(.exchangeDeclare(ExchangeDeclare(exchange: name, passive: true))) { result in
+                guard case .failure(let refused) = result, refused.code == ReplyCode.notFound.rawValue else {
+                    return done()
+                }
+                target.fail(refused.text)
+            }
         case .exchange: done()
         }
     }
 
     var needsCleanUp: Bool { bufferName != nil }
 
-    func cleanUp(_ source: LinkConnection, done: @escaping () -> Void) {
-        guard let bufferName else { return done() }
-        source.ask(.queueDelete(QueueDelete(queue: bufferName))) { _ in done() }
+    func cleanUp(_ source: LinkConnection, _ reason: CleanUpReason, done: @escaping () -> Void) {
+        guard let name = bufferName, case .exchange(let exchange, let key) = definition.source else { return done() }
+        let delete = { source.ask(.queueDelete(QueueDelete(queue: name))) { _ in done() } }
+        guard reason == .sourceChanged else { return delete() }
+        // The operator has not asked to drop the messages that the queue has collected.
+        source.ask(.queueUnbind(QueueUnbind(queue: name, exchange: exchange, routingKey: key))) { [self] _ in
+            source.ask(.queueDeclare(QueueDeclare(queue: name, passive: true))) { [self] result in
+                guard case .success(.queueDeclareOk(let queue)) = result else { return done() }
+                guard queue.messageCount > 0 else { return delete() }
+                context.broker.logger.warning(
+                    "the shovel's former queue still has messages, and expires in a day",
+                    metadata: id.metadata.merging(["queue": "\(name)"]) { $1 })
+                done()
+            }
+        }
     }
 
     // MARK: Messages
@@ -104,6 +125,9 @@ final class ShovelRole: LinkRole {
             case .exchange(let name, let key): (name.map { Bytes($0) }, key.map { Bytes($0) })
             }
         for index in messages.indices {
+            if definition.keepsRouting {
+                messages[index].origin = (messages[index].exchange, messages[index].routingKey)
+            }
             if let exchange { messages[index].exchange = exchange }
             if let key { messages[index].routingKey = key }
         }

@@ -9,11 +9,18 @@ struct StreamPosition {
 
     private var isStream = false
     private var next: Int64?
+    /// When the link first subscribed, in seconds since 1970.
+    private var subscribedAt: UInt64?
 
-    /// Replaces the offset in a consumer's arguments, if they have one and the link has read messages before.
-    mutating func resume(_ arguments: inout FieldTable) {
+    /// Replaces the offset in a consumer's arguments, if they have one and the link has subscribed before.
+    mutating func resume(_ arguments: inout FieldTable, at time: WallTime) {
         isStream = arguments[StreamPosition.key] != nil
-        if isStream, let next { arguments[StreamPosition.key] = .int64(next) }
+        if isStream, let next {
+            arguments[StreamPosition.key] = .int64(next)
+        } else if let subscribedAt, arguments[StreamPosition.key] == .string("next") {
+            arguments[StreamPosition.key] = .timestamp(subscribedAt)
+        }
+        subscribedAt = subscribedAt ?? time.milliseconds / 1_000
     }
 
     mutating func move(to message: LinkMessage) { next = offset(of: message) ?? next }

@@ -126,6 +126,7 @@ package final class LinkConnection {
             return false
         }
         if supportsLinks { write(.mark(message.fingerprint, mayRepeat: mayRepeat)) }
+        if supportsLinks, let (exchange, key) = message.origin { write(.origin(exchange: exchange, key: key)) }
         message.exchange.withUnsafeBytes { exchange in
             message.routingKey.withUnsafeBytes { key in
                 message.properties.withUnsafeBytes { properties in

@@ -12,6 +12,8 @@ package struct LinkMessage: Sendable {
     /// Set by a role for a message that is acknowledged at the source without being forwarded.
     package var isDropped = false
     package var deliveryTag: UInt64 = 0
+    /// The exchange and the routing key that the target stores in place of those that it routes by.
+    var origin: (exchange: Bytes, key: Bytes)?
     /// What a Warren source calls the message, also when it delivers it again.
     var identity: UInt64?
     /// What a Warren target recognizes the message by.

@@ -92,6 +92,9 @@ struct LinkChanges {
         if let problem = id.problem(with: value) { throw Refusals.validationFailed(problem) }
         for uri in try id.uris(in: value) where uri.host == nil {
             let vhost = uri.vhost ?? (id.component == .shovel ? "/" : id.vhost)
+            if principal.isAdministrator && topology.virtualHost(vhost) == nil {
+                throw Refusals.validationFailed("a URI names the vhost '\(vhost)', which does not exist")
+            }
             guard principal.permissions(in: vhost, topology) != nil else {
                 throw Refusals.validationFailed("user '\(principal.name)' may not connect to vhost '\(vhost)'")
             }
@@ -114,10 +117,11 @@ struct LinkChanges {
         _ id: LinkName, _ value: TopologyValue, isPaused: Bool, user: String, in topology: Topology
     ) -> [TopologyCommand] {
         let previous = topology.linkParameter(id.component, vhost: id.vhost, name: id.name)
-        let next = LinkParameter(
+        var next = LinkParameter(
             id.component, vhost: id.vhost, name: id.name, value: value,
             token: previous?.token ?? .random(in: 1...UInt64.max), isPaused: isPaused && id.component != .upstreamSet,
             user: user)
+        next.hasStarted = next.hasStarted || previous?.hasStarted == true
         let isUnchanged = previous?.value == value && previous?.isPaused == next.isPaused
         var commands = (isUnchanged ? [] : [next.put(replacing: previous)]) + removingKept(id, in: topology)
         guard id.component == .upstream, !isPaused else { return commands }

@@ -68,7 +68,8 @@ package struct CheckReport: Sendable {
     /// A table of the findings, then the explanation of each, then the verdict.
     package var text: String {
         let origin = sources.isEmpty ? "" : " through \(sources.joined(separator: ", "))"
-        var blocks = ["RabbitMQ \(version): \(queues) queues with \(messages) messages to move\(origin).".printable]
+        let size = "\(queues.counting("queue")) with \(messages.counting("message"))"
+        var blocks = ["RabbitMQ \(version): \(size) to move\(origin).".printable]
         var table = TextTable(["SEVERITY", "FINDING", "OBJECTS"])
         for finding in findings { table.append([finding.severity.rawValue, finding.code, "\(finding.objects.count)"]) }
         if !findings.isEmpty { blocks.append(table.text) }

@@ -128,6 +128,9 @@ package struct ClusterChecks {
                 .note, "mirroring", titles("policy", mirrored),
                 "These policies lose their keys for mirrored queues, because Warren replicates every durable queue."),
             MigrationFinding(
+                .note, "default-queue-types", transfer.newDefaults,
+                "These virtual hosts exist on Warren without a default queue type of their own, and get RabbitMQ's."),
+            MigrationFinding(
                 .note, "granted-permissions", transfer.grants,
                 "The Warren user that runs this command gets all permissions in these virtual hosts."),
             MigrationFinding(

@@ -54,23 +54,24 @@ package struct QueueChecks {
         let existing = target.queuesByName
         let shovels = target.definitions.items("parameters").filter { $0["component"] == "shovel" }
         let started = Set(shovels.compactMap(MigrationShovel.queue(of:)))
-        let returning = Set(
-            shovels.filter { $0["paused"] != true }.compactMap { shovel -> QueueName? in
-                guard let value = shovel["value"], let name = value["src-queue"]?.string,
-                    value["dest-queue"] == .string(name), hosts(value["src-uri"]).isEmpty,
-                    hosts(value["dest-uri"]).contains(where: isSource)
-                else { return nil }
-                return QueueName(vhost: shovel.string("vhost"), name: name)
-            })
+        let queues = Set(moved.map(\.id))
+        // One host has many names, so any shovel to a queue of the same name on a likely port counts.
+        let returning = shovels.filter { shovel in
+            guard shovel["paused"] != true, let value = shovel["value"], let name = value["src-queue"]?.string
+            else { return false }
+            return queues.contains(QueueName(vhost: shovel.string("vhost"), name: name))
+                && value["dest-queue"] == .string(name) && hosts(value["src-uri"]).isEmpty
+                && hosts(value["dest-uri"]).contains(where: mayBeSource)
+        }.map { "shovel '\($0.string("name"))' in vhost '\($0.string("vhost"))'" }
         return [
             MigrationFinding(
                 .blocker, "incompatible-queues", names { existing[$0.id]?.exclusion != nil },
                 "Warren has a stream or a temporary queue with the name of each of these queues. Delete it, or leave "
                     + "the queue out with --queue."),
             MigrationFinding(
-                .blocker, "shovel-loops", names { returning.contains($0.id) },
-                "A shovel on Warren moves these queues to RabbitMQ, so their messages would go round in a loop. "
-                    + "Pause or delete that shovel."),
+                .blocker, "shovel-loops", returning,
+                "These shovels on Warren seem to move queues back to RabbitMQ, so their messages would go round in a "
+                    + "loop. Pause or delete them."),
             MigrationFinding(
                 .note, "queues-in-use", names { existing[$0.id]?.messages ?? 0 > 0 && !started.contains($0.id) },
                 "These queues already hold messages on Warren. RabbitMQ's messages are added behind them."),
@@ -82,25 +83,17 @@ package struct QueueChecks {
         (uris?.array ?? [uris ?? .null]).compactMap { $0.string.flatMap { LoginURL($0) } }
     }
 
-    private func isSource(_ url: LoginURL) -> Bool {
+    private func mayBeSource(_ url: LoginURL) -> Bool {
         var url = url
         url.path = ""
         guard let address = SourceAddress(url, user: "", password: "") else { return false }
-        return options.sources.contains { $0.host == address.host && $0.port == address.port }
+        return options.sources.contains { $0.port == address.port || [5_671, 5_672].contains(address.port) }
     }
 
     /// What can happen to messages while they are moved.
     private var transit: [MigrationFinding] {
-        let bound = Set(
-            source.definitions.items("bindings").filter { $0["destination_type"] == "queue" }.map {
-                QueueName(vhost: $0.string("vhost"), name: $0.string("destination"))
-            })
         let surplus = moved.count > options.maxShovels ? ["\(moved.count) queues, \(options.maxShovels) shovels"] : []
         return [
-            MigrationFinding(
-                .warning, "routing-keys", names { bound.contains($0.id) },
-                "A moved message arrives through the default exchange, with its queue's name as the routing key. "
-                    + "This matters if a consumer reads the routing key, or if the queue dead-letters with it."),
             MigrationFinding(
                 .warning, "expiring-queues", names { $0.setting("expires") != nil },
                 "These queues expire with their messages when they are unused. Each is moved only once it has a "

@@ -26,6 +26,8 @@ package struct DefinitionsTransfer: Sendable {
     package private(set) var conflicts: [String] = []
     /// The virtual hosts in which the command's user is given permissions.
     package private(set) var grants: [String] = []
+    /// The virtual hosts that Warren already has and that get RabbitMQ's default queue type.
+    private(set) var newDefaults: [String] = []
 
     /// - Parameter user: the user that the command runs as on Warren.
     package init(from source: ClusterSnapshot, to target: ClusterSnapshot, selection: Selection, user: String) {
@@ -50,6 +52,7 @@ package struct DefinitionsTransfer: Sendable {
                     // Without a default of its own, the virtual host would follow Warren's configuration.
                     let type = item["default_queue_type"] ?? .null
                     missing["vhosts", default: []].append(["name": item["name"] ?? .null, "default_queue_type": type])
+                    newDefaults.append("vhost '\(item.string("name"))': \(type.string ?? "")")
                 } else if !isOwn, let member = DefinitionsTransfer.difference(item, present) {
                     let place = item["vhost"]?.string.map { " in vhost '\($0)'" } ?? ""
                     conflicts.append("\(section.noun) '\(item.string(section.key[0]))'\(place): \(member)")

@@ -60,8 +60,8 @@ package struct MigrationProgress: Sendable {
     /// The figures, in one line.
     package var headline: String {
         let figures =
-            "\(remaining) messages on RabbitMQ, \(moved) moved by this run, \(emptyQueues) of \(queues) queues empty, "
-            + "\(shovels) shovels running"
+            "\(remaining.counting("message")) on RabbitMQ, \(moved) moved by this run, "
+            + "\(emptyQueues) of \(queues.counting("queue")) empty, \(shovels.counting("shovel")) running"
         return switch phase {
         case .moving: "Moving: \(figures)."
         case .publishing: "Waiting for RabbitMQ's publishers to stop: \(figures)."
@@ -90,4 +90,9 @@ extension [String] {
         let more = count > limit ? ["  and \(count - limit) more (see --format json)"] : []
         return prefix(limit).map { "  \($0.printable)" } + more
     }
+}
+
+extension BinaryInteger {
+    /// Such as `1 queue` or `2 queues`.
+    func counting(_ noun: String) -> String { "\(self) \(noun)\(self == 1 ? "" : "s")" }
 }

@@ -51,7 +51,7 @@ struct SourceBroker: Sendable {
         do {
             return try await client.get(path, query: query)
         } catch .refused(let status, let reason) {
-            let advice = status == 401 ? "; its user needs the administrator tag" : ""
+            let advice = status == 401 ? "; check the user and the password, and that the user is an administrator" : ""
             let request = "GET /api/" + path.joined(separator: "/")
             throw .refused(status: status, reason: "RabbitMQ answers \(request) with \(status) \(reason)\(advice)")
         }

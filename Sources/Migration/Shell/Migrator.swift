@@ -122,7 +122,9 @@ package struct Migrator: Sendable {
         let target = try await TargetBroker(client)
         let shovels = try await target.shovels().filter { selection.contains($0.queue) }
         for shovel in shovels { try await target.deleteShovel(for: shovel.queue) }
-        report(.notice("Removed \(shovels.count) shovels from Warren."))
+        let names = shovels.map { "\($0.queue)" }.indented(limit: .max)
+        let heading = "Removed \(shovels.count.counting("shovel")) from Warren" + (names.isEmpty ? "." : ":")
+        report(.notice(([heading] + names).joined(separator: "\n")))
     }
 
     /// Listing thousands of queues is expensive for RabbitMQ, so slow rounds are repeated less often.

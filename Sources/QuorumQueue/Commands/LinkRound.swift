@@ -14,6 +14,9 @@ public struct LinkRound: Hashable, Sendable {
     public var window: UInt16
     /// Whether the fingerprints are hashes of the messages' content, so that different messages may share one.
     public var matchesContent: Bool
+    /// Whether the source queue has other consumers, such as a dead connection of the link, so that its redeliveries may
+    /// come in any order.
+    public var sharesSource = false
     /// Asks the queue to forget the messages of this round so far, because none of them will come again.
     public var forgets = false
 
@@ -23,18 +26,19 @@ public struct LinkRound: Hashable, Sendable {
         (self.window, self.matchesContent) = (window, matchesContent)
     }
 
-    /// Writes link, epoch and number (u64), window (u16) and flags (u8: 1 matchesContent, 2 forgets).
+    /// Writes link, epoch and number (u64), window (u16) and flags (u8: 1 matchesContent, 2 forgets, 4
+    /// sharesSource).
     public func encode(into writer: inout ByteWriter) {
         for word in [link, epoch, number] { writer.write(word) }
         writer.write(window)
-        writer.write(((matchesContent ? 1 : 0) | (forgets ? 2 : 0)) as UInt8)
+        writer.write(((matchesContent ? 1 : 0) | (forgets ? 2 : 0) | (sharesSource ? 4 : 0)) as UInt8)
     }
 
     /// - Throws: when the bytes end early or hold what `encode(into:)` does not write.
     public init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         (link, epoch, number, window) = (try reader.read(), try reader.read(), try reader.read(), try reader.read())
         let flags = try reader.read(UInt8.self)
-        guard link != 0, window != 0, flags < 4 else { throw .invalid("round of a link") }
-        (matchesContent, forgets) = (flags & 1 != 0, flags & 2 != 0)
+        guard link != 0, window != 0, flags < 8 else { throw .invalid("round of a link") }
+        (matchesContent, forgets, sharesSource) = (flags & 1 != 0, flags & 2 != 0, flags & 4 != 0)
     }
 }

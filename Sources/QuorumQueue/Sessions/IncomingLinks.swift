@@ -52,6 +52,8 @@ struct IncomingLink: Sendable {
         } else if !recent.isEmpty || isStale(at: time) {
             previous = recent
         }
+        // Out of order, a message could match an identical one that was acknowledged long ago. The last never is.
+        if next.matchesContent && (round.sharesSource || next.sharesSource) { previous = previous.suffix(1) }
     }
 
     private func isStale(at time: WallTime) -> Bool {

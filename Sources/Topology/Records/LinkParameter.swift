@@ -25,6 +25,9 @@ package struct LinkParameter: Hashable, Sendable {
     /// link by it, so a link that is deleted and created again inherits nothing.
     package var token: UInt64
     package var isPaused: Bool
+    /// False for a definition that has only ever been paused in this cluster. What its name leads to at the source may
+    /// belong to the cluster from which it was copied.
+    package var hasStarted: Bool
     /// The user who set the definition.
     package var user: String
 
@@ -33,7 +36,7 @@ package struct LinkParameter: Hashable, Sendable {
         isPaused: Bool = false, user: String = ""
     ) {
         (self.component, self.vhost, self.name, self.value) = (component, vhost, name, value)
-        (self.token, self.isPaused, self.user) = (token, isPaused, user)
+        (self.token, self.isPaused, hasStarted, self.user) = (token, isPaused, !isPaused, user)
     }
 
     fileprivate init?(_ stored: GlobalParameter) {
@@ -45,6 +48,7 @@ package struct LinkParameter: Hashable, Sendable {
         self.init(
             component, vhost: vhost, name: name, value: value, token: UInt64(bitPattern: token),
             isPaused: fields["paused"] == .bool(true), user: fields["user"]?.text ?? "")
+        hasStarted = fields["started"] == .bool(true)
     }
 
     /// Whether a global parameter belongs to links, so that users must not see or set it.
@@ -62,7 +66,8 @@ package struct LinkParameter: Hashable, Sendable {
     private var stored: TopologyValue {
         .table([
             "component": .string(component.rawValue), "vhost": .string(vhost), "name": .string(name), "value": value,
-            "token": .int(Int64(bitPattern: token)), "paused": .bool(isPaused), "user": .string(user),
+            "token": .int(Int64(bitPattern: token)), "paused": .bool(isPaused), "started": .bool(hasStarted),
+            "user": .string(user),
         ])
     }
 

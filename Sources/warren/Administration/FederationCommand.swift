@@ -131,7 +131,9 @@ struct FederationCommand: AsyncParsableCommand {
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
             let links = try await client.get(["federation-links"]).array ?? []
             guard let vhost = links.first(where: { $0["id"]?.string == id })?["vhost"]?.string else {
-                throw .refused(status: 404, reason: "there is no federation link '\(id)'")
+                throw .refused(
+                    status: 404,
+                    reason: "there is no federation link with the ID '\(id)'; see 'warren federation status'")
             }
             // The path has a node, as in RabbitMQ, but the cluster finds the link by itself.
             try await client.delete(["federation-links", "vhost", vhost, id, "any", "restart"])

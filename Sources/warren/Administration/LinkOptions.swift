@@ -8,7 +8,7 @@ struct LinkOptions: ParsableArguments {
     @Option(help: ArgumentHelp("Most messages in flight (default: 1000).", valueName: "count"))
     var prefetchCount: Int64?
 
-    @Option(help: ArgumentHelp("Delay between attempts to reconnect (default: 5).", valueName: "seconds"))
+    @Option(help: ArgumentHelp("Longest wait between attempts to reconnect (default: 5).", valueName: "seconds"))
     var reconnectDelay: Int64?
 
     @Option(

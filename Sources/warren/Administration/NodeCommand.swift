@@ -88,7 +88,7 @@ enum StandardError {
 
 extension ParsableCommand {
     /// One line on standard error.
-    func complain(_ reason: String) { StandardError.write("warren: \(reason)") }
+    func complain(_ reason: String) { StandardError.write("warren: \(reason.withoutLogins)") }
 }
 
 /// A command that asks a node. Exit codes: 0 fine, 1 the answer is no, 64 usage, 69 node unreachable (sysexits).

@@ -110,8 +110,10 @@ struct ShovelCommand: AsyncParsableCommand {
                 keys["src-delete-after"] = Int64(deleteAfter).map(JSON.integer) ?? JSON.string(deleteAfter)
             }
             let here = JSON.string("amqp:///" + link.vhost.name.escaped)
-            try await client.put(
-                ["parameters", "shovel"] + link.path, options.body(keys, defaults: ["src-uri": here, "dest-uri": here]))
+            let body = options.body(keys, defaults: ["src-uri": here, "dest-uri": here])
+            try await finding("virtual host '\(link.vhost.name)'") { () throws(ManagementFailure) in
+                try await client.put(["parameters", "shovel"] + link.path, body)
+            }
             return true
         }
     }
