@@ -1,4 +1,6 @@
+import AMQP
 import Links
+import Primitives
 import Topology
 
 extension FuzzTarget {
@@ -20,9 +22,48 @@ extension FuzzTarget {
             promise(error.description.utf8.allSatisfy { $0 >= 0x20 }, "an error is one line")
         }
     }
+
+    /// What another broker sends to a link. The first byte is the size of the pieces in which it arrives.
+    static let linkFrames = FuzzTarget(name: "linkframes", maximumLength: 2_048, seeds: LinkInput.frames) { input in
+        guard let first = input.first else { return }
+        let bytes = UnsafeRawBufferPointer(rebasing: input.dropFirst())
+        let (whole, pieces) = (LinkInput.events(bytes, step: 4_096), LinkInput.events(bytes, step: Int(first) + 1))
+        promise(whole == pieces, "the pieces in which frames arrive make no difference")
+    }
 }
 
 private enum LinkInput {
+    static func events(_ bytes: UnsafeRawBufferPointer, step: Int) -> Int? {
+        var decoder = FrameDecoder()
+        var total = 0
+        for start in stride(from: 0, to: bytes.count, by: step) {
+            let piece = UnsafeRawBufferPointer(rebasing: bytes[start..<min(start + step, bytes.count)])
+            guard let count = decoder.countEvents(in: piece) else { return nil }
+            total += count
+        }
+        return total
+    }
+
+    @Sendable static func frames() -> [[UInt8]] {
+        func frame(_ type: UInt8, _ payload: [UInt8]) -> [UInt8] {
+            [type, 0, 1, 0, 0, 0, UInt8(payload.count)] + payload + [0xCE]
+        }
+        let zeros = [UInt8](repeating: 0, count: 7)
+        let header = frame(2, [0, 60, 0, 0] + zeros + [3, 0x10, 0, 2])
+        let content = header + frame(3, [1, 2]) + frame(3, [3])
+        let mark = frame(1, [0x57, 0x41, 0, 20] + zeros + [9, 1])
+        let deliver = frame(1, [0, 60, 0, 60, 1, 99] + zeros + [1, 0, 1, 120, 1, 107])
+        let returned = frame(1, [0, 60, 0, 50, 1, 56, 0, 0, 0])
+        let confirms = frame(1, [0, 60, 0, 80] + zeros + [2, 1]) + frame(1, [0, 60, 0, 120] + zeros + [3, 0])
+        let close = encoded {
+            Method.channelClose(ChannelClose(replyCode: 404, replyText: "gone", classID: 0, methodID: 0))
+                .encodeFrame(channel: 1, into: &$0)
+        }
+        let scripts: [[[UInt8]]] = [[mark, deliver, content], [returned, content, confirms], [deliver, header]]
+        let inputs = scripts.map { Array($0.joined()) + close.withUnsafeBytes { Array($0) } }
+        return inputs.flatMap { [[0] + $0, [20] + $0] }
+    }
+
     static func checkURI(_ text: String) {
         if let uri = try? LinkURI(parsing: text) {
             let shown = try? LinkURI(parsing: uri.redacted)
