@@ -49,8 +49,11 @@ package struct ClusterReport: Sendable {
         }
         self.overview = overview
         self.view = view
-        // Their status comes from all nodes, so asking would be slow during a fault.
-        guard case .page = extent, reachesAllNodes else { return }
+    }
+
+    /// Adds the failed links to the text. Their status comes from all nodes, so they are left out during a fault.
+    package mutating func countFailedLinks(_ client: ManagementClient) async {
+        guard reachesAllNodes else { return }
         func failed(_ name: String) async -> Int {
             (try? await client.get([name]))?.array?.count { $0["detailed_state"]?.string == "failed" } ?? 0
         }

@@ -22,7 +22,8 @@ def messages_per_second(source: Cluster, target: Cluster, queue: str, count: int
     for cluster in (source, target):
         cluster[0].declare(queue)
     source[0].publish(queue, (os.urandom(1024) for _ in range(count)))
-    with target[0].channel() as channel, Shovel(source[0], queue, LOCAL, target.uris(), src_queue=queue, dest_queue=queue):
+    with target[0].channel() as channel, \
+            Shovel(source[0], queue, LOCAL, target.uris(), src_queue=queue, dest_queue=queue):
         def depth() -> int:
             return channel.queue_declare(queue, passive=True).method.message_count
 

@@ -128,7 +128,8 @@ def test_a_missing_target_exchange_is_reported_before_the_first_message(here, na
     ["shovel", "create", "s", "--dest-uri-file"], ["shovel", "create", "s"], ["shovel", "list", "--node"]])
 def test_a_misplaced_uri_is_quoted_without_its_password(here, arguments):
     command = [BINARY, *arguments, "amqp://app:s3cr3t@127.0.0.1", "--node", f"127.0.0.1:{here.http}"]
-    done = subprocess.run(command[:-2] if "--node" in arguments else command, capture_output=True, text=True, check=False)
+    command = command[:-2] if "--node" in arguments else command
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert done.returncode != 0 and "amqp://***@127.0.0.1" in done.stderr and "s3cr3t" not in done.stderr
 
 
@@ -156,7 +157,8 @@ def test_a_full_target_delays_messages_and_keeps_their_order(here, there, name):
 @pytest.mark.parametrize("is_predeclared", [False, True])
 def test_a_deleted_target_queue_loses_nothing(here, there, name, is_predeclared):
     there.declare(name)
-    with Shovel(here, name, target=there.uri(), src_queue=name, dest_queue=name, dest_predeclared=is_predeclared) as one:
+    with Shovel(
+            here, name, target=there.uri(), src_queue=name, dest_queue=name, dest_predeclared=is_predeclared) as one:
         one.wait_until(state="running")
         there.delete(f"queues/%2F/{name}")
         here.publish(name, numbered(0, 100))

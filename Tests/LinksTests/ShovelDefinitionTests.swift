@@ -41,7 +41,10 @@ import Topology
     }
 
     @Test func readsExchanges() throws {
-        let definition = try shovel(["src-queue": .string(""), "src-exchange": .string("x"), "dest-queue": .void])
+        let definition = try shovel([
+            "src-queue": .string(""), "src-exchange": .string("x"), "dest-queue": .void,
+            "dest-uri": .string("amqp://host"),
+        ])
         #expect(definition.source == .exchange("x", key: "") && definition.target == .exchange(nil, key: nil))
         let target = try shovel(["dest-queue": .void, "dest-exchange": .string(""), "dest-exchange-key": .string("k")])
         #expect(target.target == .exchange("", key: "k"))

@@ -237,7 +237,7 @@ import Topology
             #"""
             {"parameters":[
               {"vhost":"v","component":"shovel","name":"good","Paused":"true",
-               "value":{"src-uri":"amqp://","src-queue":"a","dest-uri":"amqp://"}},
+               "value":{"src-uri":"amqp://","src-queue":"a","dest-uri":"amqp://host"}},
               {"vhost":"v","component":"federation-upstream","name":"bad","value":{"uri":"http://u:secret@h"}}]}
             """#)
         #expect(read.stages.isEmpty && read.refusals.isEmpty)

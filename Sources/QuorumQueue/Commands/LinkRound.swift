@@ -14,8 +14,8 @@ public struct LinkRound: Hashable, Sendable {
     public var window: UInt16
     /// Whether the fingerprints are hashes of the messages' content, so that different messages may share one.
     public var matchesContent: Bool
-    /// Whether the source queue has other consumers, such as a dead connection of the link, so that its redeliveries may
-    /// come in any order.
+    /// Whether the source queue has other consumers, such as a dead connection of the link, so that its redeliveries
+    /// may come in any order.
     public var sharesSource = false
     /// Asks the queue to forget the messages of this round so far, because none of them will come again.
     public var forgets = false

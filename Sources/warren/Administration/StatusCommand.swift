@@ -46,7 +46,8 @@ struct StatusCommand: NodeCommand {
             return report.isCaughtUp
         }
         let wish = QueuePage.Wish(number: page ?? 1, size: pageSize)
-        let report = try await ClusterReport(client, showing: format.isJSON && page == nil ? .allQueues : .page(wish))
+        var report = try await ClusterReport(client, showing: format.isJSON && page == nil ? .allQueues : .page(wish))
+        if !format.isJSON { await report.countFailedLinks(client) }
         if format.isJSON, let caveat = report.caveat { StandardError.write(caveat) }
         print(format.isJSON ? report.json.description : report.text)
         return report.isHealthy
