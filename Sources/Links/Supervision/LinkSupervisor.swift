@@ -17,6 +17,8 @@ package final class LinkSupervisor {
         var cleanUp: LinkCleanUp?
         /// The entry is removed once its link has stopped. Until then, no successor starts.
         var isLeaving = false
+        /// The link is stopping, or its clean-up is running.
+        var isBusy = false
         /// A shovel has moved its messages, and its definition is to be deleted.
         var isFinished = false
         var isDeleting = false
@@ -68,7 +70,7 @@ package final class LinkSupervisor {
     /// Restarts a link, and returns false if this node does not run it.
     package func restart(_ id: LinkID) -> Bool {
         guard let entry = entries[id] else { return false }
-        retire(entry)
+        if entry.link != nil && !entry.isLeaving { retire(entry, cleanUp: nil) }
         return true
     }
 
@@ -195,13 +197,13 @@ package final class LinkSupervisor {
     private func reconcile() {
         needsReconciling = false
         let wanted = Dictionary(plans.map { ($0.plan.id, $0) }) { first, _ in first }
-        for entry in order.compactMap({ entries[$0] }) where !entry.isLeaving {
+        for entry in order.compactMap({ entries[$0] }) {
             guard let (plan, slot) = wanted[entry.plan.id], plan.token == entry.plan.token else {
                 retire(entry, cleanUp: .deleted)
                 continue
             }
             let hasLease = confirmedAt != nil || entry.isFinished
-            if plan != entry.plan || epoch(of: slot) != entry.epoch || !hasLease {
+            if entry.isLeaving || plan != entry.plan || epoch(of: slot) != entry.epoch || !hasLease {
                 retire(entry, cleanUp: plan.hasOtherSource(than: entry.plan) ? .sourceChanged : nil)
             }
         }
@@ -226,20 +228,28 @@ package final class LinkSupervisor {
         entry.link = link
     }
 
-    private func retire(_ entry: Entry, cleanUp reason: CleanUpReason? = nil) {
-        guard !entry.isLeaving else { return }
+    /// Takes the next step in removing an entry. The definition may change while the link stops, so the need for a
+    /// clean-up is decided only afterwards.
+    private func retire(_ entry: Entry, cleanUp reason: CleanUpReason?) {
+        guard !entry.isBusy else { return }
+        let done = { [weak self, weak entry] in
+            entry?.isBusy = false
+            self?.needsReconciling = true
+            self?.scheduleUpdate()
+        }
+        let wasLeaving = entry.isLeaving
         entry.isLeaving = true
-        let remove = { [weak self] in
-            guard let self else { return }
-            (entries[entry.plan.id], entry.link, entry.cleanUp, needsReconciling) = (nil, nil, nil, true)
-            scheduleUpdate()
+        if let link = entry.link, !wasLeaving {
+            entry.isBusy = true
+            return link.stop(then: done)
         }
-        let stopped = { [context] in
-            let role = entry.link?.role ?? entry.plan.makeRole(context)
-            guard let reason, entry.plan.hasStarted, role.needsCleanUp else { return remove() }
-            entry.cleanUp = LinkCleanUp(entry.plan.id, role: role, reason, context, done: remove)
+        let role = entry.link?.role ?? entry.plan.makeRole(context)
+        if let reason, entry.cleanUp == nil, entry.plan.hasStarted, role.needsCleanUp {
+            entry.isBusy = true
+            entry.cleanUp = LinkCleanUp(entry.plan.id, role: role, reason, context, done: done)
+        } else {
+            entries[entry.plan.id] = nil
         }
-        if let link = entry.link { link.stop(then: stopped) } else { stopped() }
     }
 
     private func deleteDefinition(of entry: Entry) {

@@ -7,7 +7,7 @@ import Primitives
 /// therefore waits a while for it to leave.
 struct SourceSharing {
     /// The wait when the other consumers may belong to applications.
-    private static let shortWait = Interval.seconds(1)
+    private static let shortWait = Interval.seconds(3)
 
     /// Whether the present connection has ever found other consumers; nil before the link has consumed.
     private(set) var isShared: Bool?
