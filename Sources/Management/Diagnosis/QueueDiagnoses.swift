@@ -108,8 +108,11 @@ struct QueueDiagnoses {
         let topology = situation.topology
         func name(_ node: NodeID) -> String { Nodes.name(of: node, in: topology) }
         func since(_ kind: Mark.Kind, _ node: NodeID, _ name: String = "") -> Int? {
-            let last = history.marks.last { $0.node == node && $0.name == name }
-            return last?.kind == kind ? last?.time : nil
+            guard let last = history.marks.last(where: { $0.node == node && $0.name == name }), last.kind == kind
+            else { return nil }
+            // A process that ends during an alarm leaves no mark for the alarm's end.
+            let hasRestarted = history.marks.contains { $0.node == node && $0.kind == .started && $0.time > last.time }
+            return hasRestarted ? nil : last.time
         }
         var facts = QueueFacts(now: situation.now)
         let voters = topology.voters(among: record.members)
