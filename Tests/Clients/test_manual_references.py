@@ -90,7 +90,8 @@ def test_every_listed_route_exists():
     """A method that no route has is answered with the methods that the path does have."""
     missing = []
     for method, path in sorted(documented_routes()):
-        request = urllib.request.Request(f"http://127.0.0.1:{http_port(1)}/api/{path.replace(':', '')}", method="PATCH")
+        example = path.replace(":", "some-")
+        request = urllib.request.Request(f"http://127.0.0.1:{http_port(1)}/api/{example}", method="PATCH")
         request.add_header("Authorization", "Basic Z3Vlc3Q6Z3Vlc3Q=")
         with pytest.raises(urllib.error.HTTPError) as refusal:
             urllib.request.urlopen(request)
