@@ -213,7 +213,7 @@ class Clients:
                 number = next(self.numbers)
                 queue = queues[number % len(queues)]
                 body = f"{queue} live {number}".encode()
-                channel.basic_publish("work", queue, body, pika.BasicProperties(delivery_mode=2), mandatory=True)
+                channel.basic_publish("tasks", queue, body, pika.BasicProperties(delivery_mode=2), mandatory=True)
                 self.confirmed.append(body)
 
     def consume(self, stop, broker, queues, side, prefetch, pause):
@@ -257,13 +257,13 @@ def test_nothing_is_lost_under_load_when_the_command_and_a_node_are_killed(sourc
     queues = [f"q{number}" for number in range(QUEUES)]
     with contextlib.closing(Migration(source, target, name, tmp_path)) as migration, \
             contextlib.closing(Clients(name)) as clients:
-        source.put(f"exchanges/{name}/work", {"type": "direct", "durable": True})
+        source.put(f"exchanges/{name}/tasks", {"type": "direct", "durable": True})
         backlog = []
         for number, queue in enumerate(queues):
             source.declare(queue, {"x-queue-type": "classic" if number % 2 else "quorum"}, name)
-            source.require("POST", f"bindings/{name}/e/work/q/{queue}", {"routing_key": queue})
+            source.require("POST", f"bindings/{name}/e/tasks/q/{queue}", {"routing_key": queue})
             bodies = [f"{queue} backlog {index}".encode() for index in range(MESSAGES // QUEUES)]
-            source.publish(queue, bodies, "work", name)
+            source.publish(queue, bodies, "tasks", name)
             backlog += bodies
         # A consumer that leaves RabbitMQ requeues its messages, so the order is checked in the other queues.
         shared, ordered = queues[:QUEUES // 3], queues[QUEUES // 3:]
