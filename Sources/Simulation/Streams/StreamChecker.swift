@@ -113,9 +113,10 @@ final class StreamChecker {
         let end = model.ends[Int(index.rawValue) - 1]
         guard let offset = model.firstFault(on: disk, of: group, before: end) else { return }
         // A replica may install a snapshot without what its leader has lost. It must fetch that by the final phase.
+        // The leader gives up whole spans, so what it lacks may begin before the damaged block.
         if isInstalled, let leader = process.shard.leader(of: group).node.flatMap(simulation.process),
             damagedStores.contains(leader.shard.store),
-            model.firstFault(on: leader.disk.copy(), of: group, before: end) == offset
+            model.firstFault(on: leader.disk.copy(), of: group, before: end) != nil
         {
             damagedStores.insert(process.shard.store)
             return
