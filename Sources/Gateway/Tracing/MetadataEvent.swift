@@ -141,20 +141,3 @@ extension TopologyArguments {
         .array(fields.map { .string("{<<\"\($0.name)\">>,\($0.value.typeName),\($0.value.term)}") })
     }
 }
-
-extension FieldValue {
-    fileprivate init(_ value: TopologyValue) {
-        switch value {
-        case .void: self = .void
-        case .bool(let value): self = .bool(value)
-        case .int(let value): self = .int64(value)
-        case .double(let bits): self = .double(Double(bitPattern: bits))
-        case .timestamp(let seconds): self = .timestamp(seconds)
-        case .string(let text): self = .string(text)
-        case .bytes(let bytes): self = .bytes(bytes)
-        case .list(let values): self = .array(values.map { FieldValue($0) })
-        case .table(let table):
-            self = .table(FieldTable(table.fields.map { FieldTable.Field($0.name, FieldValue($0.value)) }))
-        }
-    }
-}

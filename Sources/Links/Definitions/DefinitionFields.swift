@@ -1,4 +1,5 @@
 import AMQP
+import Gateway
 import Primitives
 import Topology
 

@@ -1,4 +1,5 @@
 package import AMQP
+import Gateway
 package import Primitives
 package import Topology
 
