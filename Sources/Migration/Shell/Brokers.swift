@@ -83,12 +83,14 @@ struct SourceBroker: Sendable {
 
     func queues() async throws(ManagementFailure) -> [QueueSnapshot] {
         var queues = try await list("queues", query: QueueSnapshot.query).map(QueueSnapshot.init)
-        guard queues.contains(where: { $0.exclusion == nil && $0.messages == nil }) else { return queues }
-        // A new queue has no statistics, and they can be turned off. This request asks the queues themselves.
+        let lengths = queues.filter { $0.exclusion == nil }.map(\.messages)
+        guard lengths.contains(nil) || lengths.allSatisfy({ $0 == 0 }) else { return queues }
+        // This request asks the queues themselves. A new queue has no statistics, they can be turned off, and on a
+        // busy broker they can lag by more than the quiet period, which would make it look drained.
         let totals = try await list("queues", query: "disable_stats=true&enable_queue_totals=true")
         let counts = Dictionary(totals.map(QueueSnapshot.init).map { ($0.id, $0.messages) }) { first, _ in first }
-        for index in queues.indices where queues[index].messages == nil {
-            queues[index].messages = counts[queues[index].id] ?? nil
+        for index in queues.indices where queues[index].messages ?? 0 == 0 {
+            queues[index].messages = (counts[queues[index].id] ?? nil) ?? queues[index].messages
         }
         return queues
     }
