@@ -8,7 +8,6 @@ import contextlib
 import json
 import os
 import pathlib
-import random
 import signal
 import socket
 import subprocess
@@ -21,19 +20,7 @@ import urllib.request
 import pika
 import pytest
 
-from single import BINARY, ROOT
-
-# These ports are below the range for outgoing connections, so no connection takes one while its node restarts.
-_ports = iter(random.sample(range(18000, 25000), 7000))
-
-
-def reserve_port():
-    """Returns a free loopback port that no earlier call has returned."""
-    for port in _ports:
-        with socket.socket() as probe, contextlib.suppress(OSError):
-            probe.bind(("127.0.0.1", port))
-            return port
-    raise RuntimeError("no port is free")
+from single import BINARY, ROOT, free_port
 
 
 def wait_for(condition, seconds=30, describe=lambda: ""):
@@ -54,7 +41,7 @@ class Broker:
 
     def __init__(self, name, directory):
         self.name, self.directory = name, directory
-        self.amqp, self.http, self.peer = reserve_port(), reserve_port(), reserve_port()
+        self.amqp, self.http, self.peer = free_port(), free_port(), free_port()
         self.command, self.environment, self.process = [], None, None
         directory.mkdir(parents=True)
 
@@ -257,7 +244,7 @@ class RabbitMQCluster(Cluster):
     def __init__(self, directory, size=1, *settings, name="rabbit"):
         command, environment = rabbitmq_command()
         super().__init__([Broker(f"{name}-{n}@localhost", directory / f"{name}-{n}") for n in range(1, size + 1)])
-        self.epmd = reserve_port()
+        self.epmd = free_port()
         members = ["cluster_formation.peer_discovery_backend = classic_config"] + [
             f"cluster_formation.classic_config.nodes.{number} = {node.name}"
             for number, node in enumerate(self.nodes, 1)]
@@ -297,7 +284,7 @@ class Proxy:
     """Forwards TCP connections from `port` to another loopback port, and breaks them on request."""
 
     def __init__(self, target):
-        self.target, self.port = target, reserve_port()
+        self.target, self.port = target, free_port()
         self.accepted = self.forwarded = 0
         self.planned_cuts = []
         self.lock = threading.Lock()

@@ -1,8 +1,10 @@
 """Nodes of their own, with settings that the cluster under test does not have."""
 import base64
+import contextlib
 import json
 import os
 import pathlib
+import random
 import socket
 import subprocess
 import time
@@ -14,11 +16,17 @@ import pika
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 BINARY = os.environ.get("WARREN_BINARY", str(ROOT / ".build/release/warren"))
 
+# These ports are below the range for outgoing connections, so no connection takes one before its node listens.
+_ports = iter(random.sample(range(18000, 25000), 7000))
+
 
 def free_port():
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
+    """Returns a free loopback port that no earlier call has returned."""
+    for port in _ports:
+        with socket.socket() as probe, contextlib.suppress(OSError):
+            probe.bind(("127.0.0.1", port))
+            return port
+    raise RuntimeError("no port is free")
 
 
 class Node:

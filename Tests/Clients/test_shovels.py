@@ -7,9 +7,9 @@ import time
 import pytest
 
 from authority import Authority, openssl
-from peers import WarrenCluster, reserve_port, wait_for
+from peers import WarrenCluster, wait_for
 from shovels import Shovel, bodies, collect, numbered
-from single import BINARY
+from single import BINARY, free_port
 
 
 @pytest.fixture(scope="module")
@@ -231,7 +231,7 @@ def test_a_wrong_password_is_reported_but_never_shown(here, there, name):
 
 
 def test_a_shovel_uses_the_uri_that_works(here, there, name):
-    closed = there.uri(port=reserve_port())
+    closed = there.uri(port=free_port())
     with Shovel(here, name, target=closed, src_queue=name, dest_queue=name) as shovel:
         shovel.wait_until(state="terminated", reason="cannot connect: connection refused")
         Shovel(here, name, target=[closed, there.uri(), closed], src_queue=name, dest_queue=name)
@@ -241,7 +241,7 @@ def test_a_shovel_uses_the_uri_that_works(here, there, name):
 @pytest.fixture(scope="module")
 def secure(tmp_path_factory):
     """A node that requires client certificates, its TLS port, and the directory of the certificates."""
-    files, port = tmp_path_factory.mktemp("secure"), reserve_port()
+    files, port = tmp_path_factory.mktemp("secure"), free_port()
     authority = Authority(files)
     certificate, key = authority.sign("server", "/CN=localhost")
     authority.sign("guest", "/CN=guest")
