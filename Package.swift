@@ -85,13 +85,15 @@ let package = Package(
         module("Primitives", ["CLZ4", "CPlatform"]),
         module("AMQP", ["Primitives"], exclude: ["Generator"]),
         module("AMQP10", ["Primitives"]),
-        module("Messages", ["AMQP", "AMQP10", "Primitives"]),
+        module("MQTT", ["Primitives"]),
+        module("Messages", ["AMQP", "AMQP10", "MQTT", "Primitives"]),
         module("STOMP", ["Primitives"]),
         module("Raft", ["Primitives"]),
         module("StreamLog", ["CLZ4", "Primitives"]),
         module("StreamProtocol", ["Primitives", "StreamLog"]),
         module("QuorumQueue", ["Primitives", "StreamLog", heap]),
         module("QueueClient", ["Primitives", "QuorumQueue", "StreamLog"]),
+        module("MQTTStore", ["MQTT", "Primitives", "QuorumQueue", heap]),
         module("Topology", ["CCrypto", "CPCRE2", "Primitives", hashTrees]),
         module("LogStore", ["CPlatform", "Primitives"]),
         module("PeerLink", ["CCrypto", "Primitives", nioCore, nioPosix, logging]),
@@ -103,6 +105,7 @@ let package = Package(
         module(
             "QueueHost",
             ["LogStore", "Primitives", "QueueClient", "QuorumQueue", "Replication", "StreamLog", "Topology"]),
+        module("MQTTHost", ["LogStore", "MQTT", "MQTTStore", "Primitives", "QuorumQueue", "Replication"]),
 
         module(
             "Gateway",
@@ -116,6 +119,12 @@ let package = Package(
             "AMQPServer",
             ["AMQP", "Gateway", "Messages", "Primitives", "QueueClient", "QuorumQueue", "Topology", logging]),
         module("STOMPServer", ["AMQP", "CCrypto", "Gateway", "Messages", "Primitives", "STOMP", "Topology", logging]),
+        module(
+            "MQTTServer",
+            [
+                "AMQP", "Gateway", "MQTT", "MQTTStore", "Messages", "Primitives", "QueueHost", "QuorumQueue",
+                "Replication", "Topology", logging,
+            ]),
         module(
             "StreamServer", ["AMQP", "Gateway", "Primitives", "StreamLog", "StreamProtocol", "Topology", logging]),
         module(
@@ -135,7 +144,8 @@ let package = Package(
             "FaultProbes", ["AMQP", "AMQPClient", "Bench", "ManagementFormat", "Primitives", nioCore, nioPosix],
             offMessagePath),
         module(
-            "Settings", ["Gateway", "PeerLink", "Primitives", "QuorumQueue", "Replication", "Topology"], offMessagePath),
+            "Settings", ["Gateway", "PeerLink", "Primitives", "QuorumQueue", "Replication", "Topology"],
+            offMessagePath),
         module("History", ["Primitives"]),
         module("ManagementFormat", ["Primitives"], offMessagePath),
         module(
@@ -149,7 +159,7 @@ let package = Package(
             [
                 "AMQP", "CHeap", "CConsoleFiles", "CPlatform", "Gateway", "History", "Links", "LogStore",
                 "ManagementFormat", "Messages", "PeerLink", "Primitives", "QueueHost", "QuorumQueue", "Replication",
-                "StreamLog", "Topology",
+                "MQTT", "MQTTHost", "MQTTServer", "MQTTStore", "StreamLog", "Topology",
                 hummingbird, hummingbirdCore, nioCore, nioHTTP1, nioPosix, nioSSL, logging,
             ], offMessagePath),
         module("SimulatorArguments", ["Primitives", argumentParser], offMessagePath),
@@ -160,7 +170,8 @@ let package = Package(
                 "Management",
                 "ManagementClient", "ManagementFormat", "PeerLink", "Primitives", "QueueHost", "QuorumQueue",
                 "Replication", "STOMPServer", "Settings", "SimulatorArguments", "StreamLog", "StreamServer", "Topology",
-                "Migration", argumentParser, nioCore, nioPosix, logging, lifecycle, signals,
+                "MQTTHost", "MQTTServer", "MQTTStore", "Migration", argumentParser, nioCore, nioPosix, logging,
+                lifecycle, signals,
             ], swiftSettings: settings + offMessagePath),
 
         module(
@@ -169,7 +180,7 @@ let package = Package(
                 "AMQP", "AMQPServer", "Gateway", "Links", "LogStore", "Messages", "PeerLink", "Primitives",
                 "QueueClient",
                 "QueueHost", "QuorumQueue", "Raft", "Replication", "STOMP", "STOMPServer", "StreamLog",
-                "StreamProtocol", "StreamServer", "Topology", logging,
+                "StreamProtocol", "StreamServer", "MQTT", "MQTTHost", "MQTTServer", "MQTTStore", "Topology", logging,
             ]),
         .executableTarget(
             name: "Simulator",

@@ -60,6 +60,9 @@ package struct BrokerConfiguration: Sendable {
 
     /// The settings of the STOMP adapter.
     package var stomp = STOMPOptions()
+    package var mqtt = MQTTOptions()
+    /// The type of each event loop's bridge; nil for a broker without MQTT.
+    package var topicBridge: (any TopicBridge.Type)?
     /// The settings of the stream protocol.
     package var stream = StreamProtocolOptions()
 

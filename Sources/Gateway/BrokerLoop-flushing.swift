@@ -51,6 +51,7 @@ extension BrokerLoop {
             connection.isDirty = false
             connection.flush()
         }
+        bridge?.flush()
         var handles: [QueueHandle] = []
         swap(&handles, &flushing.dirtyQueues)
         var messages: [(NodeID, ClientMessage)] = []
@@ -107,7 +108,7 @@ extension BrokerLoop {
         askForFlush()
     }
 
-    func askForFlush() {
+    package func askForFlush() {
         guard !flushing.hasAskedForFlush else { return }
         flushing.hasAskedForFlush = true
         node.setNeedsFlush()

@@ -1,6 +1,8 @@
 import Logging
 package import Primitives
+import QueueHost
 import QuorumQueue
+import Replication
 
 /// Messages to the broker of one other event loop, gathered until the flush.
 final class GatewayOutbox {
@@ -56,10 +58,14 @@ extension BrokerLoop {
         do throws(DecodingFailure) {
             try payload.withUnsafeBytes { buffer throws(DecodingFailure) in
                 var reader = ByteReader(buffer)
-                guard try reader.read(UInt8.self) == GatewayMessage.version else {
-                    throw .invalid("gateway payload version")
+                switch GatewayPayload(rawValue: try reader.read()) {
+                case .messages: while !reader.isAtEnd { take(try GatewayMessage(decoding: &reader), from: sender) }
+                case .fromMachine, .bridge: bridge?.take(.gatewayMessage(payload, from: sender, loop: gateway.shard))
+                case .toMachine:
+                    let group = GroupID(try reader.readVarint())
+                    try node.sendToMQTTStore(group, payload[reader.offset..<payload.count], from: sender)
+                case nil: throw .invalid("gateway payload version")
                 }
-                while !reader.isAtEnd { take(try GatewayMessage(decoding: &reader), from: sender) }
             }
         } catch {
             logger.error("cannot decode a message from another node: \(error)", metadata: ["node": "\(sender)"])

@@ -48,6 +48,7 @@ package final class BrokerLoop {
     private(set) lazy var deadLetters = DeadLetterPublisher(self)
     private(set) lazy var notices = NoticePublisher(self)
     private(set) lazy var streams = StreamRequests(self)
+    package private(set) lazy var bridge: (any TopicBridge)? = configuration.topicBridge?.init(self)
     package internal(set) var tracing = Tracing()
     /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
     package var planted = BugSwitch<BrokerBug>()
@@ -106,6 +107,10 @@ package final class BrokerLoop {
         case .linkDrained: linkDrained()
         case .logSpaceChanged(let space): observe(logSpace: space)
         case .topologyStepped, .topologyExpired, .metadataAnswer, .metadataInquiry: break
+        }
+        switch news {
+        case .tick, .leaderChanged, .nodeUp, .nodeDown, .linkReset: bridge?.take(news)
+        default: break
         }
     }
 

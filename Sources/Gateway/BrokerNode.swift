@@ -40,6 +40,8 @@ package protocol BrokerNode: AnyObject {
     func confirmMetadata(_ completion: @escaping (Bool) -> Void)
     /// Sends bytes to the broker of another event loop, here or on another node: in order, lost when the link is reset.
     func sendToGateway(_ gateway: GatewayID, _ payload: Bytes)
+    /// Passes a gateway's frame to this node's replica of an MQTT store. Only the main event loop receives such frames.
+    func sendToMQTTStore(_ group: GroupID, _ frame: Bytes, from sender: NodeID) throws(DecodingFailure)
     /// Whether the node is up as far as this one knows; true for itself.
     func isUp(_ node: NodeID) -> Bool
     /// Whether a link to another node stands, so that `NodeNews.linkReset` is yet to come.
@@ -64,6 +66,7 @@ package protocol BrokerNode: AnyObject {
 extension BrokerNode {
     package func isLinked(_ node: NodeID) -> Bool { isUp(node) }
     package func confirmMetadata(_ completion: @escaping (Bool) -> Void) { completion(true) }
+    package func sendToMQTTStore(_ group: GroupID, _ frame: Bytes, from sender: NodeID) throws(DecodingFailure) {}
     package func trace(_ trace: String, in group: GroupID) {}
     package func alarmChanged(_ alarm: NodeAlarm, isRaised: Bool) {}
 }

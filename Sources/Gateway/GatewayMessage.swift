@@ -1,4 +1,5 @@
 package import Primitives
+import Replication
 import Topology
 
 /// What brokers say to each other past the queues: about their nodes' memory and disk, and direct replies.
@@ -17,7 +18,7 @@ package enum GatewayMessage: Sendable {
 }
 
 extension GatewayMessage {
-    package static let version: UInt8 = 1
+    package static let version = GatewayPayload.messages.rawValue
     /// Most bytes of one stored message.
     static let messageLimit = 1 << 30
 

@@ -140,6 +140,8 @@ extension NodeView {
     func lookAtQueues<Value: Sendable>(
         _ look: @escaping @Sendable (QueueRecord, NodeBroker) throws -> Value?
     ) async throws -> [Value] {
-        try await inPortions(try await self.look { $0.topology.queues }, look).compactMap { $0 }
+        try await inPortions(try await self.look { $0.topology.queues.filter { !$0.isMQTTStore } }, look).compactMap {
+            $0
+        }
     }
 }

@@ -111,7 +111,7 @@ struct Overview {
                     connections: nodes.reduce(0) { $0 + $1.connections },
                     consumers: nodes.reduce(0) { $0 + $1.consumers },
                     exchanges: topology.virtualHosts.reduce(0) { $0 + topology.exchanges(vhost: $1.name).count },
-                    queues: topology.queues.count),
+                    queues: topology.queues.count { !$0.isMQTTStore }),
                 queue_totals: held.lengths, message_stats: JSON(summing: nodes.flatMap(\.messages)),
                 churn_rates: JSON(summing: nodes.flatMap(\.churn)),
                 node: node,

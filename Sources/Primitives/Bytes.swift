@@ -100,3 +100,10 @@ extension String {
         self = bytes.withUnsafeBytes { String(decoding: $0, as: UTF8.self) }
     }
 }
+
+extension Bytes {
+    /// Lexicographic order.
+    package func precedes(_ other: Bytes) -> Bool {
+        withUnsafeBytes { own in other.withUnsafeBytes { own.lexicographicallyPrecedes($0) } }
+    }
+}

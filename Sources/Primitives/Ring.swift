@@ -13,6 +13,8 @@ public struct Ring<Element> {
 
     /// Number of elements.
     @inlinable public var count: Int { length }
+    /// The number of elements that it has memory for.
+    package var capacity: Int { slots.count }
     /// No elements.
     @inlinable public var isEmpty: Bool { length == 0 }
     /// The oldest element.

@@ -18,14 +18,14 @@ package struct ConfiguredListener: Hashable, Sendable {
     package var isRequired: Bool { clientProtocol == .amqp091 && webSocket == nil }
 }
 
-/// The listeners of one protocol over TCP: `listeners.*`, `stomp.listeners.*` or `stream.listeners.*`.
+/// The listeners of one protocol over TCP: `listeners.*`, or such as `stomp.listeners.*`.
 package struct TCPListeners: Hashable, Sendable {
     package var plain = NamedListeners()
     package var encrypted = NamedListeners()
     var expectsProxyHeader = false
 }
 
-/// The listeners of one protocol over WebSocket: `web_stomp.*` or `web_amqp.*`.
+/// The listeners of one protocol over WebSocket: `web_stomp.*`, `web_mqtt.*` or `web_amqp.*`.
 struct WebListeners: Hashable, Sendable {
     /// A listener whose host and port have separate keys.
     struct Endpoint: Hashable, Sendable {
@@ -51,6 +51,10 @@ package struct ClientListeners: Hashable, Sendable {
     package var amqp = TCPListeners(plain: NamedListeners(ListenAddress(host: ListenAddress.everywhere, port: 5_672)))
     var stomp = TCPListeners()
     var stream = TCPListeners()
+    var mqtt = TCPListeners()
+    var webMQTT = WebListeners(
+        tls: TLSOptions(section: "web_mqtt.ssl"),
+        options: WebSocketOptions(subprotocols: ["mqtt", "mqttv3.1"], prefersText: false))
     var webSTOMP = WebListeners(
         tls: TLSOptions(section: "web_stomp.ssl"),
         options: WebSocketOptions(subprotocols: ["v12.stomp", "v11.stomp", "v10.stomp"], prefersText: true))
@@ -90,7 +94,19 @@ package struct ClientListeners: Hashable, Sendable {
             }
             listeners += stream.listeners(.stream, tls: tls)
         }
+        if !disabledSections.contains("mqtt") { listeners += mqttListeners(tls: tls) }
         return listeners.filter { !closed.contains($0) }
+    }
+
+    private func mqttListeners(tls: TLSOptions) -> [ConfiguredListener] {
+        var mqtt = mqtt
+        let hasWebMQTT = !plugins.isDisjoint(with: ["rabbitmq_web_mqtt", "rabbitmq_web_mqtt_examples"])
+        // RabbitMQ's Web MQTT plugin depends on its MQTT plugin, and enables it.
+        if !mqtt.plain.isConfigured && (hasWebMQTT || plugins.contains("rabbitmq_mqtt")) {
+            mqtt.plain = NamedListeners(ListenAddress(host: ListenAddress.everywhere, port: 1_883))
+        }
+        let web = webMQTT.listeners(.mqtt, defaultPort: hasWebMQTT ? 15_675 : nil)
+        return mqtt.listeners(.mqtt, tls: tls) + (disabledSections.contains("web_mqtt") ? [] : web)
     }
 }
 

@@ -5,10 +5,10 @@ package enum EnabledPlugins {
     private static let served = [
         "rabbitmq_stomp", "rabbitmq_web_stomp", "rabbitmq_web_stomp_examples", "rabbitmq_web_amqp", "rabbitmq_stream",
         "rabbitmq_stream_management", "rabbitmq_shovel", "rabbitmq_shovel_management", "rabbitmq_federation",
-        "rabbitmq_federation_management",
+        "rabbitmq_federation_management", "rabbitmq_mqtt", "rabbitmq_web_mqtt", "rabbitmq_web_mqtt_examples",
     ]
     /// The plugins whose clients would fail. Most others are built in, or do not affect clients.
-    private static let missing = ["amqp1_0", "mqtt", "web_mqtt"].map { "rabbitmq_" + $0 }
+    private static let missing = ["rabbitmq_amqp1_0"]
 
     /// Returns a warning for a plugin that Warren lacks, or for a misspelt name.
     static func warning(for name: String) -> String? {

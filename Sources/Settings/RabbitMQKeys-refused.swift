@@ -6,7 +6,6 @@ extension RabbitMQKeys {
             "Warren supports only its internal user database",
             unless: "internal", "rabbit_auth_backend_internal",
             keys: ["auth_backends.*", "http_dispatch.auth_backends.*"]),
-        refused("anonymous logins are not supported", unless: "none", keys: ["anonymous_login_user"]),
         refused(
             "password validation rules are not supported", unless: "rabbit_credential_validator_accept_everything",
             keys: ["credential_validator.validation_backend"]),

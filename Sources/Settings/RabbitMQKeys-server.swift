@@ -43,7 +43,6 @@ extension RabbitMQKeys {
             ]),
         passedOver(
             "queue and exchange types cannot be disabled", unless: "true", keys: ["exchange_types.*", "queue_types.*"]),
-        passedOver("anonymous logins are not supported", keys: ["anonymous_login_pass"]),
         passedOver("password validation rules are not supported", keys: ["credential_validator.*"]),
         passedOver(
             "new passwords are hashed with SHA-256, and imported hashes keep their algorithm",
@@ -93,8 +92,15 @@ extension RabbitMQKeys {
                 "trust_store.*",
             ]),
         passedOver(
-            "Warren supports only AMQP 0-9-1, STOMP and the stream protocol",
-            keys: ["amqp1_0.*", "link_max_per_session", "mqtt.*", "session_max_per_connection", "web_mqtt.*"]),
+            "Warren does not support AMQP 1.0",
+            keys: ["amqp1_0.*", "link_max_per_session", "session_max_per_connection"]
+        ),
+        passedOver("MQTT sessions are always replicated", keys: ["mqtt.durable_queue_type"]),
+        passedOver("topics with dots need no setting", keys: ["mqtt.sparkplug"]),
+        passedOver(
+            "connection_max limits the connections of all protocols", unless: "infinity",
+            keys: ["mqtt.max_connections", "web_mqtt.max_connections"]),
+        passedOver("Warren's MQTT listeners have no such setting", keys: ["mqtt.*", "web_mqtt.*"]),
         passedOver("Warren's streams have no such setting", keys: ["stream.*"]),
         passedOver(
             "Warren's STOMP and WebSocket listeners have no such setting",

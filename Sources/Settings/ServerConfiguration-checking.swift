@@ -20,7 +20,7 @@ extension ServerConfiguration {
         }
         let counting = configuration.withoutContradictions(last(of: settings))
         // These sections inherit `ssl_options`, so their own keys are applied after it.
-        let inheriting = [managementTLSSection, "web_stomp.ssl", "web_amqp.ssl"]
+        let inheriting = [managementTLSSection, "web_stomp.ssl", "web_amqp.ssl", "web_mqtt.ssl"]
         let inherits = { (setting: Setting) in inheriting.contains { setting.key.hasPrefix($0 + ".") } }
         for setting in counting where !inherits(setting) { try? configuration.apply(setting) }
         configuration.settleCiphers(\.tls, &problems)
@@ -28,6 +28,7 @@ extension ServerConfiguration {
         configuration.managementTLS = configuration.tls.inherited(by: managementTLSSection)
         configuration.listeners.webSTOMP.tls = configuration.tls.inherited(by: inheriting[1])
         configuration.listeners.webAMQP.tls = configuration.tls.inherited(by: inheriting[2])
+        configuration.listeners.webMQTT.tls = configuration.tls.inherited(by: inheriting[3])
         for setting in counting where inherits(setting) { try? configuration.apply(setting) }
         configuration.settleInheritedVerification(Set(counting.map(\.key)))
         configuration.settleCiphers(\.managementTLS, &problems)
@@ -116,6 +117,7 @@ extension ServerConfiguration {
         ("stomp.listeners.ssl", "none", "stomp.listeners.ssl.*"),
         ("stream.listeners.tcp", "none", "stream.listeners.tcp.*"),
         ("stream.listeners.ssl", "none", "stream.listeners.ssl.*"),
+        ("mqtt.listeners.tcp", "none", "mqtt.listeners.tcp.*"), ("mqtt.listeners.ssl", "none", "mqtt.listeners.ssl.*"),
         ("loopback_users", "none", "loopback_users.*"),
         ("vm_memory_high_watermark.absolute", nil, "vm_memory_high_watermark.relative"),
         ("vm_memory_high_watermark.absolute", nil, "vm_memory_high_watermark"),

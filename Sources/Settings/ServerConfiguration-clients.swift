@@ -122,7 +122,7 @@ extension ServerConfiguration {
                 configuration.hasMechanisms = true
                 guard let mechanism else {
                     configuration.warnings.append(
-                        "\(key) = ANONYMOUS has no effect: anonymous logins are not supported")
+                        "\(key) = ANONYMOUS has no effect: only MQTT clients can log in anonymously")
                     return nil
                 }
                 configuration.broker.logins.mechanisms.insert(mechanism)

@@ -75,7 +75,8 @@ extension ServerConfiguration {
     /// Texts that may begin and end with double quotes; no path, number or pattern does.
     private static let keepsQuotes: Set<String> = [
         "cluster_name", "default_pass", "default_user", "default_vhost", "stomp.default_pass", "stomp.default_user",
-        "stomp.default_vhost",
+        "stomp.default_vhost", "mqtt.default_user", "mqtt.default_pass", "mqtt.vhost", "anonymous_login_user",
+        "anonymous_login_pass",
     ]
 
     /// A setting with its value by the rules that hold for its key, and a remark where that is not what it seems.

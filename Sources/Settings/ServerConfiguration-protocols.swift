@@ -1,7 +1,7 @@
 import Gateway
 import Primitives
 
-// The keys of STOMP, of the stream protocol and of the WebSocket listeners.
+// The keys of the optional protocols, and of the WebSocket listeners.
 extension ServerConfiguration {
     /// The listeners to open, AMQP's first.
     package var clientListeners: [ConfiguredListener] { listeners.all(tls: tls) }
@@ -10,11 +10,12 @@ extension ServerConfiguration {
     /// node. It keeps the protocol's ports closed instead.
     private static let optionalSections = [
         "stomp": "STOMP", "web_stomp": "Web STOMP", "web_amqp": "Web AMQP", "stream": "the stream protocol",
+        "mqtt": "MQTT", "web_mqtt": "Web MQTT",
     ]
 
     /// Returns the section of a key that belongs to an optional protocol.
     static func optionalSection(of key: String) -> String? {
-        let section = String(key.prefix { $0 != "." })
+        let section = key.hasPrefix("anonymous_login_") ? "mqtt" : String(key.prefix { $0 != "." })
         return optionalSections[section] == nil ? nil : section
     }
 
@@ -26,6 +27,7 @@ extension ServerConfiguration {
 
     static let protocolKeys: [String: Parser] = [
         stompKeys, streamKeys, webKeys("web_stomp", \.listeners.webSTOMP), webKeys("web_amqp", \.listeners.webAMQP),
+        mqttKeys, webKeys("web_mqtt", \.listeners.webMQTT),
     ].reduce([:]) { $0.merging($1) { $1 } }
 
     private static let stompKeys: [String: Parser] = [
@@ -140,6 +142,9 @@ extension ServerConfiguration {
         "stomp.listeners.ssl.": { listener(\.listeners.stomp.encrypted, $0) },
         "stream.listeners.tcp.": { listener(\.listeners.stream.plain, $0) },
         "stream.listeners.ssl.": { listener(\.listeners.stream.encrypted, $0) },
+        "mqtt.listeners.tcp.": { listener(\.listeners.mqtt.plain, $0) },
+        "mqtt.listeners.ssl.": { listener(\.listeners.mqtt.encrypted, $0) },
+        "web_mqtt.allow_origins.": { _ in origin(\.listeners.webMQTT) },
         "web_stomp.allow_origins.": { _ in origin(\.listeners.webSTOMP) },
         "web_amqp.allow_origins.": { _ in origin(\.listeners.webAMQP) },
     ]
@@ -185,19 +190,20 @@ extension ServerConfiguration {
         }
         var (shared, settled) = (tls, listeners)
         // As for the management API, `verify_none` overrides an inherited demand for a client certificate.
-        for web in [\ClientListeners.webSTOMP, \.webAMQP] where !settled[keyPath: web].tls.verifiesPeer {
+        let webListeners = [\ClientListeners.webSTOMP, \.webAMQP, \.webMQTT]
+        for web in webListeners where !settled[keyPath: web].tls.verifiesPeer {
             let key = settled[keyPath: web].tls.section + ".fail_if_no_peer_cert"
             if hasOrigins[key] == nil { settled[keyPath: web].tls.requiresCertificate = false }
         }
         var problems: [String] = []
-        for tcp in [\ClientListeners.stomp, \.stream] {
+        for tcp in [\ClientListeners.stomp, \.stream, \.mqtt] {
             guard let key = settled[keyPath: tcp].encrypted.names.first, let problem = problem(&shared, key) else {
                 continue
             }
             problems.append(problem)
             settled[keyPath: tcp].encrypted.close()
         }
-        for web in [\ClientListeners.webSTOMP, \.webAMQP] where settled[keyPath: web].encrypted.address() != nil {
+        for web in webListeners where settled[keyPath: web].encrypted.address() != nil {
             let key = settled[keyPath: web].tls.section + ".port"
             guard let problem = problem(&settled[keyPath: web].tls, key) else { continue }
             problems.append(problem)

@@ -7,6 +7,7 @@ extension ServerConfiguration {
     private static let sections: [(name: String, options: Options)] = [
         ("ssl_options", \.tls), (managementTLSSection, \.managementTLS), ("cluster.ssl_options", \.peerTLS),
         ("web_stomp.ssl", \.listeners.webSTOMP.tls), ("web_amqp.ssl", \.listeners.webAMQP.tls),
+        ("web_mqtt.ssl", \.listeners.webMQTT.tls),
     ]
 
     static let managementTLSSection = "management.ssl"

@@ -71,6 +71,12 @@ package enum CoveragePoint: String, CaseIterable, Sendable {
     case linkRepeat = "messages that shovels may have sent before"
     case linkDuplicate = "duplicates from a source that is not Warren"
     case linkCut = "connections of shovels cut"
+    case mqttDelivery = "messages delivered over MQTT"
+    case mqttConnectionLost = "MQTT connections lost"
+    case mqttResent = "MQTT sessions resumed with unacknowledged messages"
+    case mqttTakeover = "MQTT connections replaced while they were open"
+    case mqttWill = "wills delivered"
+    case mqttRetained = "retained messages delivered"
     case metadataRound = "metadata created and deleted through other nodes"
 }
 

@@ -43,6 +43,7 @@ extension Simulation {
             reach("shovels drain their sources", within: .seconds(120)) { shovels.checker.unfinishedWork }
             if failure == nil { shovels.checker.account() }
         }
+        mqtt?.finish()
         reach("all replicas agree", within: .seconds(5)) { differing }
         reach("no copy passes for late", within: .seconds(5)) { late }
         reach("what rotted is repaired, read or not", within: .seconds(60)) { rotten }

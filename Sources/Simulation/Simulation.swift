@@ -45,10 +45,11 @@ package final class Simulation {
     var truceUntil = Instant.zero
     /// The clients that move to another node when theirs dies.
     private(set) var reconnectingClients: [ReconnectingClient] = []
-    /// Nil unless the run has streams.
-    private(set) var streams: StreamWorkload?
-    /// Nil unless the run has shovels.
-    private(set) var shovels: LinkWorkload?
+    /// Each is nil unless the run's options ask for it.
+    private var optional: (streams: StreamWorkload?, shovels: LinkWorkload?, mqtt: MQTTWorkload?)
+    var streams: StreamWorkload? { optional.streams }
+    var shovels: LinkWorkload? { optional.shovels }
+    var mqtt: MQTTWorkload? { optional.mqtt }
     /// Queues that a lost majority has left without a copy that can go on: an operator deletes them.
     var abandoned: Set<GroupID> = []
     /// The leaders that are still to be hit in this series, and the earliest start of the next series.
@@ -83,8 +84,9 @@ package final class Simulation {
         freshQueues = FreshQueues(self)
         leasedQueues = LeasedQueues(self)
         policies = PolicyRounds(self)
-        if options.hasStreams { streams = StreamWorkload(self) }
-        if options.hasShovels { shovels = LinkWorkload(self) }
+        if options.hasStreams { optional.streams = StreamWorkload(self) }
+        if options.hasShovels { optional.shovels = LinkWorkload(self) }
+        if options.hasMQTT { optional.mqtt = MQTTWorkload(self) }
         reconnectingClients = ReconnectingClient.clients(of: self)
         for _ in 0..<plan.nodes {
             volumes.append(Volume())
@@ -321,6 +323,7 @@ package final class Simulation {
         for client in reconnectingClients { client.start() }
         streams?.start()
         shovels?.start()
+        mqtt?.start()
         scheduler.after(.milliseconds(250)) { [unowned self] in compare() }
         scheduler.after(.milliseconds(800)) { [unowned self] in beginFaults() }
         advance(to: end)

@@ -14,13 +14,16 @@ package struct SimulationOptions: Sendable {
     package var hasStreams: Bool
     /// The run also has shovels. A bug of links turns this on.
     package var hasShovels: Bool
+    /// The run also has MQTT clients. A bug of MQTT turns this on.
+    package var hasMQTT: Bool
     /// Called with each line of the trace, when set.
     package var traceLine: (@Sendable (String) -> Void)?
 
     /// A run of `seed`; a minute under faults unless told otherwise.
     package init(
         seed: UInt64, duration: Interval = .seconds(60), plant: PlantedBug? = nil, losesRecords: Bool = false,
-        hasStreams: Bool = false, hasShovels: Bool = false, traceLine: (@Sendable (String) -> Void)? = nil
+        hasStreams: Bool = false, hasShovels: Bool = false, hasMQTT: Bool = false,
+        traceLine: (@Sendable (String) -> Void)? = nil
     ) {
         self.seed = seed
         self.duration = duration
@@ -28,6 +31,7 @@ package struct SimulationOptions: Sendable {
         self.losesRecords = losesRecords || plant == .lostRecordsVote
         self.hasStreams = hasStreams || plant?.streamBug != nil
         self.hasShovels = hasShovels || plant?.needsShovels == true
+        self.hasMQTT = hasMQTT || plant?.mqttBug != nil
         self.traceLine = traceLine
     }
 }

@@ -101,7 +101,7 @@ struct Simulator: ParsableCommand {
         return Simulation(
             SimulationOptions(
                 seed: seed, duration: arguments.time.interval, plant: plant, losesRecords: arguments.loseRecords,
-                hasStreams: arguments.streams, hasShovels: arguments.shovels,
+                hasStreams: arguments.streams, hasShovels: arguments.shovels, hasMQTT: arguments.mqtt,
                 traceLine: arguments.trace ? printed : listener)
         ).run()
     }
@@ -129,7 +129,7 @@ struct Simulator: ParsableCommand {
         print(
             "replay: warren simulate --replay --seed \(seed) --for \(arguments.time)"
                 + (arguments.loseRecords ? " --lose-records" : "") + (arguments.streams ? " --streams" : "")
-                + (arguments.shovels ? " --shovels" : ""))
+                + (arguments.shovels ? " --shovels" : "") + (arguments.mqtt ? " --mqtt" : ""))
         throw ExitCode.failure
     }
 

@@ -47,6 +47,9 @@ package struct SimulatorArguments: ParsableArguments {
     @Flag(help: "Add shovels, with full targets and connections that are cut.")
     package var shovels = false
 
+    @Flag(help: "Add MQTT clients, which lose their connections at every step.")
+    package var mqtt = false
+
     @Flag(help: "List the bugs that can be planted.")
     package var listBugs = false
 

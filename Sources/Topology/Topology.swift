@@ -121,7 +121,13 @@ extension Topology {
 
     /// The queue of this name.
     package func queue(_ name: String, vhost: String) -> QueueRecord? {
-        box.state.hosts[Bytes(vhost)]?.queues[Bytes(name)]?.record
+        guard let record = box.state.hosts[Bytes(vhost)]?.queues[Bytes(name)]?.record else { return nil }
+        return record.isMQTTStore ? nil : record
+    }
+
+    /// The record of a virtual host's MQTT store, which is created when a client first needs it.
+    package func mqttStore(vhost: String) -> QueueRecord? {
+        box.state.hosts[Bytes(vhost)]?.queues[Bytes(QueueRecord.mqttStoreName)]?.record
     }
 
     /// The queue of this group.
@@ -129,10 +135,10 @@ extension Topology {
 
     /// Sorted by name; empty when there is no such virtual host.
     package func queues(vhost: String) -> [QueueRecord] {
-        box.state.hosts[Bytes(vhost)]?.sortedQueues.map(\.record) ?? []
+        box.state.hosts[Bytes(vhost)]?.sortedQueues.map(\.record).filter { !$0.isMQTTStore } ?? []
     }
 
-    /// Sorted by id, of all virtual hosts.
+    /// The records of all groups, including MQTT stores, sorted by id.
     package var queues: [QueueRecord] { box.state.queueIDs.compactMap { box.state.queue(id: $0) } }
 
     /// In canonical order; empty when there is no such virtual host. The implicit bindings of the default exchange are

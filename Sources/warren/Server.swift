@@ -5,6 +5,8 @@ import Glibc
 import Links
 import LogStore
 import Logging
+import MQTTHost
+import MQTTServer
 import Management
 import NIOCore
 import NIOPosix
@@ -171,7 +173,8 @@ final class RunningNode {
     ) throws {
         let others = loops.makeIterator().filter { $0 !== main }
         replication = ReplicationNode(
-            store: store, services: [QueueService.self], eventLoop: main, otherLoops: others, logger: logger)
+            store: store, services: [QueueService.self, MQTTStoreService.self], eventLoop: main, otherLoops: others,
+            logger: logger)
         let record = NodeRecord(
             id: own.id, name: "\(own.name)@\(own.address.host)", store: replication.shard.store,
             peerAddress: "\(own.address)",
@@ -183,8 +186,11 @@ final class RunningNode {
             tags: first.tags.sorted())
         let defaults = TopologyBootstrap(
             vhost: first.virtualHost, user: user, configure: first.configure, write: first.write, read: first.read)
+        var brokerConfiguration = configuration.broker
+        // A node without an MQTT listener has publishers whose messages are for the MQTT clients of other nodes.
+        brokerConfiguration.topicBridge = MQTTRouter.self
         broker = NodeBroker(
-            replication: replication, configuration: configuration.broker, record: record,
+            replication: replication, configuration: brokerConfiguration, record: record,
             defaults: definitions?.founder ?? defaults, loops: loops, logger: logger,
             onFailure: { onEnd(.failure($0)) }, onRestart: { onEnd(.restart($0)) })
         broker.awaitsDefinitions = definitions != nil

@@ -97,6 +97,18 @@ import Testing
         Issue.record("30 seeds have not reached \(points.filter { coverage[$0] == 0 })")
     }
 
+    @Test func mqttClientsLoseTheirConnectionsAndResume() {
+        let points: [CoveragePoint] = [.mqttDelivery, .mqttResent, .mqttTakeover, .mqttWill, .mqttRetained]
+        var coverage = Coverage()
+        for seed in 1...30 as ClosedRange<UInt64> {
+            let result = Simulation(SimulationOptions(seed: seed, duration: .seconds(10), hasMQTT: true)).run()
+            #expect(result.failure == nil)
+            coverage.add(result.coverage)
+            if points.allSatisfy({ coverage[$0] > 0 }) { return }
+        }
+        Issue.record("30 seeds have not reached \(points.filter { coverage[$0] == 0 })")
+    }
+
     /// `Tests/run simulation` has every planted bug caught; this checks what counts as a catch.
     @Test func aPlantedBugIsCaughtOnlyByItsOwnInvariant() throws {
         let failures = (1...120 as ClosedRange<UInt64>).lazy.compactMap { seed in

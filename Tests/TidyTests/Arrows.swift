@@ -2,11 +2,11 @@
 enum Arrows {
     /// The targets from the bottom up: one may import those before it.
     static let order = [
-        "CCrypto", "CHeap", "CLZ4", "CPCRE2", "CPlatform", "CRelease", "Primitives", "AMQP", "AMQP10", "Messages",
-        "STOMP",
+        "CCrypto", "CHeap", "CLZ4", "CPCRE2", "CPlatform", "CRelease", "Primitives", "AMQP", "AMQP10", "MQTT",
+        "Messages", "STOMP",
         "Raft", "StreamLog", "StreamProtocol",
-        "QuorumQueue", "QueueClient", "Topology", "LogStore", "PeerLink", "Replication", "QueueHost", "Gateway",
-        "AMQPServer", "STOMPServer", "StreamServer", "Links",
+        "QuorumQueue", "QueueClient", "MQTTStore", "Topology", "LogStore", "PeerLink", "Replication", "QueueHost",
+        "MQTTHost", "Gateway", "AMQPServer", "STOMPServer", "MQTTServer", "StreamServer", "Links",
         "Settings", "History", "CConsoleFiles", "ManagementFormat", "Management",
         "ManagementClient", "Migration", "AMQPClient", "Bench", "FaultProbes", "SimulatorArguments", "warren",
         "Simulation", "Simulator",
@@ -29,7 +29,7 @@ enum Arrows {
     /// No clock, no randomness, no I/O, no threads, no event loop: time and entropy come in as arguments.
     static let pure: Set = [
         "Primitives", "AMQP", "AMQP10", "Messages", "STOMP", "Raft", "QuorumQueue", "QueueClient", "Topology",
-        "QueueHost",
+        "QueueHost", "MQTT", "MQTTStore", "MQTTHost", "MQTTServer",
         "AMQPServer", "STOMPServer", "Settings", "History", "StreamLog", "StreamProtocol", "StreamServer",
     ]
     /// Pure but for the files in their `Shell` folder.
@@ -43,6 +43,8 @@ enum Arrows {
         "Gateway": ["Logging"],
         "AMQPServer": ["Logging"],
         "STOMPServer": ["Logging"],
+        "MQTTServer": ["Logging"],
+        "MQTTStore": ["HeapModule"],
         "StreamServer": ["Logging"],
         "Links": ["Logging"],
         "Management": [

@@ -2,6 +2,7 @@
 package enum ClientProtocol: String, CaseIterable, Sendable {
     case amqp091
     case stomp
+    case mqtt
     /// RabbitMQ's stream protocol.
     case stream
     /// The management API's requests that publish, get or declare.
@@ -12,6 +13,7 @@ package enum ClientProtocol: String, CaseIterable, Sendable {
         switch self {
         case .amqp091: "AMQP"
         case .stomp: "STOMP"
+        case .mqtt: "MQTT"
         case .stream: "Stream"
         case .http: "HTTP"
         }

@@ -79,7 +79,7 @@ package final class ConnectionOutput {
     }
 
     /// Returns whether the socket keeps up. If it does not, the connection is flushed as soon as it does.
-    func hasRoomOrWaits() -> Bool {
+    package func hasRoomOrWaits() -> Bool {
         waitsForRoom = hasLostSocket || !transport.isWritable
         return !waitsForRoom
     }

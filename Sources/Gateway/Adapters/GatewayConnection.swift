@@ -34,6 +34,7 @@ package final class GatewayConnection {
     package var mechanism = ""
     /// The properties that the client sent about itself.
     package var clientProperties = FieldTable()
+    package var clientID: ClientIdentifier?
     /// The `Authorization` header of the request that opened a WebSocket.
     var httpAuthorization: String?
     /// The largest encoded message properties that the client can receive, in bytes.
@@ -81,6 +82,8 @@ package final class GatewayConnection {
     }
 
     package var user: String { principal.name }
+    /// What the user may do in the open virtual host.
+    package var access: Access { Access(self) }
     /// True from `open` to `close`.
     package var isOpen: Bool { phase == .open }
     /// An operator who works over HTTP may take messages past a single active consumer.
@@ -144,6 +147,12 @@ package final class GatewayConnection {
         // The client's heartbeats were not read in the meantime.
         deadlines.lastReceived = broker.now
         if !output.isFinished { output.transport.setReading(true) }
+    }
+
+    /// Counts a message of a client without a channel, and stops reading from the client during an alarm.
+    package func notePublish(bodySize: Int) {
+        broker.statistics.messageSizes[clientProtocol].note(UInt64(bodySize))
+        if let alarm = broker.alarms.reason { blockForAlarm(alarm) }
     }
 
     /// Stops reading from a connection that has published during an alarm.

@@ -76,8 +76,8 @@ final class DeadLetterOutbox {
         let (id, size) = (item.letter, routed.bodyLength)
         let isSent = letter.message.withUnsafeBytes { message in
             let body = UnsafeRawBufferPointer(rebasing: message[(message.count - size)...])
-            return target.publish(head, body, options, trace: item.trace) { [self] isStored in
-                answered(id, size: size, isStored: isStored)
+            return target.publish(head, body, options, trace: item.trace) { [self] outcome in
+                answered(id, size: size, isStored: outcome == .stored)
             }
         }
         if isSent { inFlight += 1 } else { publisher.routeAgain(id) }

@@ -23,6 +23,9 @@ final class DeadLetterPublisher {
     /// A queue that calls this long after its last letter has given the consumer up.
     private static let timeout = Interval.milliseconds(500)
 
+    /// Stands for the topic bridge among a letter's queues.
+    private static let bridge = GroupID.topology
+
     unowned let broker: BrokerLoop
     let targets = PublishTargets()
     private var sources: [GroupID: DeadLetterSource] = [:]
@@ -161,6 +164,14 @@ final class DeadLetterPublisher {
                 head: head.withUnsafeBytes { Bytes(copying: $0) }, addressEnd: head.addressEnd,
                 bodyLength: envelope.body.count, priority: letter.properties.priority, histories: way.histories)
             for queue in way.queues where !known.takers.contains(queue) {
+                if queue == DeadLetterPublisher.bridge {
+                    // Repeating a refused letter would repeat it for all other subscribers too.
+                    source.letters[id.number]?.open += 1
+                    broker.publishToBridge(head, envelope.body, in: record.vhost, from: nil) { [self] _ in
+                        answered(id, by: queue)
+                    }
+                    continue
+                }
                 if broker.planted(.buriesEarly) {
                     targets.target(queue, broker).publish(head, envelope.body)
                     continue
@@ -212,7 +223,7 @@ final class DeadLetterPublisher {
             letter.properties
         }
         guard let routing else { return ([], [], nil) }
-        var groups: [GroupID] = []
+        var groups = routing.reachesBridge ? [DeadLetterPublisher.bridge] : []
         var circle: String?
         for group in routing.queues {
             guard let name = broker.node.topology.queue(group: group)?.name else { continue }

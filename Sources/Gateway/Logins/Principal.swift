@@ -39,15 +39,12 @@ package struct Principal: Hashable, Sendable {
         }
     }
 
-    /// Returns whether the principal may publish to a topic exchange with a routing key, or bind to it with that key.
-    package func allows(
-        _ kind: PermissionKind, key: String, exchange: String, in vhost: String, _ topology: Topology
-    ) -> Bool {
+    /// Returns nil if the principal may use all routing keys with the exchange.
+    func topicPermissions(exchange: String, in vhost: String, _ topology: Topology) -> TopicPermissions? {
         guard case .issued(_, let topics) = grants else {
-            return topology.allows(user: name, vhost: vhost, kind, exchange: exchange, key: key)
+            return topology.topicPermissions(user: name, vhost: vhost, exchange: exchange)
         }
-        let rule = topics.first { $0.vhost.hasSameBytes(as: vhost) && $0.exchange.hasSameBytes(as: exchange) }
-        return rule?.allows(kind, key) ?? true
+        return topics.first { $0.vhost.hasSameBytes(as: vhost) && $0.exchange.hasSameBytes(as: exchange) }
     }
 
     /// Returns whether the principal has a tag now. A stored user's tags may have changed since the login.

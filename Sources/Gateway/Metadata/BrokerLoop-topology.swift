@@ -29,12 +29,15 @@ extension BrokerLoop {
             case .permissionsCleared(let user, let vhost): endForbiddenConsumers { $0.isOf(user, in: vhost) }
             // Many changes at once may have taken rights away.
             case .replaced: endForbiddenConsumers { _ in true }
+            case .queueCreated(let record) where record.isMQTTStore, .queueDeleted(let record) where record.isMQTTStore:
+                break
             case .queueCreated(let record) where isFirstHome(of: record): statistics.churn.queuesCreated += 1
             case .queueDeleted(let record) where isFirstHome(of: record): statistics.churn.queuesDeleted += 1
             default: break
             }
         }
         streams.metadataChanged()
+        bridge?.topologyChanged(changes)
         announce(changes)
         metadataWork.observer?.topologyChanged(changes)
     }

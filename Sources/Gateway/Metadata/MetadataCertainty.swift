@@ -46,9 +46,12 @@ extension BrokerLoop {
     /// Of a request that comes now; for adapters that keep it back a while.
     package var metadataAge: MetadataAge { MetadataAge(asked: certainty.asked) }
 
+    /// Whether this loop's metadata is known to be as new as a request.
+    package func isMetadataCurrent(for age: MetadataAge) -> Bool { certainty.covers(age) }
+
     /// Calls `answer` when the copy of the topology shows all that any node has answered before this call; with false
     /// when nobody could say so in time.
-    func confirmMetadata(_ answer: @escaping (Bool) -> Void) {
+    package func confirmMetadata(_ answer: @escaping (Bool) -> Void) {
         let question = certainty.ask()
         node.confirmMetadata { [self] isCurrent in
             if isCurrent { certainty.confirm(question) }

@@ -75,14 +75,38 @@ package struct Access {
     /// Asks whether the user may publish to a topic exchange with this key, or bind from it; other exchanges take all.
     func check(_ kind: PermissionKind, key: String, of exchange: ExchangeRecord?) throws(Refusal) {
         guard let exchange, exchange.routingType == .topic,
-            !principal.allows(kind, key: key, exchange: exchange.name, in: vhost, topology)
+            let rule = principal.topicPermissions(exchange: exchange.name, in: vhost, topology),
+            !(connection?.clientID?.permissions(rule) ?? rule).allows(kind, key)
         else { return }
         throw .forbidden(
             "\(kind) access to topic '\(key)' in exchange '\(exchange.name)' in vhost '\(vhost)' refused for user "
                 + "'\(user)'")
     }
 
+    /// Checks all that RabbitMQ asks of a client that binds a queue of its own to an exchange and consumes from it.
+    package func checkSubscribing(to exchange: String, key: String, through queue: String) throws(Refusal) {
+        for kind in PermissionKind.allCases { try check(kind, queue: queue) }
+        try check(.read, exchange: exchange)
+        try check(.read, key: key, of: topology.exchange(exchange, vhost: vhost))
+    }
+
     private func refused(_ kind: PermissionKind, _ resource: TopologyResource) -> Refusal {
         .forbidden("\(kind) access to \(resource) refused for user '\(user)'")
+    }
+}
+
+/// The identifier of an MQTT client, which topic permissions may refer to.
+package final class ClientIdentifier {
+    package let text: String
+    /// The permissions that were last compiled for it.
+    private var compiled: [(general: TopicPermissions, own: TopicPermissions)] = []
+
+    package init(_ text: String) { self.text = text }
+
+    fileprivate func permissions(_ rule: TopicPermissions) -> TopicPermissions {
+        if let last = compiled.first, last.general == rule { return last.own }
+        guard let own = rule.forClient(text) else { return rule }
+        compiled = [(rule, own)]
+        return own
     }
 }

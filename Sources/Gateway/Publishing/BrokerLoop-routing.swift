@@ -11,6 +11,8 @@ struct Routing {
     let queues: [GroupID]
     /// The queues that keep the message for recent-history exchanges. They do not make the message routable.
     let histories: [GroupID]
+    /// Whether the bridge has subscribers for the message.
+    let reachesBridge: Bool
     /// Whether every message with the same exchange and routing key has these targets until the topology changes.
     let isCacheable: Bool
     /// The cost of routing, in the units of `TurnBudget`.
@@ -24,12 +26,14 @@ extension BrokerLoop {
     ///   - otherKeys: routing keys in addition to `key`, from the headers `CC` and `BCC`.
     ///   - access: the client whose permissions are checked. Nil when the broker itself publishes, which may also use
     ///     internal exchanges.
+    ///   - isBridged: set by the bridge itself, which knows whether it has subscribers for the message.
     ///   - headers: looks up a header of the message; called only for exchanges that route by headers.
     ///   - properties: looks up a property of the message; called only for exchanges that hash one.
     /// - Throws: when the exchange does not exist, or `access` may not publish to it with these keys.
     func route(
         to exchangeName: String, in vhost: String, key: UnsafeRawBufferPointer, otherKeys: [Bytes] = [],
-        checking access: Access?, headers: (String) -> FieldValue?, properties: (HashedProperty) -> TopologyValue?
+        checking access: Access?, isBridged: Bool? = nil, headers: (String) -> FieldValue?,
+        properties: (HashedProperty) -> TopologyValue?
     ) throws(Refusal) -> Routing {
         let topology = node.topology
         var name = topology.plainName(exchange: exchangeName, vhost: vhost)
@@ -52,17 +56,35 @@ extension BrokerLoop {
         defer { flushing.spareRouteBuffer = buffer }
         buffer.reseed(randomNumber())
         buffer.otherKeys = otherKeys
-        _ = topology.route(
-            exchange, in: host, key: key, into: &buffer, headers: { headers($0).map { TopologyValue($0) } },
-            properties: properties)
+        (buffer.bridgedExchange, buffer.isBridged) = (nil, isBridged ?? false)
+        if isBridged != nil || bridge?.isActive(in: vhost) == true {
+            var bridged = configuration.mqtt.exchange
+            buffer.bridgedExchange = bridged.withUTF8 { topology.exchangeRef(UnsafeRawBufferPointer($0), in: host) }
+        }
+        func route() {
+            _ = topology.route(
+                exchange, in: host, key: key, into: &buffer, headers: { headers($0).map { TopologyValue($0) } },
+                properties: properties)
+        }
+        route()
+        let asksBridge = isBridged == nil && buffer.reachedBridgedExchange
+        if asksBridge && bridge?.hasSubscribers(for: key, headers: headers, in: vhost) == true {
+            buffer.isBridged = true
+            if buffer.dependsOnBridge { route() }
+        }
         var queues = buffer.targets
         if queues.isEmpty, name.isEmpty, let queue = topology.queueTarget(forLineEndsIn: key, in: host) {
             queues = [queue]
         }
         return Routing(
             exchange: exchange, exchangeName: name, queues: queues, histories: buffer.histories,
-            isCacheable: !buffer.dependsOnHeaders && otherKeys.isEmpty, work: TurnBudget.routing + buffer.work)
+            reachesBridge: asksBridge && buffer.isBridged,
+            isCacheable: !buffer.dependsOnHeaders && otherKeys.isEmpty && !asksBridge && !buffer.dependsOnBridge,
+            work: TurnBudget.routing + buffer.work)
     }
+
+    /// Makes all publishers route their next messages again.
+    package func invalidateRoutes() { topologyGeneration += 1 }
 
     /// Routes a message that the broker itself publishes.
     ///

@@ -9,9 +9,10 @@ struct HeldPublishes {
         let head: Bytes
         let addressEnd: Int
         let body: Bytes
-        /// The number of its queues, and of its requester if it has one.
+        /// The number of its queues. A requester and the bridge count as one each.
         let targetCount: Int
         let requester: ReplyAddress?
+        let reachesBridge: Bool
 
         var size: Int { head.count + body.count }
     }
@@ -42,10 +43,11 @@ struct HeldPublishes {
         _ state: PublishState, _ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer, to targets: [RouteTarget]
     ) -> Int {
         let position = messages.count
-        var (requester, newRuns) = (ReplyAddress?.none, 0)
+        var (requester, reachesBridge, newRuns) = (ReplyAddress?.none, false, 0)
         for target in targets {
             switch target {
             case .requester(let address): requester = address
+            case .bridge: reachesBridge = true
             case .queue(let session):
                 let place = place(of: session)
                 if let last = shares[place].runs.last, last.upperBound == position {
@@ -58,7 +60,8 @@ struct HeldPublishes {
         }
         let message = Message(
             state: state, head: head.withUnsafeBytes { Bytes(copying: $0) }, addressEnd: head.addressEnd,
-            body: Bytes(copying: body), targetCount: targets.count, requester: requester)
+            body: Bytes(copying: body), targetCount: targets.count, requester: requester,
+            reachesBridge: reachesBridge)
         messages.append(message)
         byteCount += message.size
         return message.size + HeldPublishes.messageOverhead + newRuns * MemoryLayout<Range<Int>>.stride

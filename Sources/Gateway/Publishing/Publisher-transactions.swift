@@ -64,7 +64,9 @@ extension Publisher {
             pace.distribution = Distribution(held, settle: isOne && !shares.isEmpty ? settle : nil)
             whenReady(done)
         }
-        guard shares.count < 2 else { return commit(isOne: broker.planted(.settlesBeforeStored)) }
+        guard shares.count < 2, !held.messages.contains(where: \.reachesBridge) else {
+            return commit(isOne: broker.planted(.settlesBeforeStored))
+        }
         guard !held.messages.isEmpty, !settlements.isEmpty else { return commit(isOne: true) }
         // So it is with one that may refuse, which this node may not have heard yet.
         broker.confirmMetadata { [self, channel] isKnown in

@@ -6,6 +6,8 @@ enum RouteTarget {
     case queue(QueueSession)
     /// A channel that waits for direct replies.
     case requester(ReplyAddress)
+    /// The subscribers of the event loop's `TopicBridge`.
+    case bridge
 }
 
 /// One resolved route.

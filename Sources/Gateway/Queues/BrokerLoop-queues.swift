@@ -81,7 +81,7 @@ extension BrokerLoop {
 
     /// The members of a new quorum queue: this node, then the others that are up, then the rest. The first leader is
     /// this node, where the client is, or on request the member that is to lead the fewest queues.
-    func placeQuorumQueue(size: Int, isBalanced: Bool) -> QueuePlacement {
+    package func placeQuorumQueue(size: Int, isBalanced: Bool) -> QueuePlacement {
         let topology = node.topology
         let here = node.nodeID
         var candidates = node.members

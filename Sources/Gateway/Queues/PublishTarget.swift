@@ -21,6 +21,8 @@ final class PublishTargets {
         return target
     }
 
+    func hasUnconfirmed(_ group: GroupID) -> Bool { targets[group]?.unconfirmed.isEmpty == false }
+
     /// Ends what is not used.
     func endIdle(now: Instant) {
         for (group, target) in targets.filter({ $0.value.isIdle(now) }).sorted(by: { $0.key < $1.key }) {
@@ -32,17 +34,17 @@ final class PublishTargets {
 
 /// The broker's own session at a queue that it publishes to.
 final class PublishTarget: QueueUser {
-    private struct Publish {
+    fileprivate struct Publish {
         var sequence: UInt64
         var isRefused = false
-        var answer: (_ isStored: Bool) -> Void
+        var answer: (PublishOutcome) -> Void
     }
 
     fileprivate let handle: QueueHandle
     fileprivate let session: SessionID
     private let all: PublishTargets
     /// Those that somebody waits for, in order.
-    private var unconfirmed = Ring<Publish>()
+    fileprivate private(set) var unconfirmed = Ring<Publish>()
     private var lastUse: Instant
 
     fileprivate init(_ handle: QueueHandle, _ session: SessionID, among all: PublishTargets) {
@@ -60,7 +62,7 @@ final class PublishTarget: QueueUser {
     @discardableResult
     func publish(
         _ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer, _ options: PublishOptions = PublishOptions(),
-        trace: String? = nil, _ answer: ((_ isStored: Bool) -> Void)? = nil
+        trace: String? = nil, _ answer: ((PublishOutcome) -> Void)? = nil
     ) -> Bool {
         lastUse = handle.broker.now
         let sequence = handle.client.publish(session, options, head, body)
@@ -84,7 +86,7 @@ final class PublishTarget: QueueUser {
     func applied(through: UInt64) {
         while let first = unconfirmed.first, first.sequence <= through {
             unconfirmed.popFirst()
-            first.answer(!first.isRefused)
+            first.answer(first.isRefused ? .refused(.queueFull) : .stored)
         }
     }
 
@@ -96,6 +98,7 @@ final class PublishTarget: QueueUser {
 
     func ended(_ end: SessionEnd) {
         forget()
-        while let publish = unconfirmed.popFirst() { publish.answer(false) }
+        let reason: PublishOutcome.Reason = if case .queueGone = end { .queueDeleted } else { .unavailable }
+        while let publish = unconfirmed.popFirst() { publish.answer(.refused(reason)) }
     }
 }

@@ -116,6 +116,9 @@ extension BrokerLoop {
 
     var clientMemory: ClientMemory { connectionCount.memory }
 
+    /// Whether this node's own memory alarm is raised.
+    package var isShortOfMemory: Bool { clientMemory.isShort }
+
     /// How long a memory alarm may last before transactions are ended for it, and the time between two such rounds.
     private static let reliefDelay = Interval.seconds(10)
     private static let reliefInterval = Interval.seconds(2)

@@ -17,21 +17,28 @@ extension BrokerLoop {
     ) -> EventLoopFuture<any Channel> {
         let highWater = configuration.outputHighWater
         let broker = NIOLoopBound(self, eventLoop: eventLoop)
+        // Devices are many, mostly idle, and reconnect all at once.
+        let isForDevices = listener.kind.clientProtocol == .mqtt
+        let backlog: Int32 = isForDevices ? 16_384 : 1_024
         var bootstrap = ServerBootstrap(group: eventLoop, childGroup: loops)
-            .serverChannelOption(.backlog, value: 1_024)
+            .serverChannelOption(.backlog, value: backlog)
             .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
         if address.host == ListenAddress.everywhere {
             // IPv4 has a socket of its own, so that its clients are seen with their own addresses.
             bootstrap = bootstrap.serverChannelOption(
                 ChannelOptions.Types.SocketOption(level: .ipv6, name: .ipv6_v6only), value: 1)
         }
+        let sizes = AdaptiveRecvByteBufferAllocator(minimum: 2_048, initial: 8_192, maximum: 262_144)
+        if isForDevices {
+            bootstrap = bootstrap.childChannelOption(.maxMessagesPerRead, value: 1)
+                .childChannelOption(.recvAllocator, value: UnpooledReceiveBuffers(sizes))
+        } else {
+            bootstrap = bootstrap.childChannelOption(.recvAllocator, value: sizes)
+        }
         return
             bootstrap
             .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
             .childChannelOption(.writeBufferWaterMark, value: .init(low: highWater / 2, high: highWater))
-            .childChannelOption(
-                .recvAllocator, value: AdaptiveRecvByteBufferAllocator(minimum: 2_048, initial: 8_192, maximum: 262_144)
-            )
             .childChannelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture { try serve(channel) }
             }

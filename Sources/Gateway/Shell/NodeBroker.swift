@@ -167,6 +167,11 @@ extension NodeBroker: BrokerNode {
         }
     }
 
+    package func sendToMQTTStore(_ group: GroupID, _ frame: Bytes, from sender: NodeID) throws(DecodingFailure) {
+        setNeedsFlush()
+        try replication.shard.receive(fromGateway: frame, on: sender, for: .mqttStore, group: group, now: .now)
+    }
+
     package func isUp(_ node: NodeID) -> Bool { replication.isUp(node) }
     package func isLinked(_ node: NodeID) -> Bool { replication.shard.isLinked(node) }
 

@@ -27,8 +27,24 @@ package struct ConnectionSnapshot: Sendable {
     package var connectedAt = Instant.zero
     package var receivedBytes: UInt64 = 0
     package var sentBytes: UInt64 = 0
+    package var mqtt: MQTTClientSnapshot?
 
     package init(client: ClientIdentity) { self.client = client }
+}
+
+/// What only a connection of MQTT has, for management.
+package struct MQTTClientSnapshot: Codable, Hashable, Sendable {
+    package var clientID = ""
+    /// Whether its session outlives the connection.
+    package var isPersistent = false
+    package var subscriptions = 0
+    /// The messages that have been sent and not acknowledged, and those that wait on this node.
+    package var unacknowledged = 0
+    package var waiting = 0
+    /// The messages that were dropped because the client did not keep up.
+    package var dropped: UInt64 = 0
+
+    package init() {}
 }
 
 /// The bytes that a connection has carried so far.
@@ -121,6 +137,7 @@ package struct ClientTotals: Sendable {
 extension BrokerLoop {
     package var clientsByProtocol: ByProtocol<ClientTotals> {
         var totals = ByProtocol(repeating: ClientTotals())
+        if let bridge { totals[.mqtt] = bridge.clientTotals }
         for connection in connections.values { totals[connection.clientProtocol].connections += 1 }
         for channel in channels.values {
             let clientProtocol = channel.connection.clientProtocol

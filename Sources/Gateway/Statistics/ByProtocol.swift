@@ -2,7 +2,7 @@
 ///
 /// Requests of the management API share the value of AMQP 0-9-1, as they do in RabbitMQ's counters.
 package struct ByProtocol<Value: Sendable>: Sendable {
-    package static var protocols: [ClientProtocol] { [.amqp091, .stomp, .stream] }
+    package static var protocols: [ClientProtocol] { [.amqp091, .stomp, .stream, .mqtt] }
 
     /// In the order of `protocols`.
     package private(set) var values: [Value]
@@ -20,6 +20,7 @@ package struct ByProtocol<Value: Sendable>: Sendable {
         case .amqp091, .http: 0
         case .stomp: 1
         case .stream: 2
+        case .mqtt: 3
         }
     }
 }

@@ -58,6 +58,8 @@ package struct MessageTraffic: Hashable, Sendable {
     package var deadLettered: UInt64 = 0
     /// Dead letters that matched no queue. They are not part of `received` or `dropped`.
     package var unroutableDeadLetters: UInt64 = 0
+    /// Deliveries that were dropped because an MQTT client did not keep up.
+    package var overflowed: UInt64 = 0
     /// Stored inline, because a direct reply and a get update it.
     private var fromQuorum = DeliveryTraffic()
     private var fromClassic = DeliveryTraffic()
@@ -105,6 +107,7 @@ package struct MessageTraffic: Hashable, Sendable {
         sum.circled += more.circled
         sum.deadLettered += more.deadLettered
         sum.unroutableDeadLetters += more.unroutableDeadLetters
+        sum.overflowed += more.overflowed
         sum.fromQuorum += more.fromQuorum
         sum.fromClassic += more.fromClassic
         sum.fromStream += more.fromStream

@@ -95,7 +95,7 @@ extension GatewayChannel {
 
 extension GatewayConnection {
     fileprivate var details: FieldTable {
-        let hasName = clientProtocol == .stomp || clientProtocol == .stream
+        let hasName = clientProtocol != .amqp091 && clientProtocol != .http
         let name = hasName ? adapter?.protocolName ?? clientProtocol.displayName : "{0,9,1}"
         return [
             "peer_host": .string(endpoints.peerHost), "peer_port": .int32(Int32(clamping: endpoints.peerPort)),

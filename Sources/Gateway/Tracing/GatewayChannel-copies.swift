@@ -5,42 +5,48 @@ import Topology
 
 /// Copies of what clients publish and get, for whoever binds a queue to `amq.rabbitmq.trace`: RabbitMQ's firehose.
 extension GatewayChannel {
-    private static let traceExchange = "amq.rabbitmq.trace"
-
     func copyPublish(_ targets: [RouteTarget], _ body: UnsafeRawBufferPointer) {
-        let queues = targets.compactMap { target -> FieldValue? in
-            guard case .queue(let session) = target else { return nil }
-            return access.topology.queue(group: session.handle.group).map { .string($0.name) }
-        }
-        publisher.head.withParts { exchange, key, properties in
-            let name = String(decoding: exchange, as: UTF8.self)
-            copy("publish." + name, name, key, properties, body, ["routed_queues": .array(queues)])
-        }
+        let queues = targets.compactMap { if case .queue(let session) = $0 { session.handle.group } else { nil } }
+        connection.copyPublish(publisher.head, body, to: queues, channel: number)
     }
 
     func copyDelivery(_ envelope: MessageView, from queue: String, redelivered: Bool) {
         let name = String(decoding: envelope.exchange, as: UTF8.self)
         // What is got from a queue of copies is not copied again.
-        guard name != GatewayChannel.traceExchange else { return }
-        copy(
+        guard name != GatewayConnection.traceExchange else { return }
+        connection.copy(
             "deliver." + queue, name, envelope.routingKey, envelope.properties, envelope.body,
-            ["redelivered": .int32(redelivered ? 1 : 0)])
+            ["redelivered": .int32(redelivered ? 1 : 0)], channel: number)
+    }
+}
+
+extension GatewayConnection {
+    fileprivate static let traceExchange = "amq.rabbitmq.trace"
+
+    func copyPublish(
+        _ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer, to queues: [GroupID], channel: UInt16
+    ) {
+        let names = queues.compactMap { broker.node.topology.queue(group: $0).map { FieldValue.string($0.name) } }
+        head.withParts { exchange, key, properties in
+            let name = String(decoding: exchange, as: UTF8.self)
+            copy("publish." + name, name, key, properties, body, ["routed_queues": .array(names)], channel: channel)
+        }
     }
 
-    private func copy(
+    fileprivate func copy(
         _ event: String, _ exchange: String, _ key: UnsafeRawBufferPointer, _ properties: UnsafeRawBufferPointer,
-        _ body: UnsafeRawBufferPointer, _ more: FieldTable
+        _ body: UnsafeRawBufferPointer, _ more: FieldTable, channel: UInt16
     ) {
         // Nobody adds to what is stored now.
         guard broker.alarms.reason == nil else { return }
-        broker.notices.publish(to: GatewayChannel.traceExchange, in: access.vhost, key: event, body) {
+        broker.notices.publish(to: GatewayConnection.traceExchange, in: vhost, key: event, body) {
             var headers: FieldTable = [
                 "exchange_name": .string(exchange),
                 "routing_keys": .array([.longString(Bytes(copying: key))]),
                 "properties": .table((try? BasicProperties(decoding: properties))?.table ?? [:]),
-                "node": .string(self.broker.nodeName), "vhost": .string(self.access.vhost),
-                "connection": .string(self.connection.endpoints.name), "channel": .int32(Int32(self.number)),
-                "user": .string(self.connection.user),
+                "node": .string(self.broker.nodeName), "vhost": .string(self.vhost),
+                "connection": .string(self.endpoints.name), "channel": .int32(Int32(channel)),
+                "user": .string(self.user),
             ]
             headers.fields += more.fields
             var copied = BasicProperties()

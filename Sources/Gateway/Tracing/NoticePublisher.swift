@@ -46,11 +46,12 @@ final class NoticePublisher {
             return
         }
         let groups = routing.queues + routing.histories
-        guard !groups.isEmpty else { return }
+        guard !groups.isEmpty || routing.reachesBridge else { return }
         var head = EnvelopeHead()
         Bytes(exchange).withUnsafeBytes { name in key.withUnsafeBytes { head.begin(exchange: name, routingKey: $0) } }
         message().encoded().withUnsafeBytes { head.finish(properties: $0) }
         for group in groups { store(head, body, in: group) }
+        if routing.reachesBridge { broker.publishToBridge(head, body, in: vhost, from: nil) { _ in } }
     }
 
     func store(_ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer, in group: GroupID) {

@@ -10,6 +10,8 @@ package struct GroupKind: Hashable, Sendable {
     package static let metadata = GroupKind(0)
     /// A group that a queue record of the metadata creates.
     package static let queue = GroupKind(1)
+    /// The MQTT sessions and retained messages of a virtual host. It has a queue record too.
+    package static let mqttStore = GroupKind(2)
 }
 
 /// A group has a kind for which no `MachineService` is registered.

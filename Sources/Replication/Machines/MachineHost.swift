@@ -81,6 +81,12 @@ package final class MachineHost {
     /// Whether the process of a peer has certainly ended.
     package func hasEnded(_ peer: NodeID) -> Bool { shard.peers[peer]?.end == .certain }
 
+    /// Sends a payload to the gateway of an event loop, on this node or another. It is lost if the link fails.
+    package func sendToGateway(of receiver: NodeID, loop: UInt16, _ payload: Bytes) {
+        guard receiver == node else { return shard.sendToGateway(of: receiver, loop: loop, payload) }
+        shard.output.gatewayMessages.append((node, loop, payload))
+    }
+
     /// Sends a message to the same service on a peer. The message is lost if the link fails.
     package func send(
         _ kind: PeerMessageKind, group: GroupID, to peer: NodeID, sizeHint: Int, _ content: (inout ByteWriter) -> Void

@@ -39,6 +39,14 @@ extension Shard {
         if let replica = replicas[group] { submit(proposal, to: replica) }
     }
 
+    /// Passes what a gateway has sent as `GatewayPayload.toMachine` to the service of a kind.
+    package func receive(
+        fromGateway content: Bytes, on sender: NodeID, for kind: GroupKind, group: GroupID, now: Instant
+    ) throws(DecodingFailure) {
+        self.now = now
+        try service(for: kind)?.receive(.gateway, content, group: group, from: sender)
+    }
+
     /// The shortest time between two timeouts of a machine, so that deadlines in quick succession share one entry.
     private static let leastTimeout = Interval.milliseconds(5)
 

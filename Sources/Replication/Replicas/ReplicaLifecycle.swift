@@ -241,7 +241,8 @@ package final class ReplicaLifecycle {
             }
             guard (1...RaftLimits.voters).contains(members.count) else { return nil }
             return GroupDescriptor(
-                members: members, preferredLeader: preferred, revision: record.copy(on: shard.node)?.since ?? 0)
+                members: members, preferredLeader: preferred, revision: record.copy(on: shard.node)?.since ?? 0,
+                kind: record.isMQTTStore ? .mqttStore : .queue)
         }
     }
 

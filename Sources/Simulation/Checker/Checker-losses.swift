@@ -21,6 +21,7 @@ extension Checker {
             (committed[group], configurations[group], models[group], history[group]) = (nil, nil, nil, nil)
             simulation.streams?.checker.forget(group)
             simulation.shovels?.checker.forget(group)
+            simulation.mqtt?.model.remove(group)
         }
         // What only lost disks had may come again with other contents, and the terms of leaders with other leaders.
         let affected = Set(broken + unborn)
@@ -58,6 +59,7 @@ extension Checker {
         models[group] = nil
         simulation.streams?.checker.forget(group)
         simulation.shovels?.checker.forget(group)
+        simulation.mqtt?.model.forget(group)
         for entry in entries.prefix(count) { apply(entry) }
     }
 

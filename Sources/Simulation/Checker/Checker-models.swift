@@ -8,6 +8,7 @@ extension Checker {
         let group = entry.group
         if simulation.streams?.checker.apply(entry) == true { return }
         if simulation.shovels?.checker.apply(entry) == true { return }
+        if simulation.mqtt?.model.apply(entry) == true { return }
         var model =
             models.removeValue(forKey: group)
             ?? QueueModel(group, takesLetters: QueueHabits.takesLetters(topology.queue(group: group)?.name))

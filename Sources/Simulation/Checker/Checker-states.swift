@@ -11,6 +11,7 @@ extension Checker {
         for process in simulation.processes where process.node != simulation.strays.stranded {
             simulation.streams?.checker.compareStates(of: process)
             simulation.shovels?.checker.compareStates(of: process)
+            simulation.mqtt?.model.compareStates(of: process)
             for group in process.shard.replicaGroups {
                 guard let state = process.shard.replicaState(of: group) else { continue }
                 if group == .topology {
@@ -36,7 +37,7 @@ extension Checker {
     /// What a transfer leaves out, because a committed command behind its snapshot acknowledged it, is missing only
     /// until the replica has applied that command, too.
     private func isLive(_ index: LogIndex, in group: GroupID) -> Bool {
-        guard let model = models[group] else { return true }
+        guard let model = models[group] else { return simulation.mqtt?.model.isLive(index, in: group) ?? true }
         return model.machine.liveIndices.contains { $0.contains(index) }
     }
 

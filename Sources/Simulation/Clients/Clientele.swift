@@ -42,6 +42,7 @@ final class Clientele {
         for user in users { user.nodeDied() }
         simulation.streams?.crashed(process)
         simulation.shovels?.crashed(process)
+        simulation.mqtt?.crashed(process)
     }
 
     /// Whether every question and every publish was answered.

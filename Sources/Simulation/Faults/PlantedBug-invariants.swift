@@ -47,6 +47,13 @@ extension PlantedBug {
         case .shovelRepeatStored: "links move once"
         case .refusedMessageOvertaken, .oldShovelConsumerKept, .shovelIgnoresRefusal: "links keep order"
         case .shovelAnchorAcknowledged: "links lose nothing"
+        case .pubackBeforeStore: "MQTT loses nothing"
+        case .packetIDsForgotten: "MQTT QoS 2"
+        case .pubrelBeforeStore: "MQTT QoS 2"
+        case .deliveriesRenumbered: "MQTT packet identifiers"
+        case .willsLostWithNode: "MQTT wills"
+        case .subackBeforeMesh: "MQTT subscriptions"
+        case .claimIgnored: "one MQTT connection"
         }
     }
 

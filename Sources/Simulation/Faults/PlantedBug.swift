@@ -1,5 +1,6 @@
 import Gateway
 import Links
+import MQTTStore
 import PeerLink
 import Primitives
 import QueueHost
@@ -140,6 +141,20 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case shovelIgnoresRefusal = "shovel-ignores-refusal"
     /// A shovel acknowledges its last message while the target would still take an identical one for a repetition.
     case shovelAnchorAcknowledged = "shovel-anchor-acknowledged"
+    /// PUBACK is sent before the MQTT store has the message.
+    case pubackBeforeStore = "puback-before-store"
+    /// A session forgets the QoS 2 messages that its client has published when the client reconnects.
+    case packetIDsForgotten = "packet-ids-forgotten"
+    /// PUBREL is sent although the MQTT store does not know that the client has the message.
+    case pubrelBeforeStore = "pubrel-before-store"
+    /// A resumed session sends its messages again with other packet identifiers.
+    case deliveriesRenumbered = "deliveries-renumbered"
+    /// The wills of a lost node's clients are not published.
+    case willsLostWithNode = "wills-lost-with-node"
+    /// SUBACK is sent before the other nodes know the subscription.
+    case subackBeforeMesh = "suback-before-mesh"
+    /// A connection stays open although another node has a newer one with the same client identifier.
+    case claimIgnored = "claim-ignored"
 }
 
 extension PlantedBug {
@@ -200,6 +215,20 @@ extension PlantedBug {
         switch self {
         case .shovelIgnoresRefusal: .ignoresRefusals
         case .shovelAnchorAcknowledged: .acknowledgesAnchor
+        default: nil
+        }
+    }
+
+    /// The corresponding bug of MQTT, if there is one.
+    var mqttBug: MQTTBug? {
+        switch self {
+        case .pubackBeforeStore: .acknowledgesEarly
+        case .packetIDsForgotten: .forgetsPacketIDs
+        case .pubrelBeforeStore: .releasesEarly
+        case .deliveriesRenumbered: .renumbersDeliveries
+        case .willsLostWithNode: .losesWills
+        case .subackBeforeMesh: .subscribesLocally
+        case .claimIgnored: .ignoresClaims
         default: nil
         }
     }

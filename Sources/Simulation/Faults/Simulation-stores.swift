@@ -1,4 +1,5 @@
 import LogStore
+import MQTTHost
 import PeerLink
 import Primitives
 import QueueHost
@@ -360,7 +361,7 @@ extension Simulation {
         guard let (log, recovered, _) = open(node) else { return }
         let shard = Shard(
             node: other, peers: nodes.filter { $0 != other }, recovered: recovered, configuration: plan.shard,
-            services: [QueueService.self],
+            services: [QueueService.self, MQTTStoreService.self],
             seed: random.next(), now: now)
         // A copy that was put back may be from before the disk was taken in.
         if shard.stores.ownerOfLocalStore != node

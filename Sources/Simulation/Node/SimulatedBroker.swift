@@ -1,5 +1,7 @@
 import Gateway
 import Logging
+import MQTTServer
+import MQTTStore
 import Primitives
 import QueueClient
 import QueueHost
@@ -29,6 +31,7 @@ final class SimulatedBroker {
         var configuration = BrokerConfiguration()
         configuration.backlogLimit = 2_048
         if process.simulation.retryCycle != nil { configuration.deadLetterWindow = RetryCycle.deadLetterWindow }
+        if process.simulation.mqtt != nil { configuration.topicBridge = MQTTRouter.self }
         configuration.eventLoops = executors.count
         brokers = BrokerLoops(
             node: self, configuration: configuration, main: executors[0], others: Array(executors.dropFirst()),
@@ -49,6 +52,10 @@ final class SimulatedBroker {
                 loop.take(.leaderMessage(.groupGone, group: queue.group, from: nodeID, loop: nil))
             }
         }
+    }
+
+    func plant(_ bug: MQTTBug) {
+        for loop in loops { (loop.bridge as? MQTTRouter)?.planted.activeBug = bug }
     }
 
     /// Sends everything that the brokers have gathered.
@@ -97,6 +104,11 @@ extension SimulatedBroker: BrokerNode {
             process.shard.sendToGateway(of: gateway.node, loop: gateway.shard, payload)
         }
         process.setNeedsFlush()
+    }
+
+    func sendToMQTTStore(_ group: GroupID, _ frame: Bytes, from sender: NodeID) throws(DecodingFailure) {
+        process.setNeedsFlush()
+        try process.shard.receive(fromGateway: frame, on: sender, for: .mqttStore, group: group, now: process.now)
     }
 
     func isUp(_ node: NodeID) -> Bool { process.shard.isUp(node) }

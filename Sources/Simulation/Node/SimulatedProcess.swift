@@ -1,5 +1,6 @@
 import Gateway
 import LogStore
+import MQTTHost
 import PeerLink
 import Primitives
 import QueueClient
@@ -101,7 +102,7 @@ final class SimulatedProcess {
         startedAt = now
         shard = Shard(
             node: node, peers: peers, recovered: recovered, configuration: simulation.plan.shard,
-            services: [QueueService.self],
+            services: [QueueService.self, MQTTStoreService.self],
             seed: self.random.next(), now: now)
         shard.rollbacks.remember(simulation.volume(of: node).knownStores)
         liveness = NodeLiveness(configuration: LivenessConfiguration(), nodes: peers, now: now)
@@ -231,6 +232,9 @@ final class SimulatedProcess {
         if let bug = simulation.plant?.queueHostBug { shard.queues.plant(bug) }
         if let bug = simulation.plant?.streamBug { shard.queues.streams.planted.activeBug = bug }
         if let bug = simulation.plant?.shardBug { shard.plant(bug) }
+        guard let bug = simulation.plant?.mqttBug else { return }
+        shard.mqttStores?.planted.activeBug = bug
+        broker.plant(bug)
     }
 
     func perform(_ output: ShardOutput) {

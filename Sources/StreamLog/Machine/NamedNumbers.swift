@@ -58,9 +58,3 @@ package struct NamedNumbers: Sendable {
         guard items.count == Int(count) else { throw .invalid("repeated name") }
     }
 }
-
-extension Bytes {
-    func precedes(_ other: Bytes) -> Bool {
-        withUnsafeBytes { own in other.withUnsafeBytes { own.lexicographicallyPrecedes($0) } }
-    }
-}

@@ -17,19 +17,29 @@ package struct TopicPermissions: Hashable, Sendable {
     let readPattern: PermissionPattern
 
     /// Compiles the patterns, in which `{username}` and `{vhost}` stand for the names.
-    package init(user: String, vhost: String, exchange: String, write: String, read: String) {
+    ///
+    /// - Parameter clientID: the MQTT client identifier that `{client_id}` stands for.
+    package init(user: String, vhost: String, exchange: String, write: String, read: String, clientID: String? = nil) {
         self.user = user
         self.vhost = vhost
         self.exchange = exchange
         self.write = write
         self.read = read
         func expand(_ pattern: String) -> PermissionPattern {
-            PermissionPattern(
-                pattern.replacing("{username}", with: PermissionPattern.escape(user))
-                    .replacing("{vhost}", with: PermissionPattern.escape(vhost)))
+            let text = pattern.replacing("{username}", with: PermissionPattern.escape(user))
+                .replacing("{vhost}", with: PermissionPattern.escape(vhost))
+            return PermissionPattern(
+                clientID.map { text.replacing("{client_id}", with: PermissionPattern.escape($0)) } ?? text)
         }
         writePattern = expand(write)
         readPattern = expand(read)
+    }
+
+    /// The permissions of one MQTT client; nil if they do not depend on its identifier.
+    package func forClient(_ clientID: String) -> TopicPermissions? {
+        guard write.contains("{client_id}") || read.contains("{client_id}") else { return nil }
+        return TopicPermissions(
+            user: user, vhost: vhost, exchange: exchange, write: write, read: read, clientID: clientID)
     }
 
     /// Whether the pattern of `kind` finds itself in the key. Nothing is configured by a key.
@@ -45,8 +55,12 @@ package struct TopicPermissions: Hashable, Sendable {
 extension Topology {
     /// Whether the user may publish to a topic exchange with this key, or bind from it.
     package func allows(user: String, vhost: String, _ kind: PermissionKind, exchange: String, key: String) -> Bool {
-        guard let user = box.state.users[Bytes(user)], !user.topics.isEmpty else { return true }
-        return user.topics[TopicPlace(vhost: vhost, exchange: exchange)]?.allows(kind, key) ?? true
+        topicPermissions(user: user, vhost: vhost, exchange: exchange)?.allows(kind, key) ?? true
+    }
+
+    package func topicPermissions(user: String, vhost: String, exchange: String) -> TopicPermissions? {
+        guard let user = box.state.users[Bytes(user)], !user.topics.isEmpty else { return nil }
+        return user.topics[TopicPlace(vhost: vhost, exchange: exchange)]
     }
 
     /// All topic permissions, sorted by user, virtual host and exchange.

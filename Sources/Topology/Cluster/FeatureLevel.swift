@@ -78,6 +78,8 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
     case streams = "streams"
     /// Shovels and federation.
     case links = "shovels_and_federation"
+    /// MQTT stores, and the messages between the nodes' topic bridges.
+    case mqtt = "mqtt"
 
     /// From which level on it is there.
     package var level: FeatureLevel {
@@ -92,7 +94,7 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
         case .queueTypes: FeatureLevel(known: 9)
         case .conditionalChanges, .deadLettersBeforeDeletion: FeatureLevel(known: 10)
         case .partialPartitions, .storeHistories, .queueBacklogBytes, .pausedDeliveries, .untypedQueuePolicies,
-            .virtualHostHistory, .streams, .links:
+            .virtualHostHistory, .streams, .links, .mqtt:
             FeatureLevel(known: 11)
         }
     }
@@ -122,6 +124,7 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
         case .virtualHostHistory: "The history records the traffic of each virtual host"
         case .streams: "Streams are available, and quorum queues can keep a history of acknowledged messages"
         case .links: "Shovels and federation links run, and queues drop the messages that a link sends twice"
+        case .mqtt: "MQTT clients can connect, and their sessions and retained messages are replicated"
         case .pausedDeliveries: "Messages for a client that is not reading stay on their queue's leader"
         case .conditionalChanges: "Concurrent changes to one object through different nodes do not overwrite each other"
         }
@@ -138,9 +141,10 @@ extension TopologyCommand {
         case .putUser(let user): user.feature
         case .bootstrap(let bootstrap): bootstrap.user.feature
         case .declareExchange(let exchange): exchange.routingType.feature
+        case .declareQueue(let declaration): declaration.isMQTTStore ? .mqtt : nil
         case .putVirtualHost, .deleteVirtualHost, .deleteUser, .setPermissions, .clearPermissions,
             .setTopicPermissions, .clearTopicPermissions, .setLimit, .setParameter, .putPolicy, .deletePolicy,
-            .deleteExchange, .declareQueue, .deleteQueue, .bind, .unbind, .connectionClosed,
+            .deleteExchange, .deleteQueue, .bind, .unbind, .connectionClosed,
             .registerNode, .replaceStore, .nodeIncarnation, .nodeLost, .raiseFeatureLevel:
             nil
         }

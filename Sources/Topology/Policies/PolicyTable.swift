@@ -49,7 +49,7 @@ struct PolicyTable: Sendable {
     /// - Parameter includesClassic: a quorum queue that was declared without a type also takes policies for classic
     ///   queues, since it would be one in RabbitMQ.
     func policy(_ kind: PolicyKind, of queue: QueueRecord, includesClassic: Bool) -> PolicyRecord? {
-        guard !queue.isHistory else { return nil }
+        guard !queue.isHistory, !queue.isMQTTStore else { return nil }
         func first(_ isMeant: (PolicyRecord) -> Bool) -> PolicyRecord? {
             rows.first { $0.record.kind == kind && isMeant($0.record) && $0.pattern.matches(queue.name) }?.record
         }

@@ -210,10 +210,3 @@ enum TableHash {
         }
     }
 }
-
-extension Bytes {
-    /// Lexicographic order.
-    func precedes(_ other: Bytes) -> Bool {
-        withUnsafeBytes { a in other.withUnsafeBytes { b in a.lexicographicallyPrecedes(b) } }
-    }
-}

@@ -31,6 +31,14 @@ package struct RouteBuffer: Sendable {
     /// More routing keys of the message, besides the one that it is routed by: each exchange on the way looks at all.
     package var otherKeys: [Bytes] = []
 
+    /// An exchange that also has subscribers which the topology does not know.
+    package var bridgedExchange: ExchangeRef?
+    /// Whether those subscribers want the message, so that the exchange's alternate does not get it.
+    package var isBridged = false
+    package internal(set) var reachedBridgedExchange = false
+    /// The result depends on `isBridged`.
+    package internal(set) var dependsOnBridge = false
+
     /// Where the message came in.
     let node: NodeID?
     /// Exchanges still to visit; those before `cursor` are done.
@@ -60,7 +68,7 @@ package struct RouteBuffer: Sendable {
         targets.removeAll(keepingCapacity: true)
         histories.removeAll(keepingCapacity: true)
         pending.removeAll(keepingCapacity: true)
-        dependsOnHeaders = false
+        (dependsOnHeaders, reachedBridgedExchange, dependsOnBridge) = (false, false, false)
         work = 0
     }
 }

@@ -258,10 +258,13 @@ extension Router {
             let keys = buffer.otherKeys
             for key in keys { key.withUnsafeBytes { exchange.table.match($0, queues, &buffer) } }
         }
+        let isBridged = buffer.bridgedExchange?.serial == exchange.serial
+        if isBridged { buffer.reachedBridgedExchange = true }
         if let alternate = exchange.alternate, buffer.targets.count == targets, buffer.pending.count == pending,
             let ref = alternate.withUnsafeBytes({ refs[$0] })
         {
-            buffer.pending.append(ref.slot)
+            if isBridged { buffer.dependsOnBridge = true }
+            if !(isBridged && buffer.isBridged) { buffer.pending.append(ref.slot) }
         }
         return isUnique
     }

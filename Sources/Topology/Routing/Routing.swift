@@ -14,7 +14,9 @@ struct Routing: Sendable {
             for exchange in host.sortedExchanges {
                 router.addExchange(exchange.record, alternate: host.alternate(of: exchange.record))
             }
-            for queue in host.sortedQueues { router.addQueue(Bytes(queue.record.name), queue.record.group) }
+            for queue in host.sortedQueues where !queue.record.isMQTTStore {
+                router.addQueue(Bytes(queue.record.name), queue.record.group)
+            }
             for binding in host.sortedBindings { router.bind(binding) }
         }
     }
@@ -90,6 +92,8 @@ struct Routing: Sendable {
             let alternate = state.hosts[Bytes(record.vhost)]?.alternate(of: record)
             update(record.vhost) { $0.addExchange(record, alternate: alternate) }
         case .exchangeDeleted(let record): update(record.vhost) { $0.removeExchange(Bytes(record.name)) }
+        case .queueCreated(let record) where record.isMQTTStore: break
+        case .queueDeleted(let record) where record.isMQTTStore: break
         case .queueCreated(let record): update(record.vhost) { $0.addQueue(Bytes(record.name), record.group) }
         case .queueDeleted(let record): update(record.vhost) { $0.removeQueue(Bytes(record.name)) }
         case .bindingCreated(let binding): update(binding.vhost) { $0.bind(binding) }

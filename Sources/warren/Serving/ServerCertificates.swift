@@ -1,6 +1,7 @@
 import AMQPServer
 import Gateway
 import Logging
+import MQTTServer
 import Management
 import NIOCore
 import STOMPServer
@@ -44,6 +45,7 @@ struct ServerCertificates {
             let adapter: any ProtocolAdapter.Type =
                 switch listener.clientProtocol {
                 case .stomp: STOMPConnection.self
+                case .mqtt: MQTTConnection.self
                 case .stream: StreamConnection.self
                 case .amqp091, .http: ClientConnection.self
                 }

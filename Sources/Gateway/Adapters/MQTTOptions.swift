@@ -1,0 +1,46 @@
+package import Primitives
+
+/// The `mqtt.*` settings. The defaults are RabbitMQ's where it has the same setting.
+package struct MQTTOptions: Sendable {
+    /// Whether a client without a user name is logged in as the anonymous user.
+    package var allowsAnonymous = true
+    /// Nil if there is none.
+    package var anonymousUser: String? = "guest"
+    package var anonymousPassword = "guest"
+    /// The virtual host of a client whose user name and port name none.
+    package var defaultVirtualHost = "/"
+    /// The exchange through which messages pass to and from other protocols.
+    package var exchange = "amq.topic"
+    /// Whether a TLS client that sends no user name is logged in by its certificate.
+    package var logsInByCertificate = false
+    /// Whether the client identifier of a TLS client must be the distinguished name of its certificate.
+    package var takesClientIDFromCertificate = false
+    package var disconnectsUnauthorized = true
+    package var loginTimeout = Interval.seconds(10)
+    /// The largest packets, in bytes. `BrokerConfiguration.maxMessageSize` also applies.
+    package var maxPacketSizeBeforeLogin = 64 << 10
+    package var maxPacketSize = 16 << 20
+    /// In seconds. The highest value stands for no limit.
+    package var maxSessionExpiry: UInt32 = 86_400
+    /// The longest keep alive of an MQTT 5.0 client, in seconds; 0 for no limit.
+    package var maxKeepAlive: UInt16 = 0
+    package var topicAliasMaximum: UInt16 = 16
+    /// The QoS 1 and 2 messages that a client may have unacknowledged.
+    package var receiveMaximum: UInt16 = 1_000
+    /// The unacknowledged deliveries of a client that names no Receive Maximum.
+    package var prefetch: UInt16 = 100
+    /// The waiting messages from which QoS 0 messages are dropped for a client whose socket is full.
+    package var mailboxSoftLimit = 200
+    package var maxSubscriptions = 1_000
+    /// The messages that may wait for one session, and for all sessions of a virtual host.
+    package var maxQueuedMessages = 1_000_000
+    package var maxTotalQueuedMessages = 5_000_000
+    /// Whether a message is dropped for a full session, instead of being refused.
+    package var dropsOverflow = false
+    /// Whether retained messages are kept at all.
+    package var retainsMessages = true
+    package var maxRetainedMessages = 100_000
+    package var maxRetainedBytes = 1 << 30
+
+    package init() {}
+}

@@ -1,0 +1,136 @@
+package import AMQP
+import Logging
+import Messages
+package import Primitives
+import QueueClient
+package import QuorumQueue
+import Topology
+
+/// Publishes for clients that have no channel. They share one session with each queue, so that a large fleet costs a
+/// queue no more than one client does.
+package final class PooledPublisher {
+    /// The queues that a routing key reaches.
+    package struct Route {
+        fileprivate let vhost: String
+        fileprivate let exchange: String
+        fileprivate let key: Bytes
+        fileprivate let generation: UInt64
+        fileprivate var queues: [GroupID] = []
+        fileprivate var histories: [GroupID] = []
+        /// The exchange's place in `ExchangeTallies`; nil if the exchange does not exist.
+        fileprivate var tally: Int?
+        fileprivate var isCacheable = true
+
+        package var queueCount: Int { queues.count }
+    }
+
+    private unowned let broker: BrokerLoop
+    private let targets = PublishTargets()
+    private var head = EnvelopeHead()
+
+    package init(_ broker: BrokerLoop) { self.broker = broker }
+
+    /// Whether another message with the same key may use a route.
+    package func isCurrent(_ route: Route) -> Bool {
+        route.isCacheable && route.generation == broker.topologyGeneration
+    }
+
+    /// Routes a message that the bridge has already matched against its own subscribers. A key of more than 255 bytes
+    /// reaches no queue, and neither does any key if the exchange does not exist.
+    ///
+    /// - Parameter connection: the client whose permissions are checked; nil for the broker itself.
+    /// - Throws: if the client may not publish with this key.
+    package func route(
+        to exchange: String, in vhost: String, key: Bytes, for connection: GatewayConnection?, hasSubscribers: Bool,
+        properties: () -> BasicProperties
+    ) throws(Refusal) -> Route {
+        var route = Route(vhost: vhost, exchange: exchange, key: key, generation: broker.topologyGeneration)
+        let routing: Routing
+        do throws(Refusal) {
+            routing = try key.withUnsafeBytes { key throws(Refusal) in
+                try broker.route(
+                    to: exchange, in: vhost, key: key, checking: connection?.access, isBridged: hasSubscribers,
+                    headers: { properties().headers?[$0] }, properties: { properties()[$0] })
+            }
+        } catch {
+            guard case .notFound = error else { throw error }
+            return route
+        }
+        if key.count <= 255 { (route.queues, route.histories) = (routing.queues, routing.histories) }
+        route.isCacheable = routing.isCacheable
+        route.tally = broker.statistics.exchanges.place(
+            of: routing.exchange, named: routing.exchangeName, vhost: vhost, in: broker.node.topology,
+            generation: route.generation)
+        return route
+    }
+
+    /// Counts a client's message in the statistics of its exchange.
+    package func count(_ route: Route, hasSubscribers: Bool) {
+        guard let tally = route.tally else { return }
+        let copies = route.queues.count + (hasSubscribers ? 1 : 0)
+        broker.statistics.exchanges.count(copies: copies, at: tally)
+        if copies == 0 { broker.statistics.exchanges.countUnroutable(at: tally, key: String(decoding: route.key)) }
+    }
+
+    /// Whether `publish` has anything to do for a message on this route.
+    package func needsEnvelope(_ route: Route) -> Bool {
+        !route.queues.isEmpty || !route.histories.isEmpty
+            || (broker.tracing.isCopying && broker.tracing.isCopying(route.vhost) && route.key.count <= 255)
+    }
+
+    /// Whether publishers on this route have to wait, because a queue or the event loop has too much unanswered.
+    package func isBlocked(_ route: Route) -> Bool {
+        route.queues.contains { group in
+            guard let handle = broker.queues[group] else { return false }
+            return handle.client.isBlocked || (broker.largeBodies.isFull && targets.hasUnconfirmed(group))
+        }
+    }
+
+    /// Stores a message in the queues of its route, for which `needsEnvelope` must be true.
+    ///
+    /// - Parameters:
+    ///   - id: lets the queues drop a repetition of the message.
+    ///   - done: called once with the worst answer of the queues, possibly at once.
+    package func publish(
+        _ body: Bytes, properties: BasicProperties, on route: Route, id: PublishingID?,
+        from connection: GatewayConnection?, done: @escaping (PublishOutcome) -> Void
+    ) {
+        let encoded = properties.encoded()
+        // Consumers of AMQP 0-9-1 could not receive it.
+        guard encoded.count <= Int(broker.configuration.frameMax) - 12 else {
+            guard !route.queues.isEmpty else { return done(.unroutable) }
+            connection?.log("message refused: its properties exceed what frame_max allows", level: .warning)
+            return done(.refused(.unavailable))
+        }
+        Bytes(route.exchange).withUnsafeBytes { exchange in
+            route.key.withUnsafeBytes { head.begin(exchange: exchange, routingKey: $0) }
+        }
+        encoded.withUnsafeBytes { head.finish(properties: $0) }
+        let options = PublishOptions(expiration: properties.expiration.flatMap { UInt64($0) }, publishingID: id)
+        var (open, outcome) = (route.queues.count + 1, PublishOutcome.unroutable)
+        func answer(_ result: PublishOutcome) {
+            if outcome == .unroutable || !result.isAck { outcome = result }
+            open -= 1
+            if open == 0 { done(outcome) }
+        }
+        body.withUnsafeBytes { body in
+            if broker.tracing.isCopying(route.vhost) {
+                connection?.copyPublish(head, body, to: route.queues, channel: 1)
+            }
+            for group in route.histories { broker.notices.store(head, body, in: group) }
+            for group in route.queues {
+                // A queue that has been deleted, such as that of a subscriber who left, was no target.
+                let finish = { (result: PublishOutcome) in
+                    answer(result == .refused(.queueDeleted) ? .unroutable : result)
+                }
+                if !targets.target(group, broker).publish(head, body, options, finish) { answer(.unroutable) }
+            }
+        }
+        answer(.unroutable)
+    }
+
+    /// Closes the sessions that have not been used for a while.
+    package func tick(now: Instant) {
+        if !targets.isEmpty { targets.endIdle(now: now) }
+    }
+}

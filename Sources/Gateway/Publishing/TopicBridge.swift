@@ -1,0 +1,59 @@
+package import AMQP
+package import Messages
+import Primitives
+package import QueueHost
+package import Topology
+
+/// Connects one exchange of each virtual host to subscribers that have no queue and no binding: MQTT's.
+///
+/// Each event loop has one bridge. The gateway asks it about every message that is routed through
+/// `MQTTOptions.exchange`, but only in virtual hosts in which it is active.
+package protocol TopicBridge: AnyObject, SendableMetatype {
+    init(_ broker: BrokerLoop)
+
+    /// Whether a virtual host may have subscribers. The bridge calls `BrokerLoop.invalidateRoutes` when that begins.
+    func isActive(in vhost: String) -> Bool
+    func hasSubscribers(for key: UnsafeRawBufferPointer, headers: (String) -> FieldValue?, in vhost: String) -> Bool
+    /// Gives a message to the subscribers of its routing key.
+    ///
+    /// - Parameters:
+    ///   - connection: is not read while the subscribers' nodes are too far behind.
+    ///   - done: may be called at once.
+    func publish(
+        _ message: MessageView, in vhost: String, from connection: GatewayConnection?,
+        done: @escaping (PublishOutcome) -> Void)
+
+    /// Takes ticks, changes of leaders and links, and the payloads that `GatewayPayload` addresses to the bridge.
+    func take(_ news: NodeNews)
+    func topologyChanged(_ changes: [TopologyChange])
+    /// Called at the end of each tick, after the connections have been flushed.
+    func flush()
+    /// The subscriptions and publishers of its clients, which have no channels.
+    var clientTotals: ClientTotals { get }
+}
+
+extension BrokerLoop {
+    func publishToBridge(
+        _ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer, in vhost: String,
+        from connection: GatewayConnection?, done: @escaping (PublishOutcome) -> Void
+    ) {
+        head.message(body: body).withUnsafeBytes { bytes in
+            guard let bridge, let message = try? MessageView(bytes) else { return done(.unroutable) }
+            bridge.publish(message, in: vhost, from: connection, done: done)
+        }
+    }
+}
+
+extension Publisher {
+    /// Hands the present message to the bridge, which counts as one of its targets.
+    func publishToBridge(_ body: UnsafeRawBufferPointer, tag: UInt64) {
+        broker.publishToBridge(head, body, in: connection.vhost, from: connection) { [self, channel] outcome in
+            guard tag != 0, !channel.hasEnded else { return }
+            if case .refused(let reason) = outcome {
+                refuse(tag...tag, reason)
+            } else {
+                confirm(tag...tag, isStored: outcome == .stored)
+            }
+        }
+    }
+}

@@ -1,0 +1,24 @@
+import NIOCore
+
+/// Gives each read a new buffer, so that an idle connection holds almost none. It suits fleets of quiet devices.
+///
+/// With `maxMessagesPerRead` at 1, NIO keeps a channel's first buffer and no other. That one is therefore small, and
+/// NIO never uses it again, because this type names no size in advance and always reports that it may grow.
+struct UnpooledReceiveBuffers: RecvByteBufferAllocator {
+    private var sizes: AdaptiveRecvByteBufferAllocator
+    private var isFirst = true
+
+    init(_ sizes: AdaptiveRecvByteBufferAllocator) { self.sizes = sizes }
+
+    func buffer(allocator: ByteBufferAllocator) -> ByteBuffer {
+        isFirst ? allocator.buffer(capacity: 128) : sizes.buffer(allocator: allocator)
+    }
+
+    mutating func record(actualReadBytes: Int) -> Bool {
+        isFirst = false
+        _ = sizes.record(actualReadBytes: actualReadBytes)
+        return true
+    }
+
+    func nextBufferSize() -> Int? { nil }
+}

@@ -1,0 +1,55 @@
+public import Primitives
+
+/// A dictionary whose keys are topic filters or topic names, and which finds the keys that match.
+@usableFromInline
+package struct TopicMap<Value> {
+    @usableFromInline var tree = TopicTree()
+    /// By slot. A slot has a value exactly if it is a member of `tree`.
+    @usableFromInline var values: [Value?] = []
+
+    package init() {}
+
+    package var count: Int { tree.count }
+    package var nodeCount: Int { tree.nodeCount }
+    /// The slots of all keys.
+    package var slots: [Int] { tree.slots }
+
+    package func key(at slot: Int) -> Bytes { tree.path(at: slot) }
+
+    /// The value in a slot that a search has returned. It is nil if the key has been removed since.
+    @inlinable package subscript(slot slot: Int) -> Value? { values[slot] }
+
+    @inlinable package subscript(key: Bytes) -> Value? {
+        key.withUnsafeBytes { tree.slot(of: $0) }.flatMap { values[$0] }
+    }
+
+    /// Changes the value of a key in place. The value is nil for a key that is absent or is to be removed.
+    @discardableResult
+    @inlinable package mutating func update<Result>(_ key: Bytes, _ change: (inout Value?) -> Result) -> Result {
+        let slot = key.withUnsafeBytes { tree.insert($0) }
+        while values.count <= slot { values.append(nil) }
+        return update(slot: slot, change)
+    }
+
+    /// Changes the value in a slot that has one.
+    @discardableResult
+    @inlinable package mutating func update<Result>(slot: Int, _ change: (inout Value?) -> Result) -> Result {
+        let result = change(&values[slot])
+        if values[slot] == nil { tree.remove(slot) }
+        return result
+    }
+
+    /// Appends the slots of the keys that match a topic name. The keys must be filters.
+    package func filters(matching name: UnsafeRawBufferPointer, into slots: inout [Int]) {
+        tree.filters(matching: name, into: &slots)
+    }
+
+    /// Returns the slots of the keys that a filter matches. The keys must be topic names.
+    package func names(matching filter: Bytes) -> [Int] {
+        var slots: [Int] = []
+        filter.withUnsafeBytes { tree.names(matching: $0, into: &slots) }
+        return slots
+    }
+}
+
+extension TopicMap: Sendable where Value: Sendable {}

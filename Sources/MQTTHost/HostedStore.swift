@@ -1,0 +1,67 @@
+import LogStore
+import MQTTStore
+import Primitives
+import Replication
+
+/// One replica of an MQTT store.
+final class HostedStore: HostedMachine {
+    let replica: ReplicaHandle
+    unowned let service: MQTTStoreService
+    private(set) var machine = StoreMachine()
+    /// Exists while the replica leads.
+    private(set) var leader: StoreLeader?
+    private var effects: [StoreEffect] = []
+
+    init(_ replica: ReplicaHandle, service: MQTTStoreService) {
+        self.replica = replica
+        self.service = service
+        // A replica without a readable snapshot can be elected before it has a machine.
+        if replica.leaderSince != nil { leader = StoreLeader(self) }
+    }
+
+    var state: any GroupState { machine }
+    var refersToNothing: Bool { machine.queues.messages.count == 0 }
+    var nextTimeout: WallTime? { machine.nextTimeout }
+    var servesOtherNodes: Bool { true }
+
+    func apply(_ entry: Entry, now: Instant) {
+        machine.planted = service.planted
+        machine.apply(entry, into: &effects)
+        leader?.perform(effects)
+        effects.removeAll(keepingCapacity: effects.capacity <= 4_096)
+    }
+
+    func restore(_ state: any GroupState, at index: LogIndex) {
+        guard let restored = state as? StoreMachine else { preconditionFailure("not the state of an MQTT store") }
+        machine = restored
+    }
+
+    func willBeRemoved() {
+        didStepDown()
+        service.stores[replica.group] = nil
+    }
+
+    func didBecomeLeader() { leader = StoreLeader(self) }
+
+    func startServing() {
+        replica.announceLeadership()
+        leader?.startServing()
+    }
+
+    func didStepDown() { leader.take()?.stepDown() }
+
+    func peerChanged(_ peer: NodeID, _ change: PeerChange) { leader?.peerChanged(peer, change) }
+
+    func flush() -> Bool { leader?.flush() ?? false }
+
+    func readIndexAnswered(_ id: UInt64, index: LogIndex?) {
+        if index == nil { leader?.readFailed(id) }
+    }
+
+    func answerRead(_ id: UInt64) -> Bool {
+        leader?.readConfirmed(id)
+        return true
+    }
+
+    func entriesRead(_ id: UInt64, _ result: Result<[Entry], EntryReadFailure>) { leader?.entriesRead(id, result) }
+}

@@ -1,0 +1,64 @@
+import LogStore
+import MQTT
+import MQTTStore
+import Primitives
+import Replication
+
+/// Copies the last messages of mostly dead entries into new ones.
+///
+/// An entry stays on disk as long as one of its messages is needed. Without this, a small retained message could keep
+/// a megabyte of delivered messages for ever.
+struct LogCompactor {
+    /// An entry is sparse if its messages take less than this fraction of it.
+    private static let sparseness = 4
+    /// The bytes of entries that one step reads, and the messages that it examines.
+    private static let (readLimit, scanLimit) = (4 << 20, 65_536)
+
+    /// The last message that has been examined.
+    private var position: UInt64 = 0
+    private var reading: (id: UInt64, messages: [UInt64])?
+
+    /// The headers of an entry count as part of its messages, because a copy needs them too.
+    private static func weight(of bytes: Int, messages: Int) -> Int { sparseness * (bytes + 128 * messages) }
+
+    /// Whether the log holds too much that is dead.
+    static func isDue(_ messages: StoredMessages, _ configuration: ShardConfiguration) -> Bool {
+        messages.pinnedBytes > 4 * configuration.snapshotThreshold
+            + weight(of: messages.bytes, messages: messages.count)
+    }
+
+    /// Starts to read the next sparse entries.
+    mutating func start(_ messages: StoredMessages, _ replica: ReplicaHandle) {
+        guard reading == nil else { return }
+        var (locations, ids) = ([LogIndex: EntryLocation](), [UInt64]())
+        var (size, examined) = (0, 0)
+        for message in messages.messages(after: position) {
+            guard examined < LogCompactor.scanLimit, size < LogCompactor.readLimit || locations[message.index] != nil
+            else { break }
+            (position, examined) = (message.id, examined + 1)
+            guard let use = messages.use(of: message.index),
+                use.size > LogCompactor.weight(of: use.liveBytes, messages: 1),
+                let location = replica.location(of: message.index)
+            else { continue }
+            if locations.updateValue(location, forKey: message.index) == nil { size += use.size }
+            ids.append(message.id)
+        }
+        if examined == 0 { position = 0 }
+        if !ids.isEmpty { reading = (replica.read(locations.values.sorted { $0.index < $1.index }), ids) }
+    }
+
+    /// Returns the commands that relocate the messages of a read.
+    mutating func finish(
+        _ id: UInt64, _ result: Result<[Entry], EntryReadFailure>, _ messages: StoredMessages, _ replica: ReplicaHandle
+    ) -> StoreBatch? {
+        guard let ids = reading?.messages, reading?.id == id else { return nil }
+        reading = nil
+        if case .failure(.damaged(let location)) = result { replica.reportDamage(at: location) }
+        let entries = Dictionary(((try? result.get()) ?? []).map { ($0.index, $0) }) { first, _ in first }
+        let commands = ids.compactMap { id -> StoreCommand? in
+            guard let message = messages[id], let entry = entries[message.index] else { return nil }
+            return message.content(in: entry).map { .relocate(id: id, $0) }
+        }
+        return commands.isEmpty ? nil : StoreBatch(commands)
+    }
+}

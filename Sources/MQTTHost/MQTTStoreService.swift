@@ -1,0 +1,75 @@
+package import MQTTStore
+package import Primitives
+import QuorumQueue
+package import Replication
+
+/// Runs the MQTT stores of a shard: one for each virtual host that has needed one.
+package final class MQTTStoreService: MachineService {
+    package static let kind = GroupKind.mqttStore
+    package static var stateType: any GroupState.Type { StoreMachine.self }
+
+    let host: MachineHost
+    var stores: [GroupID: HostedStore] = [:]
+    var timers = DeadlineQueue<GroupID>()
+    /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
+    package var planted = BugSwitch<MQTTBug>()
+
+    package init(host: MachineHost) { self.host = host }
+
+    package func makeMachine(for replica: ReplicaHandle) -> any HostedMachine {
+        let store = HostedStore(replica, service: self)
+        stores[replica.group] = store
+        return store
+    }
+
+    /// Returns a copy of the state of this node's replica.
+    package func machine(of group: GroupID) -> StoreMachine? { stores[group]?.machine }
+
+    /// Handles a frame of a gateway.
+    package func receive(
+        _ kind: PeerMessageKind, _ content: Bytes, group: GroupID, from node: NodeID
+    ) throws(DecodingFailure) {
+        try content.decode { reader throws(DecodingFailure) in
+            let header = try StoreFrameHeader(decoding: &reader)
+            guard header.gateway.gateway.node == node else { throw .invalid("sender of an MQTT store frame") }
+            guard let leader = stores[group]?.leader else { return detach(header, from: group) }
+            var requests: [StoreRequest] = []
+            while !reader.isAtEnd { requests.append(try StoreRequest(decoding: &reader, in: content)) }
+            leader.receive(requests, header)
+        }
+    }
+
+    /// Tells a gateway that its epoch has ended, and which node it should try next.
+    func detach(_ header: StoreFrameHeader, from group: GroupID) {
+        var frame = ByteWriter()
+        begin(&frame, StoreFrameHeader(header.gateway, epoch: header.epoch, number: 0), of: group)
+        StoreEvent.detached(leader: host.leaderHint(for: group).node).encode(into: &frame)
+        send(frame.take(), to: header.gateway)
+    }
+
+    func begin(_ frame: inout ByteWriter, _ header: StoreFrameHeader, of group: GroupID) {
+        frame.write(GatewayPayload.fromMachine.rawValue)
+        frame.writeVarint(group.rawValue)
+        header.encode(into: &frame)
+    }
+
+    func send(_ frame: Bytes, to receiver: StoreBatch.Sender) {
+        host.sendToGateway(of: receiver.gateway.node, loop: receiver.gateway.shard, frame)
+    }
+
+    package var nextDeadline: Instant { timers.next }
+
+    package func runTimers() {
+        while let group = timers.pop(due: host.now) { stores[group]?.leader?.timerFired() }
+    }
+}
+
+extension StoreMachine: GroupState {
+    package static var initial: StoreMachine { StoreMachine() }
+    package var liveIndices: [ClosedRange<LogIndex>] { queues.messages.liveIndices }
+}
+
+extension Shard {
+    /// Nil if the shard was created without `MQTTStoreService`.
+    package var mqttStores: MQTTStoreService? { service(for: .mqttStore) as? MQTTStoreService }
+}

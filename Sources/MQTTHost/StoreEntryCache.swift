@@ -1,0 +1,98 @@
+import LogStore
+import Primitives
+import Replication
+
+/// Reads entries back for a leader, whose sessions may wait for messages anywhere in the log.
+///
+/// Readers wait by entry, so that thousands of sessions that need the same entry cause one read.
+final class StoreEntryCache {
+    /// The bytes of one read, and of the entries that are kept afterwards.
+    private static let limit = 4 << 20
+    /// How long entries are kept, and how long a failed one is not tried again.
+    static let pause = Interval.seconds(1)
+
+    private let replica: ReplicaHandle
+    private var cache: [LogIndex: Entry] = [:]
+    private var cached = Ring<LogIndex>()
+    private var cachedBytes = 0
+    /// The entries that have been asked for and have not arrived, with those who wait for each.
+    private var waiters: [LogIndex: [() -> Void]] = [:]
+    private var wanted = Ring<LogIndex>()
+    private var reading: (id: UInt64, indices: [LogIndex])?
+    private var failed: [LogIndex] = []
+
+    init(_ replica: ReplicaHandle) { self.replica = replica }
+
+    /// Whether `timerFired` has something to do.
+    var needsTimer: Bool { !cache.isEmpty || !failed.isEmpty }
+
+    func entry(at index: LogIndex) -> Entry? { replica.cachedEntry(at: index) ?? cache[index] }
+
+    /// Calls `resume` when the first of the entries has arrived, or should be asked for again. The others are read
+    /// ahead, as far as they can be kept.
+    func read(_ indices: some Sequence<LogIndex>, then resume: @escaping () -> Void) {
+        var size = 0
+        for (position, index) in indices.enumerated() where position == 0 || entry(at: index) == nil {
+            size += Int(replica.location(of: index)?.length ?? 0)
+            guard position == 0 || size <= StoreEntryCache.limit / 2 else { break }
+            if waiters[index] == nil {
+                waiters[index] = []
+                wanted.append(index)
+            }
+            if position == 0 { waiters[index]?.append(resume) }
+        }
+    }
+
+    /// Starts the next read, unless one is under way.
+    func start() {
+        guard reading == nil else { return }
+        var (locations, size) = ([EntryLocation](), 0)
+        while size < StoreEntryCache.limit, let index = wanted.popFirst() {
+            guard let location = replica.location(of: index) else {
+                failed.append(index)
+                continue
+            }
+            locations.append(location)
+            size += Int(location.length)
+        }
+        locations.sort { $0.index < $1.index }
+        if !locations.isEmpty { reading = (replica.read(locations), locations.map(\.index)) }
+    }
+
+    func finish(_ id: UInt64, _ result: Result<[Entry], EntryReadFailure>) {
+        guard let indices = reading?.indices, reading?.id == id else { return }
+        reading = nil
+        switch result {
+        case .success(let entries):
+            while cachedBytes > StoreEntryCache.limit, let oldest = cached.popFirst() {
+                cachedBytes -= cache.removeValue(forKey: oldest)?.bytes.count ?? 0
+            }
+            for entry in entries where cache.updateValue(entry, forKey: entry.index) == nil {
+                cached.append(entry.index)
+                cachedBytes += entry.bytes.count
+            }
+            resume(indices)
+        case .failure(.damaged(let location)):
+            // One damaged entry must not hold up the sessions that need the others.
+            replica.reportDamage(at: location)
+            for index in indices {
+                if index == location.index { failed.append(index) } else { wanted.append(index) }
+            }
+        case .failure: failed += indices
+        }
+    }
+
+    /// Releases the kept entries, and lets the readers of failed ones try again.
+    func timerFired() {
+        (cache, cached, cachedBytes) = ([:], Ring(), 0)
+        let indices = failed
+        failed = []
+        resume(indices)
+    }
+
+    private func resume(_ indices: [LogIndex]) {
+        for index in indices {
+            for waiter in waiters.removeValue(forKey: index) ?? [] { waiter() }
+        }
+    }
+}

@@ -1,0 +1,191 @@
+import Gateway
+import Logging
+import MQTT
+import MQTTStore
+import Primitives
+import Topology
+
+/// Executes a CONNECT packet: it logs the client in, claims its identifier in the cluster, finds or discards its
+/// session, and sends the CONNACK packet.
+final class Handshake {
+    private var request: Connect
+    private let connection: MQTTConnection
+    private let gateway: GatewayConnection
+    private let options: MQTTOptions
+    private let isIDAssigned: Bool
+    /// The session expiry interval that the client asked for.
+    private let askedExpiry: UInt32
+
+    init(_ request: Connect, _ connection: MQTTConnection) {
+        (self.request, self.connection, gateway) = (request, connection, connection.gateway)
+        options = gateway.broker.configuration.mqtt
+        (isIDAssigned, askedExpiry) = (request.clientID.isEmpty, request.sessionExpiry)
+    }
+
+    private var topology: Topology { gateway.broker.node.topology }
+
+    func start() throws(MQTTError) {
+        if let method = request.authenticationMethod {
+            throw MQTTError(.badAuthenticationMethod, "the authentication method '\(method)' is not supported")
+        }
+        if isIDAssigned {
+            guard request.version == .v5 || (request.version == .v311 && request.cleanStart) else {
+                throw MQTTError(.invalidClientID, "the client identifier is empty")
+            }
+            request.clientID = gateway.broker.uniqueName("auto-")
+        }
+        request.sessionExpiry = min(request.sessionExpiry, options.maxSessionExpiry)
+        gateway.clientID = ClientIdentifier(request.clientID)
+        try logIn()
+    }
+
+    // MARK: Logging in
+
+    private func logIn() throws(MQTTError) {
+        let subject = gateway.certificateSubject
+        if options.takesClientIDFromCertificate, let subject,
+            !subject.distinguishedName.hasSameBytes(as: request.clientID)
+        {
+            throw MQTTError(.invalidClientID, "the client identifier is not the subject of the client's certificate")
+        }
+        let byPort = mappedHost("mqtt_port_to_vhost_mapping", String(gateway.endpoints.port))
+        if options.logsInByCertificate, request.user == nil, let subject {
+            let vhost = mappedHost("mqtt_default_vhosts", subject.distinguishedName) ?? byPort
+            gateway.mechanism = "EXTERNAL"
+            connection.begin(limit: options.loginTimeout)
+            return gateway.logInByCertificate { [self] in loggedIn($0, vhost: vhost) }
+        }
+        var (user, password, vhost) = (options.anonymousUser ?? "", Array(options.anonymousPassword.utf8), byPort)
+        if let name = request.user, !name.isEmpty || request.password?.isEmpty == false {
+            (user, password) = (name, request.password ?? [])
+            if let colon = name.utf8.lastIndex(of: UInt8(ascii: ":")) {
+                vhost = String(decoding: name.utf8[..<colon], as: UTF8.self)
+                user = String(decoding: name.utf8[colon...].dropFirst(), as: UTF8.self)
+            }
+        } else if let secret = request.password, !secret.isEmpty {
+            // A token needs no user name.
+            (user, password) = ("", secret)
+        } else if !options.allowsAnonymous || options.anonymousUser == nil {
+            throw MQTTError(.badCredentials, "the client has sent no user name, and anonymous logins are turned off")
+        }
+        gateway.mechanism = request.user == nil && request.password == nil ? "ANONYMOUS" : "PLAIN"
+        connection.begin(limit: options.loginTimeout)
+        gateway.logIn(.password(user: user, password)) { [self] in loggedIn($0, vhost: vhost) }
+    }
+
+    /// Looks a name up in a global parameter that maps names to virtual hosts.
+    private func mappedHost(_ parameter: String, _ name: String) -> String? {
+        guard case .table(let table)? = topology.parameter(parameter)?.value, case .string(let vhost)? = table[name]
+        else {
+            return nil
+        }
+        return vhost
+    }
+
+    private func loggedIn(_ refusal: Refusal?, vhost: String?) {
+        guard refusal == nil else { return connection.close(with: .badCredentials, publishesWill: false) }
+        do { try open(vhost ?? options.defaultVirtualHost) } catch { connection.fail(error) }
+    }
+
+    private func open(_ vhost: String) throws(MQTTError) {
+        guard let router = gateway.broker.bridge as? MQTTRouter, topology.isEnabled(.mqtt) else {
+            throw MQTTError(.serverUnavailable, "MQTT needs every node, and some have not reported support for it")
+        }
+        guard router.hasMajority else {
+            throw MQTTError(.serverUnavailable, "this node cannot reach a majority of the cluster")
+        }
+        do {
+            try gateway.open(vhost)
+        } catch {
+            guard topology.virtualHost(vhost) != nil else { throw MQTTError(.badCredentials, error.text) }
+            let mayEnter = gateway.principal.permissions(in: vhost, topology) != nil
+            throw MQTTError(mayEnter ? .quotaExceeded : .notAuthorized, error.text)
+        }
+        let host = router.host(Bytes(vhost))
+        if let will = request.will?.message {
+            guard !will.withTopic(Topic.isReserved) else {
+                throw MQTTError(.notAuthorized, "the will topic is reserved")
+            }
+            do { _ = try host.route(will, MessageTargets(), for: gateway) } catch { throw MQTTError(error) }
+            if will.retain && !options.retainsMessages { request.will?.message = will.withoutRetain }
+        }
+        guard !host.store.isCongested || host.store.isAttached else {
+            throw MQTTError(.serverUnavailable, "the MQTT store has no leader")
+        }
+        let session = MQTTSession(request, connection, in: host)
+        connection.session = session
+        host.claim(session)
+        router.mesh.whenKnown { [self] in findSession(session) }
+    }
+
+    // MARK: The session
+
+    /// A clean session without a will only has to make sure that the store has no older one, which takes no log entry.
+    private func findSession(_ session: MQTTSession) {
+        guard !connection.isClosed else { return }
+        guard request.sessionExpiry == 0 && request.will == nil else { return openStoredSession(session) }
+        guard !isIDAssigned else { return accept(session, isPresent: false) }
+        let store = session.host.store
+        store.ask(.hasSession(clientID: session.clientID)) { [self] answer in
+            guard !connection.isClosed else { return }
+            guard answer == .hasSession(true) else { return accept(session, isPresent: false) }
+            guard request.cleanStart else { return openStoredSession(session) }
+            store.submit(.discard(clientID: session.clientID, stamp: session.stamp)) { [self] outcome in
+                if case .superseded = outcome {
+                    session.refusedByStore(outcome)
+                } else {
+                    accept(session, isPresent: false)
+                }
+            }
+        }
+    }
+
+    private func openStoredSession(_ session: MQTTSession) {
+        session.openInStore(request) { [self] isPresent in
+            guard isPresent && !session.subscriptions.isEmpty else { return accept(session, isPresent: isPresent) }
+            session.host.router.mesh.whenKnown { [self] in accept(session, isPresent: true) }
+        }
+    }
+
+    private func accept(_ session: MQTTSession, isPresent: Bool) {
+        guard !connection.isClosed else { return }
+        let configuration = gateway.broker.configuration
+        let packetLimit = min(options.maxPacketSize, configuration.maxMessageSize, Packet.maxRemainingLength)
+        var keepAlive = request.keepAlive
+        // Only MQTT 5.0 can tell a client to use another value.
+        if request.version == .v5, options.maxKeepAlive != 0, keepAlive == 0 || keepAlive > options.maxKeepAlive {
+            keepAlive = options.maxKeepAlive
+        }
+        var connack = ByteWriter()
+        connack.writeConnack(.success, isSessionPresent: isPresent, request.version) { properties in
+            if request.sessionExpiry != askedExpiry { properties.write(.sessionExpiry, request.sessionExpiry) }
+            if isIDAssigned { properties.write(.assignedClientID, session.clientID) }
+            if keepAlive != request.keepAlive { properties.write(.serverKeepAlive, UInt32(keepAlive)) }
+            properties.write(.receiveMaximum, UInt32(options.receiveMaximum))
+            properties.write(.topicAliasMaximum, UInt32(options.topicAliasMaximum))
+            properties.write(.maximumPacketSize, UInt32(packetLimit))
+            if !options.retainsMessages { properties.write(.retainAvailable, 0) }
+        }
+        guard connack.count <= session.receiver.maximumPacketSize else {
+            gateway.log(
+                "connection refused: the client's Maximum Packet Size allows no CONNACK packet", level: .warning)
+            return connection.close(publishesWill: false)
+        }
+        let packet = connack.take()
+        connection.reply { $0.write(packet) }
+        (connection.packetLimit, connection.keepAlive) = (packetLimit, keepAlive)
+        connection.userProperties = request.userProperties
+        connection.accepted()
+        session.resumeDeliveries()
+        connection.finish()
+    }
+}
+
+extension MQTTError {
+    init(_ refusal: Refusal) {
+        switch refusal {
+        case .forbidden, .reserved: self.init(.notAuthorized, refusal.text)
+        default: self.init(.unspecifiedError, refusal.text)
+        }
+    }
+}

@@ -1,0 +1,246 @@
+import Gateway
+import Logging
+import MQTT
+import MQTTStore
+import Primitives
+
+/// Takes the messages that one client publishes, and acknowledges them in the order of their arrival.
+final class Inbound {
+    private struct Answer {
+        let type: PacketType
+        let packetID: UInt16
+        /// Nil until the outcome is known.
+        var reason: ReasonCode?
+    }
+
+    private let session: MQTTSession
+    private let connection: MQTTConnection
+    private let host: VirtualHostRouter
+    private let receiveMaximum: Int
+    private let retainsMessages: Bool
+    private var aliases: [UInt16: Bytes] = [:]
+    /// The route of the previous message, which also shows that the client may publish to its topic.
+    private var last: (topic: Bytes, route: PooledPublisher.Route)?
+    private var answers = Ring<Answer>()
+    /// How many answers have left `answers`.
+    private var answered = 0
+    /// The QoS 1 messages without PUBACK, and the QoS 2 messages of this connection without PUBREL.
+    private var unacknowledged = 0
+    private var unreleased: Set<UInt16> = []
+    /// The result of the metadata check that the present message has waited for.
+    private var isMetadataCurrent: Bool?
+    private var hasLoggedRefusal = false
+
+    init(_ session: MQTTSession) {
+        (self.session, connection, host) = (session, session.connection, session.host)
+        let options = host.broker.configuration.mqtt
+        (receiveMaximum, retainsMessages) = (Int(options.receiveMaximum), options.retainsMessages)
+    }
+
+    // MARK: PUBLISH
+
+    /// - Returns: false if the packet must be executed again, after an operation that it has started.
+    func publish(_ packet: Publish) throws(MQTTError) -> Bool {
+        guard hasRoomOrWaits() else { return false }
+        if packet.qos == .exactlyOnce && unreleased.contains(packet.packetID) {
+            complete(expect(.pubrec, packet.packetID), .success)
+            return true
+        }
+        guard session.version != .v5 || packet.qos == .atMostOnce || unacknowledged + unreleased.count < receiveMaximum
+        else {
+            throw MQTTError(
+                .receiveMaximumExceeded, "the client has more than \(receiveMaximum) unacknowledged messages")
+        }
+        let message = try message(of: packet)
+        guard !message.withTopic(Topic.isReserved) else {
+            return refuse(packet, .notAuthorized, "the topic is reserved")
+        }
+        let targets = host.targets(of: message)
+        let route: PooledPublisher.Route
+        do {
+            route = try self.route(message, targets)
+        } catch {
+            guard !host.broker.configuration.mqtt.disconnectsUnauthorized else { throw MQTTError(error) }
+            return refuse(packet, .notAuthorized, error.text)
+        }
+        if targets.isEmpty && route.queueCount == 0 {
+            guard packet.qos == .atMostOnce || isMetadataCurrent != nil || isMetadataCurrentOrWaits() else {
+                return false
+            }
+            guard isMetadataCurrent != false else {
+                isMetadataCurrent = nil
+                return refuse(packet, .unspecifiedError, Refusal.noMetadata.text)
+            }
+            host.count { $0.dropped += 1 }
+        }
+        isMetadataCurrent = nil
+        count(packet, route, targets)
+        send(message, packet.packetID, targets, route)
+        waitIfCongested(targets, route)
+        return true
+    }
+
+    private func message(of packet: Publish) throws(MQTTError) -> MQTTMessage {
+        func message(on topic: UnsafeRawBufferPointer) -> MQTTMessage {
+            MQTTMessage(
+                topic: topic, qos: packet.qos, retain: packet.retain && retainsMessages, properties: packet.properties,
+                payload: packet.payload)
+        }
+        guard let alias = packet.properties[.topicAlias].map({ UInt16($0.integer) }) else {
+            return message(on: packet.topic)
+        }
+        let limit = host.broker.configuration.mqtt.topicAliasMaximum
+        guard alias != 0 && alias <= limit else {
+            throw MQTTError(.invalidTopicAlias, "the topic alias \(alias) is not between 1 and \(limit)")
+        }
+        if !packet.topic.isEmpty { aliases[alias] = Bytes(copying: packet.topic) }
+        guard let topic = aliases[alias] else { throw .violation("the topic alias \(alias) has not been set") }
+        return topic.withUnsafeBytes(message(on:))
+    }
+
+    private func route(_ message: MQTTMessage, _ targets: MessageTargets) throws(Refusal) -> PooledPublisher.Route {
+        if let last, host.router.queues.isCurrent(last.route), last.topic == message.topic { return last.route }
+        let route = try host.route(message, targets, for: connection.gateway)
+        last = (message.topic.compacted(), route)
+        return route
+    }
+
+    private func count(_ packet: Publish, _ route: PooledPublisher.Route, _ targets: MessageTargets) {
+        connection.gateway.notePublish(bodySize: packet.payload.count)
+        host.router.queues.count(route, hasSubscribers: !targets.isEmpty)
+        host.count {
+            $0.received += 1
+            if packet.qos != .atMostOnce { $0.receivedToConfirm += 1 }
+        }
+    }
+
+    private func send(
+        _ message: MQTTMessage, _ packetID: UInt16, _ targets: MessageTargets, _ route: PooledPublisher.Route
+    ) {
+        guard message.qos != .atMostOnce else { return host.publish(message, to: targets, route, from: session, nil) }
+        let serial = expectAnswer(to: message.qos, packetID)
+        let confirmation = Confirmation { [self] in complete(serial, $0) }
+        guard message.qos == .exactlyOnce && session.isPersistent else {
+            return host.publish(message, to: targets, route, from: session, confirmation)
+        }
+        // The store says whether the message is a repetition, and gives it the identity by which all others can tell.
+        let command = StoreCommand.publish(
+            connection: session.id, packetID: packetID, targets.needsStore ? message : nil)
+        host.store.submit(command, holding: message.bytes.count) { [self] outcome in
+            guard case .recorded(let number, let serial) = outcome, let store = host.store.group else {
+                return confirmation.answer(PublishOutcome(outcome))
+            }
+            let origin = MessageOrigin(store: store, session: number, number: serial)
+            host.forward(message, to: host.targets(of: message), route, from: session, origin: origin, confirmation)
+            confirmation.seal(hasClients: true)
+        }
+    }
+
+    /// Answers a message that is not published. Before MQTT 5.0, that looks like any other acknowledgement.
+    private func refuse(_ packet: Publish, _ reason: ReasonCode, _ text: String) -> Bool {
+        logRefusal(text)
+        if packet.qos != .atMostOnce { complete(expectAnswer(to: packet.qos, packet.packetID), reason) }
+        return true
+    }
+
+    private func logRefusal(_ reason: String) {
+        guard !hasLoggedRefusal else { return }
+        hasLoggedRefusal = true
+        let client = String(decoding: session.clientID)
+        connection.gateway.log(
+            "message refused: \(reason) (client '\(client)'; further refusals are not logged)", level: .warning)
+    }
+
+    // MARK: Waiting
+
+    /// Clients before MQTT 5.0 know no Receive Maximum, and repeated packets do not count towards it.
+    private func hasRoomOrWaits() -> Bool {
+        guard answers.count >= 2 * receiveMaximum else { return true }
+        connection.wait(in: host.router.turns) { [self] in answers.count <= receiveMaximum }
+        return false
+    }
+
+    /// This node's metadata may lack a queue's binding or the store, so nobody is told yet that there is no subscriber.
+    private func isMetadataCurrentOrWaits() -> Bool {
+        guard !host.broker.isMetadataCurrent(for: connection.inputAge) else { return true }
+        connection.begin(limit: nil)
+        connection.gateway.holdReading()
+        host.broker.confirmMetadata { [self] isCurrent in
+            isMetadataCurrent = isCurrent
+            connection.finish()
+            connection.gateway.releaseReading()
+        }
+        return false
+    }
+
+    private func waitIfCongested(_ targets: MessageTargets, _ route: PooledPublisher.Route) {
+        let (router, store) = (host.router, host.store)
+        let (usesStore, usesMesh) = (targets.needsStore || !unreleased.isEmpty, !targets.peers.isEmpty)
+        func isCongested() -> Bool {
+            (usesStore && store.isCongested) || (usesMesh && router.mesh.isCongested) || router.queues.isBlocked(route)
+        }
+        guard !connection.isClosed, router.turns.isSpent || isCongested() else { return }
+        connection.wait(in: router.turns) { !isCongested() }
+    }
+
+    // MARK: PUBREL
+
+    /// - Returns: false if the packet must be executed again later.
+    func release(_ packetID: UInt16) -> Bool {
+        guard hasRoomOrWaits() else { return false }
+        unreleased.remove(packetID)
+        let serial = expect(.pubcomp, packetID)
+        guard session.isPersistent else {
+            complete(serial, .success)
+            return true
+        }
+        // The client uses the packet identifier for a new message once it has PUBCOMP.
+        host.store.submit(.release(connection: session.id, packetID: packetID)) { [self] outcome in
+            if outcome == .done { complete(serial, .success) } else { session.closedByStore(.takenOver) }
+        }
+        return true
+    }
+
+    // MARK: Answers
+
+    private func expectAnswer(to qos: QoS, _ packetID: UInt16) -> Int {
+        if qos == .atLeastOnce { unacknowledged += 1 } else { unreleased.insert(packetID) }
+        return expect(qos == .atLeastOnce ? .puback : .pubrec, packetID)
+    }
+
+    private func expect(_ type: PacketType, _ packetID: UInt16) -> Int {
+        answers.append(Answer(type: type, packetID: packetID))
+        return answered + answers.count - 1
+    }
+
+    private func complete(_ serial: Int, _ outcome: PublishOutcome) {
+        if outcome.isAck { host.count { $0.confirmed += 1 } }
+        switch outcome {
+        case .stored: complete(serial, .success)
+        case .unroutable:
+            complete(serial, answers[serial - answered].type == .puback ? .noMatchingSubscribers : .success)
+        case .refused(.queueFull):
+            logRefusal("a subscriber's session or queue is full, or there are too many retained messages")
+            complete(serial, .quotaExceeded)
+        case .refused:
+            logRefusal("a subscriber's queue or the MQTT store could not take it")
+            complete(serial, .unspecifiedError)
+        }
+    }
+
+    private func complete(_ serial: Int, _ reason: ReasonCode) {
+        answers[serial - answered].reason = reason
+        while let first = answers.first, let reason = first.reason {
+            answers.popFirst()
+            answered += 1
+            if first.type == .puback { unacknowledged -= 1 }
+            if first.type == .pubrec && reason.isError { unreleased.remove(first.packetID) }
+            // An earlier version cannot refuse a message. Without an acknowledgement, the client keeps it.
+            guard session.version == .v5 || !reason.isError || reason == .notAuthorized else {
+                if reason != .quotaExceeded { connection.fail(MQTTError(reason, "a message could not be stored")) }
+                continue
+            }
+            connection.reply { $0.writeAcknowledgement(first.type, first.packetID, reason, session.version) }
+        }
+    }
+}

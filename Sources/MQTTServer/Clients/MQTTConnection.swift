@@ -1,0 +1,252 @@
+import AMQP
+package import Gateway
+import Logging
+import MQTT
+package import Primitives
+
+/// The MQTT adapter of one client connection. It parses packets and ends the connection. A `Handshake` executes the
+/// CONNECT packet, and an `MQTTSession` all later ones.
+package final class MQTTConnection: ProtocolAdapter {
+    private enum State {
+        /// No CONNACK has been sent yet.
+        case connecting
+        case open
+        case closed
+    }
+
+    package static let clientProtocol = ClientProtocol.mqtt
+    /// The size from which a packet takes its share of the node's memory for large messages.
+    private static let largePacket = 256 << 10
+
+    package let gateway: GatewayConnection
+    let output: ConnectionOutput
+    private let input: SerialInput
+    private var state = State.connecting
+    /// Nil until the CONNECT packet has named it.
+    private(set) var version: MQTTVersion?
+    var session: MQTTSession?
+    /// The largest packet that the client may send, in bytes.
+    var packetLimit: Int
+    /// In seconds.
+    var keepAlive: UInt16 = 0
+    var userProperties: [Connect.UserProperty] = []
+    /// When the pending operation fails. An operation that waits for other clients has no deadline.
+    private var deadline = Instant.distantFuture
+    /// When the latest input arrived.
+    private(set) var inputAge: MetadataAge
+
+    package init(_ gateway: GatewayConnection) {
+        self.gateway = gateway
+        output = gateway.output
+        input = SerialInput(gateway)
+        inputAge = gateway.broker.metadataAge
+        packetLimit = gateway.broker.configuration.mqtt.maxPacketSizeBeforeLogin
+        gateway.deadlines.handshake = gateway.broker.configuration.mqtt.loginTimeout
+    }
+
+    var isClosed: Bool { state == .closed }
+
+    package var protocolName: String {
+        switch version {
+        case .v31?: "MQTT 3-1"
+        case .v311?: "MQTT 3-1-1"
+        case .v5?: "MQTT 5-0"
+        case nil: "MQTT"
+        }
+    }
+
+    // MARK: Input
+
+    package static func recognizes(_ firstBytes: UnsafeRawBufferPointer) -> Bool? {
+        firstBytes.first.map { $0 >> 4 == PacketType.connect.rawValue }
+    }
+
+    package func consume(_ buffer: UnsafeRawBufferPointer) -> Int {
+        inputAge = gateway.broker.metadataAge
+        input.take(buffer, parse)
+        return buffer.count
+    }
+
+    package func wanted(after rest: UnsafeRawBufferPointer) -> Int { 1 }
+
+    package func resume() {
+        input.take(UnsafeRawBufferPointer(start: nil, count: 0), parse)
+        guard output.hasLostSocket && input.isDrained else { return }
+        if state == .open { gateway.log("client unexpectedly closed its socket", level: .warning) }
+        close(publishesWill: true)
+    }
+
+    private func parse(_ bytes: UnsafeRawBufferPointer) -> (consumed: Int, nextSize: Int) {
+        var offset = 0
+        do throws(MQTTError) {
+            while input.isReady && offset < bytes.count {
+                let rest = UnsafeRawBufferPointer(rebasing: bytes[offset...])
+                guard state == .open || MQTTConnection.recognizes(rest) == true else {
+                    gateway.logForeignProtocol(expected: "an MQTT CONNECT packet", rest)
+                    close(publishesWill: false)
+                    break
+                }
+                guard let size = try Packet.size(in: rest) else { break }
+                try admit(size: size)
+                guard size <= rest.count else { return (offset, size) }
+                input.frameIsComplete()
+                if try execute(try Packet(UnsafeRawBufferPointer(rebasing: rest[..<size]))) { offset += size }
+            }
+        } catch {
+            fail(error)
+        }
+        return (offset, 0)
+    }
+
+    private func admit(size: Int) throws(MQTTError) {
+        guard size <= packetLimit else {
+            throw MQTTError(.packetTooLarge, "a packet of \(size) bytes is larger than the limit of \(packetLimit)")
+        }
+        guard size >= MQTTConnection.largePacket, state == .open, input.channel == nil else { return }
+        do { input.channel = try gateway.openChannel() } catch { throw MQTTError(.quotaExceeded, error.text) }
+    }
+
+    /// - Returns: false if the packet has started an operation that it depends on, and must be executed again after it.
+    private func execute(_ packet: Packet) throws(MQTTError) -> Bool {
+        if state == .open, let session { return try session.execute(packet) }
+        do {
+            version = try Connect.version(of: packet)
+        } catch {
+            // Clients of all versions understand the refusal of MQTT 3.1.1.
+            if error.code == .unsupportedVersion { version = .v311 }
+            throw error
+        }
+        try Handshake(try Connect(packet), self).start()
+        return true
+    }
+
+    // MARK: Operations that wait
+
+    /// Holds the following packets back until `finish` is called.
+    ///
+    /// - Parameter limit: how long the operation may take; nil for any time.
+    func begin(limit: Interval?) {
+        deadline = limit.map { gateway.broker.now + $0 } ?? .distantFuture
+        input.pause()
+    }
+
+    /// Ends the pending operation, and continues with the next packet.
+    func finish() {
+        guard input.isPaused else { return }
+        deadline = .distantFuture
+        input.unpause()
+        resume()
+    }
+
+    /// Stops executing and reading packets until `isReady` holds.
+    func wait(in turns: Turns, until isReady: @escaping () -> Bool) {
+        begin(limit: nil)
+        gateway.holdReading()
+        turns.wait(until: { [self] in isClosed || isReady() }) { [self] in
+            gateway.releaseReading()
+            finish()
+        }
+    }
+
+    // MARK: Output
+
+    /// Writes a packet that answers one of the client's.
+    func reply(_ write: (inout ByteWriter) -> Void) {
+        guard state != .closed else { return }
+        let start = output.bytes.count
+        write(&output.bytes)
+        output.noteReply(from: start)
+        gateway.markDirty()
+    }
+
+    /// The CONNACK packet has been written.
+    func accepted() {
+        state = .open
+        // MQTT-3.1.2-22
+        gateway.deadlines.silenceLimit = keepAlive == 0 ? nil : .milliseconds(UInt64(keepAlive) * 1_500)
+    }
+
+    /// Only clients send PINGREQ.
+    package func writeHeartbeat() {}
+
+    package func flush() { session?.flush() }
+
+    /// MQTT has no packet for this. The client notices only that it is not read.
+    package func alarmChanged(to reason: String?) {}
+
+    package func describe(_ snapshot: inout ConnectionSnapshot) {
+        (snapshot.heartbeat, snapshot.channelMax, snapshot.channels) = (keepAlive, 0, 0)
+        guard let clientID = gateway.clientID?.text else { return }
+        snapshot.clientProperties = ["client_id": .string(clientID)]
+        if !userProperties.isEmpty {
+            let fields = userProperties.map { FieldTable.Field($0.name, .string($0.value)) }
+            snapshot.clientProperties.fields.append(FieldTable.Field("user_property", .table(FieldTable(fields))))
+        }
+        snapshot.mqtt = session?.snapshot
+    }
+
+    // MARK: Ending
+
+    /// Logs an error, reports it to the client as far as its version allows, and closes the connection.
+    func fail(_ error: MQTTError, level: Logger.Level = .warning) {
+        guard state != .closed else { return }
+        let client = gateway.clientID.map { " (client '\($0.text)')" } ?? ""
+        gateway.log("connection \(state == .open ? "closed" : "refused"): \(error.text)\(client)", level: level)
+        close(with: error.code, publishesWill: true)
+    }
+
+    /// - Parameter publishesWill: ignored before the CONNACK packet, because the client has not been accepted then.
+    func close(with reason: ReasonCode? = nil, publishesWill: Bool) {
+        let previous = state
+        if let reason, let version, !output.hasLostSocket {
+            if previous == .connecting { reply { $0.writeConnack(reason.asRefusal, version) } }
+            if previous == .open && version == .v5 { reply { $0.writeDisconnect(reason, version) } }
+        }
+        state = .closed
+        let channel = input.channel
+        input.close()
+        channel?.end()
+        session.take()?.end(publishesWill: publishesWill && previous == .open)
+        guard !output.hasLostSocket else { return gateway.disconnected() }
+        guard previous != .closed else { return }
+        gateway.close()
+        output.finish(afterClient: true)
+    }
+
+    package func shutDown(_ reason: String) {
+        fail(
+            MQTTError(gateway.broker.isShuttingDown ? .serverShuttingDown : .administrativeAction, reason), level: .info
+        )
+    }
+
+    package func timedOut(_ timeout: ConnectionTimeout) {
+        switch timeout {
+        case .handshake: close(with: .serverUnavailable, publishesWill: false)
+        case .heartbeat: close(with: .keepAliveTimeout, publishesWill: true)
+        case .unreadReplies: close(with: .quotaExceeded, publishesWill: true)
+        }
+    }
+
+    package func tick(now: Instant) -> Bool {
+        if now > deadline {
+            fail(MQTTError(.unspecifiedError, "the MQTT store has no leader, or the leader did not respond in time"))
+        }
+        return (session?.tick(now: now) ?? false) || input.isPaused
+    }
+
+    /// Many clients send and close without waiting for an answer, so the packets that were read are still executed.
+    package func socketClosed() {
+        if state == .closed { gateway.disconnected() } else { resume() }
+    }
+}
+
+extension ReasonCode {
+    /// The code for a CONNACK packet, which does not allow all codes of a DISCONNECT packet.
+    fileprivate var asRefusal: ReasonCode {
+        switch self {
+        case .serverShuttingDown, .sessionTakenOver, .administrativeAction, .useAnotherServer, .unspecifiedError:
+            .serverUnavailable
+        default: self
+        }
+    }
+}

@@ -1,0 +1,216 @@
+import Gateway
+import Logging
+import MQTT
+import MQTTStore
+import Primitives
+
+/// The session of a connected client, as its gateway knows it.
+///
+/// A *clean* session exists only here. It enters the store only for a will or a shared subscription, and even then its
+/// other subscriptions and their messages stay in memory. A *persistent* session is in the store, and gets only its
+/// QoS 0 messages directly from gateways.
+final class MQTTSession {
+    /// What the client can receive.
+    struct Receiver {
+        let receiveMaximum: UInt16
+        let topicAliasMaximum: UInt16
+        let maximumPacketSize: UInt32
+    }
+
+    /// The number of its connection.
+    let id: UInt64
+    let clientID: Bytes
+    let stamp: UInt64
+    let version: MQTTVersion
+    let receiver: Receiver
+    let connection: MQTTConnection
+    let host: VirtualHostRouter
+    private(set) var isPersistent: Bool
+    /// Whether the store has confirmed that this connection has the session.
+    private(set) var isOpenInStore = false
+    private(set) var subscriptions: [Bytes: MQTTSubscription] = [:]
+    /// Whether the CONNECT packet had a session expiry interval.
+    private let mayOutliveConnection: Bool
+    /// The session expiry interval of the DISCONNECT packet.
+    private var finalExpiry: UInt32?
+    /// No delivery may be written, because a CONNACK or SUBACK packet has to come first.
+    private(set) var isPaused = true
+    // An idle client needs neither of these.
+    private var inbound: Inbound?
+    private var deliveries: Outbox?
+
+    init(_ request: Connect, _ connection: MQTTConnection, in host: VirtualHostRouter) {
+        (id, clientID, stamp) = (connection.gateway.id, Bytes(request.clientID), host.router.nextStamp())
+        (self.connection, self.host, version) = (connection, host, request.version)
+        let options = host.broker.configuration.mqtt
+        receiver = Receiver(
+            receiveMaximum: request.receiveMaximum == .max ? options.prefetch : request.receiveMaximum,
+            topicAliasMaximum: min(request.topicAliasMaximum, options.topicAliasMaximum),
+            maximumPacketSize: request.maximumPacketSize ?? .max)
+        (isPersistent, mayOutliveConnection) = (request.sessionExpiry > 0, request.sessionExpiry > 0)
+    }
+
+    var outbox: Outbox {
+        if let deliveries { return deliveries }
+        let outbox = Outbox(self)
+        if !connection.isClosed { deliveries = outbox }
+        return outbox
+    }
+
+    var hasPublished: Bool { inbound != nil }
+    /// Whether the store has been asked for the session.
+    var isInStore: Bool { host.storedSessions[id] != nil }
+
+    /// Whether other gateways send it QoS 1 or 2 messages directly.
+    var needsReliableMesh: Bool {
+        !isPersistent && subscriptions.values.contains { $0.options.qos != .atMostOnce && !$0.isShared }
+    }
+
+    var snapshot: MQTTClientSnapshot {
+        var snapshot = MQTTClientSnapshot()
+        (snapshot.clientID, snapshot.isPersistent) = (String(decoding: clientID), isPersistent)
+        snapshot.subscriptions = subscriptions.count
+        deliveries?.describe(&snapshot)
+        return snapshot
+    }
+
+    // MARK: Packets
+
+    /// - Returns: false if the packet must be executed again, after an operation that it has started.
+    func execute(_ packet: Packet) throws(MQTTError) -> Bool {
+        switch packet.type {
+        case .publish: return try publisher.publish(try Publish(packet, version))
+        case .pubrel: return publisher.release(try Acknowledgement(packet, version).packetID)
+        case .puback, .pubrec, .pubcomp: try outbox.take(try Acknowledgement(packet, version))
+        case .subscribe: SubscriptionChange(try Subscribe(packet, version), self).subscribe()
+        case .unsubscribe: SubscriptionChange(try Subscribe(packet, version), self).unsubscribe()
+        case .pingreq:
+            try packet.expectEmpty()
+            connection.reply { $0.write([PacketType.pingresp.rawValue << 4, 0]) }
+        case .disconnect: try disconnect(try Disconnect(packet, version))
+        case .connect: throw .violation("the client has sent a second CONNECT packet")
+        case .auth: throw .violation("the client has sent an AUTH packet without an authentication method")
+        case .connack, .suback, .unsuback, .pingresp: throw .violation("only a server sends \(packet.type.name)")
+        }
+        return true
+    }
+
+    private var publisher: Inbound {
+        if let inbound { return inbound }
+        let new = Inbound(self)
+        inbound = new
+        return new
+    }
+
+    private func disconnect(_ packet: Disconnect) throws(MQTTError) {
+        guard mayOutliveConnection || packet.sessionExpiry ?? 0 == 0 else {
+            throw .violation("a DISCONNECT packet cannot keep a session whose CONNECT packet had no expiry interval")
+        }
+        finalExpiry = packet.sessionExpiry.map { min($0, host.broker.configuration.mqtt.maxSessionExpiry) }
+        connection.gateway.log("connection closed by its client")
+        connection.close(publishesWill: packet.reason != .success)
+    }
+
+    // MARK: Deliveries
+
+    func pauseDeliveries() { isPaused = true }
+
+    func resumeDeliveries() {
+        isPaused = false
+        deliveries?.drain()
+    }
+
+    func flush() { deliveries?.drain() }
+
+    /// Returns whether a time limit is running.
+    func tick(now: Instant) -> Bool { deliveries?.tick(now: now) ?? false }
+
+    // MARK: Subscriptions
+
+    /// Adds, replaces or, if `subscription` is nil, removes a subscription on this gateway.
+    func set(_ subscription: MQTTSubscription?, for filter: Bytes) {
+        subscriptions[filter] = subscription
+        if !Topic.isShared(filter) { host.set(subscription, for: filter, of: self) }
+    }
+
+    /// Checks the permissions that RabbitMQ requires for a subscription, including those for its queue.
+    func checkPermissions(for subscription: MQTTSubscription) throws(Refusal) {
+        let key = Topic.pattern(of: subscription.filter).withUnsafeBytes(Topic.routingKey)
+        let queue = "mqtt-subscription-\(String(decoding: clientID))qos\(min(subscription.options.qos.rawValue, 1))"
+        try connection.gateway.access.checkSubscribing(
+            to: host.broker.configuration.mqtt.exchange, key: String(decoding: key, as: UTF8.self), through: queue)
+    }
+
+    /// Closes the connection if its user may not have one of its subscriptions. MQTT cannot cancel a single one.
+    func checkPermissions() {
+        for subscription in subscriptions.values.sorted(by: { $0.filter.precedes($1.filter) }) {
+            do { try checkPermissions(for: subscription) } catch { return connection.fail(MQTTError(error)) }
+        }
+    }
+
+    // MARK: The store
+
+    /// Asks the store for the session. Later commands of this connection may follow at once.
+    ///
+    /// - Parameter done: gets whether the session existed. It is not called if the connection closes instead.
+    func openInStore(_ request: Connect, _ done: @escaping (_ isPresent: Bool) -> Void = { _ in }) {
+        var request = request
+        request.receiveMaximum = receiver.receiveMaximum
+        host.storedSessions[id] = self
+        host.store.submit(
+            .connect(connection: id, SessionRequest(request, user: connection.gateway.user, stamp: stamp))
+        ) {
+            [self] outcome in
+            guard !connection.isClosed else { return }
+            guard case .connected(_, let isPresent) = outcome else { return refusedByStore(outcome) }
+            isOpenInStore = true
+            done(isPresent)
+        }
+    }
+
+    /// Takes the subscriptions of a session that existed before.
+    func resume(_ stored: [MQTTSubscription]) {
+        guard !isOpenInStore else { return }
+        isPersistent = true
+        for subscription in stored { set(subscription, for: subscription.filter) }
+        checkPermissions()
+    }
+
+    func refusedByStore(_ outcome: StoreOutcome) {
+        // The store does not know the connection, so it need not hear of its end.
+        host.storedSessions[id] = nil
+        switch outcome {
+        case .superseded(let stamp):
+            host.router.observe(stamp: stamp)
+            closedByStore(.takenOver)
+        case .quotaExceeded:
+            connection.fail(MQTTError(.quotaExceeded, "the virtual host has no room for another MQTT session"))
+        default: closedByStore(.deleted)
+        }
+    }
+
+    func closedByStore(_ reason: CloseReason) {
+        switch reason {
+        case .takenOver:
+            connection.fail(MQTTError(.sessionTakenOver, "another connection uses the same client identifier"))
+        case .deleted: connection.fail(MQTTError(.administrativeAction, "the session has been deleted"))
+        case .nodeLost:
+            connection.fail(MQTTError(.unspecifiedError, "the MQTT store lost contact with this node for too long"))
+        }
+    }
+
+    // MARK: Ending
+
+    func end(publishesWill: Bool) {
+        if isInStore {
+            host.store.submit(
+                .disconnect(
+                    connection: id, expiry: finalExpiry, publishesWill: publishesWill,
+                    sentThrough: deliveries?.sentThrough ?? 0))
+        }
+        for filter in subscriptions.keys.sorted(by: { $0.precedes($1) }) { set(nil, for: filter) }
+        host.remove(self)
+        deliveries.take()?.end()
+        inbound = nil
+    }
+}

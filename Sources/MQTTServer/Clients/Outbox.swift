@@ -1,0 +1,326 @@
+import Gateway
+import MQTT
+import MQTTStore
+import Primitives
+import Topology
+
+/// Sends one client its messages, as far as its socket and its Receive Maximum allow, and follows their
+/// acknowledgements.
+///
+/// *Live* messages come from gateways, and are lost with the connection. *Stored* messages come from the store, which
+/// sends only a bounded window of them.
+final class Outbox {
+    private struct Delivery {
+        /// Nil for a stored message that only needs its PUBREL.
+        var message: MQTTMessage?
+        var header: PublishHeader
+        /// Its number in the store, or 0.
+        var number: UInt64 = 0
+        /// Its age in milliseconds, at the time when it arrived here.
+        var age: UInt64 = 0
+        var arrival: Instant
+
+        var size: Int { 128 + (message?.bytes.count ?? 0) }
+    }
+
+    private struct Flight {
+        enum Stage {
+            case awaitingPuback, awaitingPubrec, awaitingStore, awaitingPubcomp
+        }
+
+        let number: UInt64
+        var stage: Stage
+    }
+
+    /// The most bytes of waiting messages.
+    private static let byteLimit = 64 << 20
+    /// How long a client may take nothing from a large backlog while its node is short of memory.
+    private static let stallLimit = Interval.seconds(10)
+
+    private let session: MQTTSession
+    private let host: VirtualHostRouter
+    private let output: ConnectionOutput
+    private var waiting = Ring<Delivery>()
+    /// The live messages that must not overtake the retained messages of a new subscription.
+    private var held = Ring<Delivery>()
+    private var bytes = 0
+    private var inFlight: [UInt16: Flight] = [:]
+    private var lastPacketID: UInt16 = 0
+    private var aliases: [Bytes: UInt16] = [:]
+    /// The last stored message that has arrived, and the last that has been sent.
+    private var receivedThrough: UInt64 = 0
+    private(set) var sentThrough: UInt64 = 0
+    /// The last stored message that is a retained one for a new subscription.
+    private var retainedThrough: UInt64 = 0
+    /// The retained messages for a clean session that have not been fetched.
+    private var unfetched = Ring<(message: UInt64, qos: QoS, subscriptionID: UInt32)>()
+    private var isFetching = false
+    private var awaitsTurn = false
+    private var lastProgress: Instant
+    private var dropped: UInt64 = 0
+
+    init(_ session: MQTTSession) {
+        (self.session, host, output) = (session, session.host, session.connection.output)
+        lastProgress = host.broker.now
+    }
+
+    func describe(_ snapshot: inout MQTTClientSnapshot) {
+        (snapshot.unacknowledged, snapshot.waiting) = (inFlight.count, waiting.count + held.count + unfetched.count)
+        snapshot.dropped = dropped
+    }
+
+    func end() { (waiting, held, unfetched, bytes) = (Ring(), Ring(), Ring(), 0) }
+
+    // MARK: Arriving messages
+
+    private var holdsLiveMessages: Bool { session.isPaused || !unfetched.isEmpty || receivedThrough < retainedThrough }
+
+    /// Takes a live message.
+    func offer(_ message: MQTTMessage, _ header: PublishHeader) {
+        let delivery = Delivery(message: message, header: header, arrival: host.broker.now)
+        if waiting.isEmpty && held.isEmpty && !holdsLiveMessages && canSend(delivery) { return send(delivery) }
+        guard !session.connection.isClosed else { return }
+        let (options, count) = (host.broker.configuration.mqtt, waiting.count + held.count)
+        let isFull = count >= options.maxQueuedMessages || (count > 0 && bytes + delivery.size > Outbox.byteLimit)
+        if isFull && header.qos != .atMostOnce && !options.dropsOverflow {
+            return session.connection.fail(
+                MQTTError(.quotaExceeded, "\(count) messages wait for the client, which does not keep up with them"))
+        }
+        guard !isFull, header.qos != .atMostOnce || count < options.mailboxSoftLimit || output.hasRoomOrWaits() else {
+            dropped += 1
+            return host.count { $0.overflowed += 1 }
+        }
+        enqueue(delivery, isHeld: holdsLiveMessages || !held.isEmpty)
+    }
+
+    /// Takes a stored message. A leader sends the unfinished ones again after each attachment.
+    func take(_ stored: StoreDelivery, _ message: MQTTMessage?) {
+        guard stored.number > receivedThrough else { return }
+        receivedThrough = stored.number
+        var header = PublishHeader(qos: stored.item.qos)
+        (header.retain, header.isDuplicate) = (stored.item.retain, stored.isDuplicate && stored.item.qos != .atMostOnce)
+        if stored.item.subscriptionID != QueuedMessage.severalIDs {
+            header.add(subscriptionID: stored.item.subscriptionID)
+        } else if let message {
+            for id in subscriptionIDs(matching: message) { header.add(subscriptionID: id) }
+        }
+        enqueue(
+            Delivery(message: message, header: header, number: stored.number, age: stored.age, arrival: host.broker.now)
+        )
+        drain()
+    }
+
+    /// The store has no further messages up to this number.
+    func skip(through number: UInt64) {
+        receivedThrough = max(receivedThrough, number)
+        drain()
+    }
+
+    private func subscriptionIDs(matching message: MQTTMessage) -> [UInt32] {
+        session.subscriptions.values.filter { subscription in
+            subscription.identifier != 0 && !subscription.isShared
+                && subscription.filter.withUnsafeBytes { filter in message.withTopic { Topic.matches(filter, $0) } }
+        }.map(\.identifier).sorted()
+    }
+
+    private func enqueue(_ delivery: Delivery, isHeld: Bool = false) {
+        if bytes == 0 { lastProgress = host.broker.now }
+        bytes += delivery.size
+        if isHeld { held.append(delivery) } else { waiting.append(delivery) }
+        // A connection that is not written to gets no ticks.
+        if bytes > 1 << 20 && bytes - delivery.size <= 1 << 20 { session.connection.gateway.markDirty() }
+    }
+
+    // MARK: Retained messages
+
+    func expectRetained(through number: UInt64) { retainedThrough = number }
+
+    func hasRoom(forRetained count: Int) -> Bool {
+        unfetched.isEmpty || unfetched.count + count <= 2 * host.broker.configuration.mqtt.maxRetainedMessages
+    }
+
+    /// Sends a clean session the retained messages of its new subscriptions.
+    ///
+    /// - Parameter page: the messages of the first matches.
+    func replay(_ matches: [RetainedMatch], _ page: MessagePage, for subscriptions: [MQTTSubscription]) {
+        let isFirst = unfetched.isEmpty && waiting.isEmpty
+        for match in matches where match.filter < subscriptions.count {
+            let subscription = subscriptions[match.filter]
+            unfetched.append((match.message, subscription.options.qos, subscription.identifier))
+        }
+        if isFirst { take(page) }
+    }
+
+    private func take(_ page: MessagePage) {
+        for fetched in page.messages {
+            guard let wanted = unfetched.popFirst(), let fetched else { continue }
+            var header = PublishHeader(qos: min(wanted.qos, fetched.content.qos))
+            header.retain = true
+            header.add(subscriptionID: wanted.subscriptionID)
+            enqueue(Delivery(message: fetched.content, header: header, age: fetched.age, arrival: host.broker.now))
+        }
+        if unfetched.isEmpty { unfetched.removeAll() }
+    }
+
+    private func fetchRetained() {
+        isFetching = true
+        host.store.ask(.messages((0..<min(unfetched.count, 2_048)).map { unfetched[$0].message })) { [self] answer in
+            isFetching = false
+            if case .messages(let page) = answer { take(page) } else { unfetched.removeAll() }
+            drain()
+        }
+    }
+
+    // MARK: Sending
+
+    /// Sends what can be sent now.
+    func drain() {
+        guard bytes > 0 || !unfetched.isEmpty, !session.isPaused, !session.connection.isClosed else { return }
+        if !holdsLiveMessages {
+            while let delivery = held.popFirst() { waiting.append(delivery) }
+        }
+        while let first = waiting.first, canSend(first) {
+            waiting.popFirst()
+            bytes -= first.size
+            lastProgress = host.broker.now
+            send(first)
+        }
+        guard waiting.isEmpty else { return }
+        if !unfetched.isEmpty && !isFetching { fetchRetained() }
+        if bytes == 0 && held.capacity + waiting.capacity > 16 { (waiting, held) = (Ring(), Ring()) }
+    }
+
+    /// If it returns false, `drain` is called once the obstacle is gone.
+    private func canSend(_ delivery: Delivery) -> Bool {
+        guard delivery.header.qos == .atMostOnce || inFlight.count < session.receiver.receiveMaximum else {
+            return false
+        }
+        guard !host.router.turns.isSpent else {
+            guard !awaitsTurn else { return false }
+            awaitsTurn = true
+            host.router.turns.wait { [self] in
+                awaitsTurn = false
+                drain()
+            }
+            return false
+        }
+        // The buffer is emptied whenever it is handed to the socket, which is when the socket can become full.
+        return !output.bytes.isEmpty || output.hasRoomOrWaits()
+    }
+
+    private func send(_ delivery: Delivery) {
+        guard !session.connection.isClosed else { return }
+        var header = delivery.header
+        sentThrough = max(sentThrough, delivery.number)
+        if header.qos != .atMostOnce { header.packetID = packetID(for: delivery.number) }
+        guard let message = delivery.message else {
+            inFlight[header.packetID] = Flight(number: delivery.number, stage: .awaitingPubcomp)
+            return release(header.packetID)
+        }
+        host.router.turns.charge(bytes: message.bytes.count)
+        if let expiry = message.expiry {
+            let age = delivery.age + (host.broker.now - delivery.arrival).nanoseconds / 1_000_000
+            // A delivery that has begun no longer expires (MQTT-3.3.2-5).
+            guard age <= UInt64(expiry) * 1_000 || header.isDuplicate else { return finish(delivery.number) }
+            header.expiry = expiry - min(expiry, UInt32(clamping: age / 1_000))
+        }
+        // A message that is too large for the client counts as delivered (MQTT-3.1.2-25).
+        guard fits(message, header) else { return finish(delivery.number) }
+        if session.receiver.topicAliasMaximum > 0 { useAlias(&header, for: message) }
+        output.bytes.writePublish(message, header, session.version)
+        output.didWrite()
+        host.count { $0.countDelivery(header, isStored: delivery.number != 0) }
+        guard header.qos != .atMostOnce else { return finish(delivery.number) }
+        inFlight[header.packetID] = Flight(
+            number: delivery.number, stage: header.qos == .atLeastOnce ? .awaitingPuback : .awaitingPubrec)
+    }
+
+    private func fits(_ message: MQTTMessage, _ header: PublishHeader) -> Bool {
+        header.packetSize(for: message, session.version).map { $0 <= session.receiver.maximumPacketSize } ?? false
+    }
+
+    /// The first topics of a connection get its aliases.
+    private func useAlias(_ header: inout PublishHeader, for message: MQTTMessage) {
+        let (topic, known) = (message.topic, aliases[message.topic])
+        guard known != nil || aliases.count < session.receiver.topicAliasMaximum else { return }
+        var aliased = header
+        (aliased.topicAlias, aliased.omitsTopic) = (known ?? UInt16(aliases.count + 1), known != nil)
+        guard fits(message, aliased) else { return }
+        if known == nil { aliases[topic.compacted()] = aliased.topicAlias }
+        header = aliased
+    }
+
+    private func packetID(for number: UInt64) -> UInt16 {
+        if session.isPersistent && !host.router.planted(.renumbersDeliveries) {
+            return DeliveryQueue.packetID(for: number)
+        }
+        repeat { lastPacketID = lastPacketID % .max + 1 } while inFlight[lastPacketID] != nil
+        return lastPacketID
+    }
+
+    private func release(_ packetID: UInt16) {
+        session.connection.reply { $0.writeAcknowledgement(.pubrel, packetID, .success, session.version) }
+    }
+
+    private func finish(_ number: UInt64) {
+        if number != 0 { host.store.submit(.acknowledge(connection: session.id, number: number)) }
+    }
+
+    // MARK: Acknowledgements
+
+    /// Takes a PUBACK, PUBREC or PUBCOMP packet.
+    func take(_ packet: Acknowledgement) throws(MQTTError) {
+        let id = packet.packetID
+        guard let flight = inFlight[id] else {
+            // A persistent session may still send this message again, and the client must then recognize it.
+            if packet.type == .pubrec && !packet.reason.isError && !session.isPersistent { release(id) }
+            return
+        }
+        switch (packet.type, flight.stage) {
+        case (.pubrec, .awaitingPubrec) where !packet.reason.isError: received(id, flight.number)
+        case (.puback, .awaitingPuback), (.pubrec, .awaitingPubrec), (.pubcomp, .awaitingPubcomp):
+            inFlight[id] = nil
+            if inFlight.isEmpty && inFlight.capacity > 256 { inFlight = [:] }
+            host.count { $0[flight.number == 0 ? .classic : .quorum].acknowledged += 1 }
+            finish(flight.number)
+            drain()
+        case (.pubrec, .awaitingStore): break
+        case (.pubrec, .awaitingPubcomp): release(id)
+        default: throw .violation("the client has sent \(packet.type.name) for a message that does not expect it")
+        }
+    }
+
+    /// After PUBREL the client would take the message for a new one, so the store must first know never to repeat it.
+    private func received(_ id: UInt16, _ number: UInt64) {
+        let isStored = session.isPersistent && !host.router.planted(.releasesEarly)
+        inFlight[id]?.stage = isStored ? .awaitingStore : .awaitingPubcomp
+        guard isStored else { return release(id) }
+        host.store.submit(.received(connection: session.id, number: number)) { [self] outcome in
+            guard outcome == .done else { return session.closedByStore(.takenOver) }
+            inFlight[id]?.stage = .awaitingPubcomp
+            release(id)
+        }
+    }
+
+    /// Returns whether the client has a backlog that may have to be given up.
+    func tick(now: Instant) -> Bool {
+        guard bytes > 1 << 20 else { return false }
+        if host.broker.isShortOfMemory && now - lastProgress > Outbox.stallLimit {
+            session.connection.fail(
+                MQTTError(.quotaExceeded, "the client does not take its messages, and the node needs their memory"))
+        }
+        return true
+    }
+}
+
+extension MessageTraffic {
+    /// Stored messages count as those of quorum queues, and live ones as those of classic queues.
+    fileprivate mutating func countDelivery(_ header: PublishHeader, isStored: Bool) {
+        if header.qos == .atMostOnce {
+            self[isStored ? .quorum : .classic].toAutoAckConsumers += 1
+        } else {
+            self[isStored ? .quorum : .classic].toConsumers += 1
+        }
+        if header.isDuplicate { self[.quorum].redelivered += 1 }
+    }
+}

@@ -1,0 +1,151 @@
+import Gateway
+import Logging
+import MQTT
+import MQTTStore
+import Primitives
+
+/// Executes one SUBSCRIBE or UNSUBSCRIBE packet.
+///
+/// A SUBACK packet means that a message which is published afterwards, on any reachable node, reaches the client.
+final class SubscriptionChange {
+    private struct Accepted {
+        /// The position of its filter in the packet.
+        let position: Int
+        let subscription: MQTTSubscription
+        let replaced: MQTTSubscription?
+    }
+
+    private let packet: Subscribe
+    private let session: MQTTSession
+    private let connection: MQTTConnection
+    private let host: VirtualHostRouter
+    private var codes: [ReasonCode] = []
+    private var accepted: [Accepted] = []
+
+    init(_ packet: Subscribe, _ session: MQTTSession) {
+        (self.packet, self.session, connection, host) = (packet, session, session.connection, session.host)
+    }
+
+    private func isStored(_ subscription: MQTTSubscription) -> Bool { session.isPersistent || subscription.isShared }
+
+    private func answer(_ type: PacketType) {
+        connection.reply { $0.writeSuback(type, packet.packetID, codes, session.version) }
+    }
+
+    // MARK: Subscribing
+
+    func subscribe() {
+        let options = host.broker.configuration.mqtt
+        var refusal: Refusal?
+        for (position, subscription) in packet.subscriptions.enumerated() {
+            do {
+                try session.checkPermissions(for: subscription)
+            } catch {
+                refusal = refusal ?? error
+                codes.append(.notAuthorized)
+                continue
+            }
+            let replaced = session.subscriptions[subscription.filter]
+            guard replaced != nil || session.subscriptions.count < options.maxSubscriptions else {
+                if !codes.contains(.quotaExceeded) { log("the client has \(options.maxSubscriptions) subscriptions") }
+                codes.append(.quotaExceeded)
+                continue
+            }
+            session.set(subscription, for: subscription.filter)
+            accepted.append(Accepted(position: position, subscription: subscription, replaced: replaced))
+            codes.append(ReasonCode(subscription.options.qos.rawValue))
+        }
+        if let refusal, options.disconnectsUnauthorized {
+            codes = codes.map { _ in .notAuthorized }
+            answer(.suback)
+            return connection.fail(MQTTError(refusal))
+        }
+        if let refusal { log(refusal.text) }
+        guard !accepted.isEmpty else { return answer(.suback) }
+        connection.begin(limit: host.broker.configuration.operationTimeout)
+        session.pauseDeliveries()
+        guard !host.router.planted(.subscribesLocally) else { return updateStore() }
+        host.router.mesh.whenKnown { [self] in updateStore() }
+    }
+
+    private func log(_ reason: String) {
+        connection.gateway.log("subscription refused: \(reason)", level: .warning)
+    }
+
+    private func updateStore() {
+        guard !connection.isClosed else { return }
+        let stored = accepted.filter { isStored($0.subscription) }
+        guard !stored.isEmpty else { return readRetained() }
+        if !session.isInStore {
+            session.openInStore(Connect(session.version, clientID: String(decoding: session.clientID)))
+        }
+        host.store.submit(.subscribe(connection: session.id, stored.map(\.subscription))) { [self] outcome in
+            guard !connection.isClosed else { return }
+            switch outcome {
+            case .subscribed(let filterVersion, let retainedThrough):
+                if retainedThrough > 0 { session.outbox.expectRetained(through: retainedThrough) }
+                host.announceStoreFilters(version: filterVersion)
+                host.router.mesh.whenKnown { [self] in readRetained() }
+            case .quotaExceeded:
+                refuse(stored, "the MQTT store has no room for it or for its retained messages")
+                readRetained()
+            default: session.closedByStore(.takenOver)
+            }
+        }
+    }
+
+    /// The store queues the retained messages for a persistent session. A clean session reads them itself.
+    private func readRetained() {
+        guard !connection.isClosed else { return }
+        let wanting = accepted.filter {
+            !isStored($0.subscription) && $0.subscription.options.wantsRetained(isNew: $0.replaced == nil)
+        }
+        guard !wanting.isEmpty else { return finish() }
+        host.store.ask(.retained(wanting.map(\.subscription.filter))) { [self] answer in
+            guard !connection.isClosed else { return }
+            switch answer {
+            case .retained(let matches, _) where matches.isEmpty: break
+            case .retained(let matches, let page) where session.outbox.hasRoom(forRetained: matches.count):
+                session.outbox.replay(matches, page, for: wanting.map(\.subscription))
+            case .retained, .tooManyRetained: refuse(wanting, "the client would wait for too many retained messages")
+            default: break
+            }
+            finish()
+        }
+    }
+
+    private func refuse(_ refused: [Accepted], _ reason: String) {
+        log(reason)
+        for one in refused.reversed() {
+            session.set(one.replaced, for: one.subscription.filter)
+            codes[one.position] = .quotaExceeded
+        }
+    }
+
+    private func finish() {
+        guard !connection.isClosed else { return }
+        answer(.suback)
+        session.resumeDeliveries()
+        connection.finish()
+    }
+
+    // MARK: Unsubscribing
+
+    func unsubscribe() {
+        var stored: [Bytes] = []
+        for filter in packet.subscriptions.map(\.filter) {
+            let existing = session.subscriptions[filter]
+            codes.append(existing == nil ? .noSubscriptionExisted : .success)
+            guard let existing else { continue }
+            session.set(nil, for: filter)
+            if isStored(existing) { stored.append(filter) }
+        }
+        guard !stored.isEmpty else { return answer(.unsuback) }
+        connection.begin(limit: host.broker.configuration.operationTimeout)
+        host.store.submit(.unsubscribe(connection: session.id, stored)) { [self] outcome in
+            guard outcome == .done else { return session.closedByStore(.takenOver) }
+            answer(.unsuback)
+            connection.finish()
+        }
+    }
+}

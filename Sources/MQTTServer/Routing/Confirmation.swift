@@ -1,0 +1,36 @@
+import Gateway
+import MQTTStore
+
+/// Collects the answers of a message's targets, and reports the worst when all have answered.
+final class Confirmation {
+    /// One more than the targets that have not answered, until `seal` is called.
+    private var open = 1
+    private var outcome = PublishOutcome.unroutable
+    private let done: (PublishOutcome) -> Void
+
+    init(_ done: @escaping (PublishOutcome) -> Void) { self.done = done }
+
+    /// Adds a target, which must call `answer` once.
+    func expect() { open += 1 }
+
+    func answer(_ result: PublishOutcome) {
+        if outcome == .unroutable || (outcome.isAck && !result.isAck) { outcome = result }
+        open -= 1
+        if open == 0 { done(outcome) }
+    }
+
+    /// All targets have been added.
+    func seal(hasClients: Bool = false) { answer(hasClients ? .stored : .unroutable) }
+}
+
+extension PublishOutcome {
+    /// The outcome of a store's `publish` command.
+    init(_ outcome: StoreOutcome) {
+        switch outcome {
+        case .notFound: self = .unroutable
+        case .quotaExceeded: self = .refused(.queueFull)
+        case .gone: self = .refused(.queueDeleted)
+        default: self = .stored
+        }
+    }
+}

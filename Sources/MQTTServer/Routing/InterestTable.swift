@@ -1,0 +1,138 @@
+import MQTT
+import MQTTStore
+import Primitives
+
+/// One subscription of a client of this gateway.
+struct LocalSubscription {
+    let session: MQTTSession
+    let options: SubscriptionOptions
+    let identifier: UInt32
+
+    /// A persistent session gets the messages that it keeps from the store.
+    fileprivate var interest: Interest { session.isPersistent && options.qos != .atMostOnce ? .transient : .all }
+}
+
+/// Where a message has subscribers.
+struct MessageTargets {
+    /// The subscriptions of this gateway's clients, for each matching filter that has some.
+    var local: [[LocalSubscription]] = []
+    var peers: [MeshPeer] = []
+    /// Whether a client of this gateway, or of one that is reachable, gets the message without the store.
+    var hasClients = false
+    var needsStore = false
+
+    var isEmpty: Bool { !hasClients && !needsStore && peers.isEmpty }
+}
+
+/// The topic filters of one virtual host, and who is interested in each: clients of this gateway, other gateways, and
+/// the store.
+struct InterestTable {
+    private struct Remote {
+        let peer: MeshPeer
+        let interest: Interest
+        /// The gateway is sending its state again, and has not repeated this filter.
+        var isStale = false
+    }
+
+    private struct Parties {
+        /// Ascending by connection.
+        var local: [LocalSubscription] = []
+        /// How many of them want all messages.
+        var wantingAll = 0
+        var remote: [Remote] = []
+        var store: Interest = []
+
+        var localInterest: Interest { wantingAll > 0 ? .all : local.isEmpty ? [] : .transient }
+        var isEmpty: Bool { local.isEmpty && remote.isEmpty && store.isEmpty }
+    }
+
+    private var filters = TopicMap<Parties>()
+    private var slots: [Int] = []
+
+    var isEmpty: Bool { filters.count == 0 }
+
+    /// The filters of this gateway's clients.
+    var localInterests: [(filter: Bytes, interest: Interest)] {
+        filters.slots.compactMap { slot in
+            filters[slot: slot].flatMap { $0.local.isEmpty ? nil : (filters.key(at: slot), $0.localInterest) }
+        }
+    }
+
+    mutating func targets(of topic: UnsafeRawBufferPointer, isKept: Bool) -> MessageTargets {
+        var targets = MessageTargets()
+        let kind = Interest(isKept: isKept)
+        slots.removeAll(keepingCapacity: true)
+        filters.filters(matching: topic, into: &slots)
+        for slot in slots {
+            guard let parties = filters[slot: slot] else { continue }
+            if !parties.local.isEmpty { targets.local.append(parties.local) }
+            if parties.localInterest.contains(kind) { targets.hasClients = true }
+            if parties.store.contains(kind) { targets.needsStore = true }
+            for remote in parties.remote where remote.interest.contains(kind) {
+                if remote.peer.isReachable { targets.hasClients = true }
+                if !targets.peers.contains(where: { $0 === remote.peer }) { targets.peers.append(remote.peer) }
+            }
+        }
+        return targets
+    }
+
+    /// Adds, replaces or, if `subscription` is nil, removes a client's subscription.
+    ///
+    /// - Returns: the interest of this gateway's clients in the filter, if it has changed.
+    mutating func set(_ subscription: MQTTSubscription?, for filter: Bytes, of session: MQTTSession) -> Interest? {
+        filters.update(filter) { value in
+            InterestTable.change(&value) { parties in
+                let before = parties.localInterest
+                let position = parties.local.partitioningIndex { $0.session.id >= session.id }
+                if position < parties.local.count && parties.local[position].session === session {
+                    if parties.local.remove(at: position).interest == .all { parties.wantingAll -= 1 }
+                }
+                if let subscription {
+                    let added = LocalSubscription(
+                        session: session, options: subscription.options, identifier: subscription.identifier)
+                    parties.local.insert(added, at: position)
+                    if added.interest == .all { parties.wantingAll += 1 }
+                }
+                return parties.localInterest == before ? nil : parties.localInterest
+            }
+        }
+    }
+
+    mutating func set(_ interest: Interest, in filter: Bytes, of peer: MeshPeer) {
+        filters.update(filter) { value in
+            InterestTable.change(&value) { parties in
+                parties.remote.removeAll { $0.peer === peer }
+                if !interest.isEmpty { parties.remote.append(Remote(peer: peer, interest: interest)) }
+            }
+        }
+    }
+
+    mutating func setStoreInterest(_ interest: Interest, in filter: Bytes) {
+        filters.update(filter) { InterestTable.change(&$0) { $0.store = interest } }
+    }
+
+    mutating func removeStoreInterests() { changeAll { $0.store = [] } }
+
+    mutating func markStale(_ peer: MeshPeer) {
+        changeAll { parties in
+            for index in parties.remote.indices where parties.remote[index].peer === peer {
+                parties.remote[index].isStale = true
+            }
+        }
+    }
+
+    mutating func remove(_ peer: MeshPeer, onlyStale: Bool) {
+        changeAll { $0.remote.removeAll { $0.peer === peer && ($0.isStale || !onlyStale) } }
+    }
+
+    private mutating func changeAll(_ change: (inout Parties) -> Void) {
+        for slot in filters.slots { filters.update(slot: slot) { InterestTable.change(&$0, change) } }
+    }
+
+    private static func change<Result>(_ value: inout Parties?, _ change: (inout Parties) -> Result) -> Result {
+        var parties = value.take() ?? Parties()
+        let result = change(&parties)
+        if !parties.isEmpty { value = parties }
+        return result
+    }
+}

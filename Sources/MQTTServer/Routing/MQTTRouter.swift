@@ -1,0 +1,267 @@
+package import AMQP
+package import Gateway
+import Logging
+import MQTT
+package import MQTTStore
+package import Messages
+package import Primitives
+package import QueueHost
+import QuorumQueue
+import Replication
+package import Topology
+
+/// Everything that the MQTT clients of one event loop share: their virtual hosts' routers, and the mesh of gateways.
+/// It is also the bridge through which messages of other protocols reach MQTT subscribers.
+package final class MQTTRouter: TopicBridge {
+    /// How long a node keeps its clients without a majority. The stores publish their wills after the same time.
+    private static let minorityLimit = Interval.seconds(3)
+    private static let tickInterval = Interval.milliseconds(50)
+
+    unowned let broker: BrokerLoop
+    private(set) lazy var mesh = Mesh(self, broker)
+    let turns: Turns
+    let queues: PooledPublisher
+    var forwarded = ForwardedMessages()
+    /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
+    package var planted = BugSwitch<MQTTBug>()
+    private var hosts: [Bytes: VirtualHostRouter] = [:]
+    /// The host that was looked up last.
+    private var lastHost: VirtualHostRouter?
+    private var hostsByStore: [GroupID: VirtualHostRouter] = [:]
+    private var dirtyHosts: [VirtualHostRouter] = []
+    /// The connections of other protocols that are not read until their messages have been taken.
+    private var heldConnections: Set<UInt64> = []
+    private var lastStamp: UInt64 = 0
+    private var lastEpoch: UInt64 = 0
+    private var lastTick = Instant.zero
+    /// Nil while this node reaches a majority.
+    private var minoritySince: Instant?
+    private var hasFollowedStores = false
+
+    package init(_ broker: BrokerLoop) {
+        self.broker = broker
+        turns = Turns(broker)
+        queues = PooledPublisher(broker)
+    }
+
+    /// A number for an epoch or a query, which is higher than all earlier ones.
+    func nextEpoch() -> UInt64 {
+        lastEpoch += 1
+        return lastEpoch
+    }
+
+    /// A stamp for a new connection. It is higher than all that this gateway has heard of, whatever the clocks say.
+    func nextStamp() -> UInt64 {
+        lastStamp = max(lastStamp + 1, min(broker.node.wallTime.milliseconds, 1 << 48) << 10)
+        return lastStamp
+    }
+
+    func observe(stamp: UInt64) { lastStamp = max(lastStamp, min(stamp, 1 << 60)) }
+
+    /// Whether this node reaches enough others to be sure that a client identifier is not in use elsewhere.
+    var hasMajority: Bool {
+        let members = broker.node.members
+        return 2 * members.count { broker.node.isUp($0) } > members.count
+    }
+
+    // MARK: Virtual hosts
+
+    var hostsInOrder: [VirtualHostRouter] { hosts.sorted { $0.key.precedes($1.key) }.map(\.value) }
+
+    /// Returns the router of a virtual host, and creates it if there is none.
+    func host(_ name: Bytes) -> VirtualHostRouter {
+        if let known = hosts[name] { return known }
+        let host = VirtualHostRouter(name.compacted(), self)
+        hosts[name.compacted()] = host
+        broker.invalidateRoutes()
+        followStore(of: host)
+        return host
+    }
+
+    private func existingHost(_ name: String) -> VirtualHostRouter? {
+        if !hasFollowedStores { followAllStores() }
+        guard !hosts.isEmpty else { return nil }
+        if lastHost?.name.hasSameBytes(as: name) != true { lastHost = hosts[Bytes(name)] }
+        return lastHost
+    }
+
+    func enlist(_ host: VirtualHostRouter) {
+        dirtyHosts.append(host)
+        broker.askForFlush()
+    }
+
+    private func followStore(of host: VirtualHostRouter) {
+        let group = broker.node.topology.mqttStore(vhost: host.name)?.group
+        if let former = host.store.group { hostsByStore[former] = nil }
+        if let group { hostsByStore[group] = host }
+        host.store.follow(group)
+    }
+
+    /// Every gateway follows every store, because its publishers of any protocol may have subscribers there.
+    private func followAllStores() {
+        hasFollowedStores = true
+        let topology = broker.node.topology
+        for record in topology.virtualHosts where topology.mqttStore(vhost: record.name) != nil {
+            _ = host(Bytes(record.name))
+        }
+        for host in hostsInOrder { followStore(of: host) }
+    }
+
+    package func topologyChanged(_ changes: [TopologyChange]) {
+        var users: Set<Bytes> = []
+        var isReplaced = false
+        for change in changes {
+            switch change {
+            case .queueCreated(let record) where record.isMQTTStore, .queueDeleted(let record) where record.isMQTTStore:
+                followStore(of: host(Bytes(record.vhost)))
+            case .permissionsSet(let permissions): users.insert(Bytes(permissions.user))
+            case .topicPermissionsSet(let permissions): users.insert(Bytes(permissions.user))
+            case .permissionsCleared(let user, _): users.insert(Bytes(user))
+            case .replaced: isReplaced = true
+            default: break
+            }
+        }
+        if isReplaced { followAllStores() }
+        guard isReplaced || !users.isEmpty else { return }
+        for session in hostsInOrder.flatMap(\.sessionsInOrder)
+        where isReplaced || users.contains(Bytes(session.connection.gateway.user)) {
+            session.checkPermissions()
+        }
+    }
+
+    // MARK: Messages of other protocols
+
+    package func isActive(in vhost: String) -> Bool { existingHost(vhost) != nil }
+
+    package func hasSubscribers(
+        for key: UnsafeRawBufferPointer, headers: (String) -> FieldValue?, in vhost: String
+    ) -> Bool {
+        guard let host = existingHost(vhost), let topic = MQTTConversion.topic(forRoutingKey: key, headers: headers)
+        else { return false }
+        return !topic.withUnsafeBytes { host.targets(of: $0, isKept: true) }.isEmpty
+    }
+
+    package func publish(
+        _ view: MessageView, in vhost: String, from connection: GatewayConnection?,
+        done: @escaping (PublishOutcome) -> Void
+    ) {
+        guard let host = existingHost(vhost), let message = MQTTConversion.message(from: view) else {
+            return done(.unroutable)
+        }
+        // The broker's own messages cannot be slowed down.
+        guard connection != nil || !host.isCongested || view.deaths > 0 else { return done(.refused(.queueFull)) }
+        host.publish(message, to: host.targets(of: message), nil, from: nil, Confirmation(done))
+        guard let connection, turns.isSpent || host.isCongested, heldConnections.insert(connection.id).inserted else {
+            return
+        }
+        connection.holdReading()
+        turns.wait(until: { !host.isCongested || !connection.isOpen }) { [self] in
+            heldConnections.remove(connection.id)
+            connection.releaseReading()
+        }
+    }
+
+    // MARK: Operators
+
+    /// Reads the store of a virtual host. `done` is not called while the store has no leader.
+    ///
+    /// - Returns: false if the store has too many unanswered requests.
+    package func ask(_ query: StoreQuery, in vhost: String, _ done: @escaping (StoreAnswer) -> Void) -> Bool {
+        guard let store = existingHost(vhost)?.store else {
+            done(.noStore)
+            return true
+        }
+        guard !store.isCongested else { return false }
+        store.ask(query, done)
+        return true
+    }
+
+    /// Applies commands to the store of a virtual host, which is created if necessary.
+    ///
+    /// - Returns: false if the store has too many unanswered commands.
+    package func submit(_ commands: [StoreCommand], in vhost: String, _ done: @escaping ([StoreOutcome]) -> Void)
+        -> Bool
+    {
+        let store = host(Bytes(vhost)).store
+        guard !store.isCongested else { return false }
+        var outcomes: [StoreOutcome] = []
+        for command in commands {
+            store.submit(command) {
+                outcomes.append($0)
+                if outcomes.count == commands.count { done(outcomes) }
+            }
+        }
+        if commands.isEmpty { done([]) }
+        return true
+    }
+
+    package var clientTotals: ClientTotals {
+        var totals = ClientTotals()
+        for session in hosts.values.lazy.flatMap(\.sessions.values) {
+            if !session.subscriptions.isEmpty { totals.consumers += 1 }
+            if session.hasPublished { totals.publishers += 1 }
+        }
+        return totals
+    }
+
+    // MARK: The event loop
+
+    package func take(_ news: NodeNews) {
+        switch news {
+        case .tick(let now): if now - lastTick >= MQTTRouter.tickInterval { tick(now: now) }
+        case .leaderChanged(let group, let node, let term):
+            hostsByStore[group]?.store.leaderChanged(to: node, term: term)
+        case .nodeUp(let node), .nodeDown(let node), .linkReset(let node):
+            mesh.linkChanged(node)
+            for host in hostsInOrder { host.store.linkChanged(node) }
+        case .gatewayMessage(let payload, let sender, _):
+            do { try receive(payload, from: sender) } catch { logUndecodable(from: sender) }
+        default: break
+        }
+    }
+
+    private func receive(_ payload: Bytes, from sender: NodeID) throws(DecodingFailure) {
+        let (group, start) = try payload.decode { reader throws(DecodingFailure) in
+            let isFromStore = try reader.read(UInt8.self) == GatewayPayload.fromMachine.rawValue
+            return (isFromStore ? GroupID(try reader.readVarint()) : nil, reader.offset)
+        }
+        let frame = payload[start..<payload.count]
+        if let group {
+            try hostsByStore[group]?.store.receive(frame, from: sender)
+        } else {
+            try mesh.receive(frame, from: sender)
+        }
+    }
+
+    func logUndecodable(from sender: NodeID) {
+        broker.logger.error("cannot decode an MQTT message from another node", metadata: ["node": "\(sender)"])
+    }
+
+    private func tick(now: Instant) {
+        // A process that was paused has not heard its peers, and must first get the chance to.
+        if now - lastTick > .seconds(1) { minoritySince = nil }
+        lastTick = now
+        if !hasFollowedStores { followAllStores() }
+        mesh.tick()
+        guard !hosts.isEmpty else { return }
+        queues.tick(now: now)
+        minoritySince = hasMajority ? nil : minoritySince ?? now
+        let isCutOff = minoritySince.map { now - $0 >= MQTTRouter.minorityLimit } ?? false
+        for host in hostsInOrder {
+            host.store.tick()
+            for session in isCutOff ? host.sessionsInOrder : [] {
+                session.connection.fail(
+                    MQTTError(.useAnotherServer, "this node cannot reach a majority of the cluster"))
+            }
+            guard host.isUnused && broker.node.topology.virtualHost(host.name) == nil else { continue }
+            (hosts[Bytes(host.name)], lastHost) = (nil, nil)
+        }
+    }
+
+    package func flush() {
+        guard !hosts.isEmpty || mesh.isActive else { return }
+        turns.renew()
+        mesh.flush()
+        while !dirtyHosts.isEmpty { dirtyHosts.removeFirst().flush() }
+    }
+}

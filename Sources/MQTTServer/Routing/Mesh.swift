@@ -1,0 +1,296 @@
+import Gateway
+import MQTT
+import MQTTStore
+import Primitives
+import QuorumQueue
+import Replication
+
+/// Connects this gateway to all others of the cluster, for everything about MQTT clients that needs no disk: their
+/// filters, their client identifiers, and the messages for them.
+///
+/// It sends nothing until this gateway has a client or hears from another gateway.
+final class Mesh {
+    /// The unacknowledged bytes of a reachable gateway at which publishers wait.
+    private static let window = 4 << 20
+    /// The unacknowledged bytes of an unreachable gateway at which its stream is suspended.
+    private static let retention = 8 << 20
+    /// A gateway that acknowledges nothing for this long counts as unreachable, although its node is up.
+    private static let stallLimit = Interval.seconds(3)
+    private static let probeInterval = Interval.milliseconds(500)
+    /// The longest delay of an acknowledgement; see `MeshPeer.Hold`.
+    private static let holdLimit = Interval.seconds(1)
+
+    private unowned let router: MQTTRouter
+    private unowned let broker: BrokerLoop
+    private(set) var isActive = false
+    /// Ascending by gateway.
+    private(set) var peers: [MeshPeer] = []
+    /// The process that each node was last heard as.
+    private var processes: [NodeID: Incarnation] = [:]
+    private var lastBarrier: UInt64 = 0
+    private var isBarrierOpen = false
+    private var waiters = Ring<(barrier: UInt64, done: () -> Void)>()
+    private var isDirty = false
+
+    init(_ router: MQTTRouter, _ broker: BrokerLoop) { (self.router, self.broker) = (router, broker) }
+
+    var isCongested: Bool { peers.contains { $0.isReachable && $0.unacknowledgedBytes > Mesh.window } }
+
+    // MARK: Sending
+
+    /// Starts the streams to all gateways, if that has not happened.
+    func activate() {
+        guard !isActive else { return }
+        isActive = true
+        processes[broker.gateway.node] = broker.node.incarnation
+        addPeers(of: broker.gateway.node, loops: UInt16(clamping: broker.configuration.eventLoops))
+        followMembers()
+    }
+
+    func broadcast(_ record: MeshRecord) {
+        for peer in peers { peer.append(record, now: broker.now) }
+        markDirty()
+    }
+
+    func send(_ record: MeshRecord, to peer: MeshPeer, isReliable: Bool) {
+        guard isReliable || peer.isReachable else { return }
+        peer.append(record, isReliable: isReliable, now: broker.now)
+        markDirty()
+    }
+
+    /// Calls `done` once every reachable gateway has processed all that it has been sent so far, and this gateway
+    /// knows their state. The call is never made at once.
+    func whenKnown(_ done: @escaping () -> Void) {
+        activate()
+        if !isBarrierOpen { (lastBarrier, isBarrierOpen) = (lastBarrier + 1, true) }
+        waiters.append((lastBarrier, done))
+        markDirty()
+    }
+
+    /// A store has applied commands, which acknowledgements may have waited for.
+    func reviewHolds() {
+        if peers.contains(where: { !$0.holds.isEmpty }) { markDirty() }
+    }
+
+    private func markDirty() {
+        guard isActive && !isDirty else { return }
+        isDirty = true
+        broker.askForFlush()
+    }
+
+    func flush() {
+        guard isDirty else { return }
+        (isDirty, isBarrierOpen) = (false, false)
+        var confirmed = lastBarrier
+        for peer in peers {
+            peer.seal(barrier: lastBarrier, now: broker.now)
+            if !peer.isReachable && peer.unacknowledgedBytes > Mesh.retention { peer.suspend() }
+            if peer.isReachable { confirmed = min(confirmed, peer.isSynchronized ? peer.confirmedBarrier : 0) }
+            while let hold = peer.holds.first, hold.store.hasApplied(hold.sequence) || hold.deadline <= broker.now {
+                peer.holds.popFirst()
+            }
+            while peer.transmitted < peer.unacknowledged.count {
+                let batch = peer.unacknowledged[peer.transmitted]
+                peer.transmitted += 1
+                transmit(.batch, to: peer, number: batch.number, batch.records)
+            }
+            if let kind = peer.dueFrame.take() ?? (peer.processed != peer.acknowledged ? .acknowledgement : nil) {
+                transmit(kind, to: peer, number: peer.sent.number)
+            }
+        }
+        while let first = waiters.first, first.barrier <= confirmed {
+            waiters.popFirst()
+            first.done()
+        }
+        if waiters.isEmpty { waiters.removeAll() }
+    }
+
+    private func transmit(_ kind: MeshHeader.Kind, to peer: MeshPeer, number: UInt64, _ records: Bytes = Bytes()) {
+        peer.acknowledged = peer.processed
+        var frame = ByteWriter(capacity: 64 + records.count)
+        frame.write(GatewayPayload.bridge.rawValue)
+        MeshHeader(
+            kind: kind, senderLoop: broker.gateway.shard, senderProcess: broker.node.incarnation,
+            loops: UInt16(clamping: broker.configuration.eventLoops), receiverLoop: peer.gateway.shard,
+            receiverProcess: processes[peer.gateway.node] ?? Incarnation(0), acknowledged: peer.acknowledged,
+            position: MeshHeader.Position(epoch: peer.sent.epoch, number: number)
+        ).encode(into: &frame)
+        frame.write(records)
+        broker.node.sendToGateway(peer.gateway, frame.take())
+    }
+
+    // MARK: Receiving
+
+    /// - Parameter frame: a payload without its first byte.
+    func receive(_ frame: Bytes, from node: NodeID) throws(DecodingFailure) {
+        let (header, start) = try frame.decode { reader throws(DecodingFailure) in
+            (try MeshHeader(decoding: &reader), reader.offset)
+        }
+        activate()
+        if let known = processes.updateValue(header.senderProcess, forKey: node), known != header.senderProcess {
+            removePeers(of: node)
+        }
+        addPeers(of: node, loops: header.loops)
+        let sender = GatewayID(node: node, shard: header.senderLoop)
+        guard let peer = peers.first(where: { $0.gateway == sender }) else { return }
+        markDirty()
+        if peer.isSuspended { beginStream(to: peer) }
+        defer { review(peer) }
+        // The frame is for an earlier process of this node. The sender learns of this one from any answer.
+        guard header.receiverLoop == broker.gateway.shard,
+            header.receiverProcess == Incarnation(0) || header.receiverProcess == broker.node.incarnation
+        else { return peer.dueFrame = peer.dueFrame ?? .acknowledgement }
+        peer.acknowledge(header.acknowledged, now: broker.now)
+        switch header.kind {
+        case .acknowledgement: break
+        case .resend: peer.transmitted = 0
+        case .probe: peer.dueFrame = peer.received < header.position ? .resend : peer.dueFrame ?? .acknowledgement
+        case .batch:
+            if header.position.epoch > peer.received.epoch && header.position.number == 1 {
+                peer.received = MeshHeader.Position(epoch: header.position.epoch)
+                // What the previous stream has delivered here is still processed, but no longer acknowledged.
+                for index in 0..<peer.inbox.count { peer.inbox[index].number = 1 }
+                peer.holds.removeAll()
+            }
+            guard header.position.epoch == peer.received.epoch, header.position.number == peer.received.number + 1
+            else { return }
+            peer.received = header.position
+            peer.inbox.append((header.position.number, frame[start..<frame.count]))
+            if peer.inbox.count == 1 { process(peer) }
+        }
+    }
+
+    /// Processes a gateway's batches until the event loop's turn is spent, and continues in a later turn.
+    private func process(_ peer: MeshPeer) {
+        while let (number, records) = peer.inbox.first, peers.contains(where: { $0 === peer }) {
+            guard !router.turns.isSpent else { return router.turns.wait { [self] in process(peer) } }
+            let end = try? records.decode { reader throws(DecodingFailure) in
+                while !reader.isAtEnd && !router.turns.isSpent {
+                    take(try MeshRecord(decoding: &reader, in: records), from: peer, batch: number)
+                }
+                return reader.offset
+            }
+            if end == nil { router.logUndecodable(from: peer.gateway.node) }
+            if let end, end < records.count {
+                peer.inbox[0].records = records[end..<records.count]
+            } else {
+                peer.inbox.popFirst()
+            }
+            markDirty()
+        }
+    }
+
+    private func take(_ record: MeshRecord, from peer: MeshPeer, batch: UInt64) {
+        func hold(for store: StoreClient, _ sequence: UInt64) {
+            guard !store.hasApplied(sequence) else { return }
+            if let last = peer.holds.last, last.store === store, last.sequence >= sequence { return }
+            peer.holds.append(
+                MeshPeer.Hold(batch: batch, store: store, sequence: sequence, deadline: broker.now + Mesh.holdLimit))
+        }
+        router.turns.charge(1)
+        switch record {
+        case .stateBegins(let hasMissed):
+            for host in router.hostsInOrder {
+                host.interests.markStale(peer)
+                if hasMissed { host.closeReliableSubscribers() }
+            }
+        case .stateEnds:
+            for host in router.hostsInOrder { host.interests.remove(peer, onlyStale: true) }
+            peer.isSynchronized = true
+        case .interest(let vhost, let filter, let interest):
+            let host = router.host(vhost)
+            host.interests.set(interest, in: filter, of: peer)
+            // The subscriber reads the retained messages next, and has not been forwarded those that are on their way.
+            if !interest.isEmpty { hold(for: host.store, host.store.lastRetained) }
+        case .claim(let vhost, let clientID, let stamp):
+            let host = router.host(vhost)
+            host.claimed(clientID, stamp: stamp, by: peer.gateway)
+            // The new connection must find what the old one has acknowledged, and whether it has cancelled its will.
+            hold(for: host.store, host.store.lastDisconnect)
+        case .storeFilters(let vhost, let store, let version): router.host(vhost).store.require(version, of: store)
+        case .message(let vhost, let origin, let message):
+            router.host(vhost).receive(message.compacted(), origin: origin)
+        }
+    }
+
+    // MARK: Peers
+
+    private func addPeers(of node: NodeID, loops: UInt16) {
+        guard peers.count(where: { $0.gateway.node == node }) < Int(loops) - (node == broker.gateway.node ? 1 : 0)
+        else {
+            return
+        }
+        for gateway in (0..<loops).map({ GatewayID(node: node, shard: $0) }) where gateway != broker.gateway {
+            let position = peers.partitioningIndex { $0.gateway >= gateway }
+            guard position == peers.count || peers[position].gateway != gateway else { continue }
+            let peer = MeshPeer(gateway, now: broker.now)
+            peers.insert(peer, at: position)
+            beginStream(to: peer)
+            review(peer)
+        }
+    }
+
+    private func removePeers(of node: NodeID) {
+        for peer in peers where peer.gateway.node == node {
+            for host in router.hostsInOrder { host.interests.remove(peer, onlyStale: false) }
+        }
+        peers.removeAll { $0.gateway.node == node }
+        markDirty()
+    }
+
+    private func beginStream(to peer: MeshPeer) {
+        peer.beginStream(epoch: router.nextEpoch(), now: broker.now)
+        for host in router.hostsInOrder { host.forEachStateRecord { peer.append($0, now: broker.now) } }
+        peer.append(.stateEnds, now: broker.now)
+        markDirty()
+    }
+
+    /// Adds the nodes that have joined the cluster, and removes those that have left it. A node's main event loop says
+    /// how many others it has.
+    private func followMembers() {
+        let members = broker.node.members
+        for node in members where node != broker.gateway.node { addPeers(of: node, loops: 1) }
+        for node in Set(peers.map(\.gateway.node)).sorted()
+        where node != broker.gateway.node && !members.contains(node) && !broker.node.isUp(node) {
+            removePeers(of: node)
+            processes[node] = nil
+        }
+    }
+
+    private func review(_ peer: MeshPeer) {
+        let isStalled = peer.isAwaited && broker.now - peer.lastProgress > Mesh.stallLimit
+        let isReachable = broker.node.isUp(peer.gateway.node) && !isStalled && !peer.isSuspended
+        guard isReachable != peer.isReachable else { return }
+        peer.isReachable = isReachable
+        markDirty()
+    }
+
+    /// A node has come up or gone down, or its link has been reset.
+    func linkChanged(_ node: NodeID) {
+        guard isActive else { return }
+        followMembers()
+        for peer in peers where peer.gateway.node == node {
+            if broker.node.isUp(node) {
+                if !peer.isReachable { peer.lastProgress = broker.now }
+                probe(peer)
+            }
+            review(peer)
+        }
+    }
+
+    func tick() {
+        guard isActive else { return }
+        followMembers()
+        for peer in peers {
+            let quiet = broker.now - max(peer.lastProgress, peer.lastProbe)
+            if peer.isAwaited && quiet >= Mesh.probeInterval && broker.node.isUp(peer.gateway.node) { probe(peer) }
+            review(peer)
+        }
+        reviewHolds()
+    }
+
+    private func probe(_ peer: MeshPeer) {
+        (peer.lastProbe, peer.dueFrame) = (broker.now, peer.dueFrame == .resend ? .resend : .probe)
+        markDirty()
+    }
+}

@@ -1,0 +1,127 @@
+import Primitives
+import QuorumQueue
+
+/// The two streams of records between this gateway and another.
+///
+/// A stream is a sequence of numbered batches, which the sender keeps until they are acknowledged. A lost link is
+/// therefore a pause. If too much accumulates for an unreachable gateway, the stream is *suspended*, and a new epoch
+/// later starts with the sender's whole state.
+final class MeshPeer {
+    struct Batch {
+        let number: UInt64
+        let records: Bytes
+        /// Its acknowledgement confirms the barriers up to this one.
+        var barrier: UInt64
+        /// Whether it holds messages that must not be lost silently.
+        let hasReliableMessages: Bool
+    }
+
+    /// Delays the acknowledgement of a batch until a store has applied this gateway's earlier commands.
+    struct Hold {
+        let batch: UInt64
+        let store: StoreClient
+        let sequence: UInt64
+        let deadline: Instant
+    }
+
+    /// The size at which a batch is closed.
+    private static let batchSize = 128 << 10
+
+    let gateway: GatewayID
+    /// Whether publishers and barriers wait for it.
+    var isReachable = true
+    /// When it last acknowledged something, or was last given something after it had acknowledged everything.
+    var lastProgress: Instant
+    var lastProbe = Instant.zero
+
+    // MARK: The outgoing stream
+
+    private(set) var sent = MeshHeader.Position()
+    private var open = ByteWriter()
+    private var openHasReliableMessages = false
+    private(set) var unacknowledged = Ring<Batch>()
+    /// How many of them have been transmitted.
+    var transmitted = 0
+    private var closedBytes = 0
+    private(set) var confirmedBarrier: UInt64 = 0
+    private(set) var isSuspended = false
+    /// Whether the suspended stream has dropped a message that must not be lost silently.
+    private var hasMissed = false
+
+    // MARK: The incoming stream
+
+    /// The last batch that has arrived in order.
+    var received = MeshHeader.Position()
+    /// The batches that have not been processed to their end.
+    var inbox = Ring<(number: UInt64, records: Bytes)>()
+    var holds = Ring<Hold>()
+    /// Whether its whole state has been processed.
+    var isSynchronized = false
+    /// What has been acknowledged to it.
+    var acknowledged = MeshHeader.Position()
+    /// A frame without a batch that has to be sent.
+    var dueFrame: MeshHeader.Kind?
+
+    init(_ gateway: GatewayID, now: Instant) { (self.gateway, lastProgress) = (gateway, now) }
+
+    var unacknowledgedBytes: Int { closedBytes + open.count }
+    var isAwaited: Bool { !unacknowledged.isEmpty || !isSynchronized || isSuspended }
+
+    /// How far the incoming stream may be acknowledged.
+    var processed: MeshHeader.Position {
+        let unfinished = min(inbox.first?.number ?? .max, holds.first?.batch ?? .max)
+        return MeshHeader.Position(epoch: received.epoch, number: min(received.number, unfinished - 1))
+    }
+
+    /// Starts a stream. The caller adds its state, and `MeshRecord.stateEnds`.
+    func beginStream(epoch: UInt64, now: Instant) {
+        let first = MeshRecord.stateBegins(hasMissed: hasMissed)
+        (sent, isSuspended, lastProgress) = (MeshHeader.Position(epoch: epoch), false, now)
+        append(first, isReliable: hasMissed, now: now)
+        hasMissed = false
+    }
+
+    func append(_ record: MeshRecord, isReliable: Bool = false, now: Instant) {
+        guard !isSuspended else { return hasMissed = hasMissed || isReliable }
+        record.encode(into: &open)
+        if isReliable { openHasReliableMessages = true }
+        if open.count >= MeshPeer.batchSize { closeBatch(now: now) }
+    }
+
+    /// Closes the open batch, and makes everything so far part of a barrier.
+    func seal(barrier: UInt64, now: Instant) {
+        if !open.isEmpty { closeBatch(now: now) }
+        guard !unacknowledged.isEmpty else { return confirmedBarrier = barrier }
+        unacknowledged[unacknowledged.count - 1].barrier = barrier
+    }
+
+    private func closeBatch(now: Instant) {
+        if unacknowledged.isEmpty { lastProgress = now }
+        sent.number += 1
+        closedBytes += open.count
+        let records = open.withUnsafeBytes { Bytes(copying: $0) }
+        unacknowledged.append(
+            Batch(number: sent.number, records: records, barrier: 0, hasReliableMessages: openHasReliableMessages))
+        openHasReliableMessages = false
+        if records.count > 2 * MeshPeer.batchSize { open = ByteWriter() } else { open.removeAll() }
+    }
+
+    func acknowledge(_ position: MeshHeader.Position, now: Instant) {
+        guard position.epoch == sent.epoch else { return }
+        while let first = unacknowledged.first, first.number <= position.number {
+            unacknowledged.popFirst()
+            transmitted = max(0, transmitted - 1)
+            closedBytes -= first.records.count
+            confirmedBarrier = max(confirmedBarrier, first.barrier)
+            lastProgress = now
+        }
+    }
+
+    /// Drops all that has not been acknowledged.
+    func suspend() {
+        hasMissed = hasMissed || openHasReliableMessages || unacknowledged.contains { $0.hasReliableMessages }
+        open = ByteWriter()
+        unacknowledged = Ring()
+        (closedBytes, transmitted, openHasReliableMessages, isSuspended) = (0, 0, false, true)
+    }
+}

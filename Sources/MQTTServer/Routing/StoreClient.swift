@@ -1,0 +1,326 @@
+import Gateway
+import Logging
+import MQTT
+import MQTTStore
+import Primitives
+import QuorumQueue
+import Replication
+import Topology
+
+/// One gateway's side of a virtual host's MQTT store. Each command takes effect once and in order, across link failures
+/// and leader changes. The first command creates the store if there is none.
+final class StoreClient {
+    private enum Link {
+        case detached
+        case attaching(NodeID)
+        case attached(NodeID)
+
+        var node: NodeID? {
+            switch self {
+            case .detached: nil
+            case .attaching(let node), .attached(let node): node
+            }
+        }
+    }
+
+    private struct Query {
+        let query: StoreQuery
+        /// It is sent once the commands up to this one have been applied.
+        let after: UInt64
+        let done: (StoreAnswer) -> Void
+    }
+
+    /// The unanswered bytes at which publishers wait.
+    private static let window = 8 << 20
+    private static let batchSize = 256 << 10
+    /// The memory that an unanswered command or query takes besides its bytes.
+    private static let overhead = 128
+    private static let attachTimeout = Interval.milliseconds(500)
+
+    private unowned let host: VirtualHostRouter
+    private unowned let broker: BrokerLoop
+    private(set) var group: GroupID?
+    private var isCreating = false
+    private var link = Link.detached
+    private var linkChangedAt = Instant.zero
+    /// The redirections since the last tick. Two nodes may name each other as the leader for a moment.
+    private var redirections = 0
+    /// The epoch, and the number of the last frame in each direction.
+    private var frames = (epoch: UInt64(0), sent: UInt64(0), received: UInt64(0))
+
+    private var open = ByteWriter()
+    /// The closed batches that have not been answered, of which the first `transmitted` have been sent in this epoch.
+    private var batches = Ring<(sequences: ClosedRange<UInt64>, commands: Bytes, weight: Int)>()
+    private var transmitted = 0
+    private var sequence = (last: UInt64(0), closed: UInt64(0), answered: UInt64(0))
+    private var weight = (open: 0, closed: 0)
+    private var completions = Ring<(sequence: UInt64, done: (StoreOutcome) -> Void)>()
+    private var queries: [UInt64: Query] = [:]
+    private var unsentQueries = Ring<UInt64>()
+    /// The last command that retains a message, and the last that ends a connection.
+    private(set) var lastRetained: UInt64 = 0
+    private(set) var lastDisconnect: UInt64 = 0
+
+    /// The version of the store's filters that this gateway has; 0 while they are being replaced.
+    private var filterVersion: UInt64 = 0
+    /// The newest version that some client has been told of.
+    private(set) var required: (store: GroupID, version: UInt64)?
+
+    init(_ host: VirtualHostRouter, _ broker: BrokerLoop) { (self.host, self.broker) = (host, broker) }
+
+    /// Whether the store exists or is being created.
+    var isInUse: Bool { group != nil || sequence.last > 0 }
+    var isAttached: Bool { if case .attached = link { true } else { false } }
+    var isCongested: Bool { weight.open + weight.closed + StoreClient.overhead * queries.count > StoreClient.window }
+
+    /// Whether the store may have subscriptions that this gateway does not know.
+    var mayHaveOtherFilters: Bool {
+        guard let group else { return false }
+        guard isAttached else { return true }
+        return required.map { $0.store == group && $0.version > filterVersion } ?? false
+    }
+
+    func hasApplied(_ command: UInt64) -> Bool { command <= sequence.answered || command > sequence.last }
+
+    /// Returns whether the version is news.
+    @discardableResult
+    func require(_ version: UInt64, of store: GroupID) -> Bool {
+        if let required, (required.store, required.version) >= (store, version) { return false }
+        required = (store, version)
+        return true
+    }
+
+    // MARK: Commands and queries
+
+    /// - Parameters:
+    ///   - holding: the bytes that `done` keeps in memory.
+    ///   - done: never called at once.
+    func submit(_ command: StoreCommand, holding: Int = 0, _ done: ((StoreOutcome) -> Void)? = nil) {
+        if sequence.last == 0 { append(.configure(StoreLimits(broker.configuration.mqtt)), weight: 0) }
+        append(command, weight: done == nil ? 0 : StoreClient.overhead + holding)
+        if let done { completions.append((sequence.last, done)) }
+        switch command {
+        case .publish(_, _, let message?) where message.retain: lastRetained = sequence.last
+        case .disconnect: lastDisconnect = sequence.last
+        default: break
+        }
+        host.markDirty()
+    }
+
+    private func append(_ command: StoreCommand, weight extra: Int) {
+        let before = open.count
+        command.encode(into: &open)
+        sequence.last += 1
+        weight.open += open.count - before + extra
+        if open.count >= StoreClient.batchSize { closeBatch() }
+    }
+
+    private func closeBatch() {
+        guard sequence.closed < sequence.last else { return }
+        batches.append((sequence.closed + 1...sequence.last, open.take(), weight.open))
+        (sequence.closed, weight) = (sequence.last, (0, weight.closed + weight.open))
+    }
+
+    /// Reads the store after this gateway's earlier commands. `done` is called at once if there is no store.
+    func ask(_ query: StoreQuery, _ done: @escaping (StoreAnswer) -> Void) {
+        guard isInUse else { return done(.noStore) }
+        let id = host.router.nextEpoch()
+        queries[id] = Query(query: query, after: sequence.last, done: done)
+        unsentQueries.append(id)
+        host.markDirty()
+    }
+
+    func flush() {
+        guard group != nil else { return create() }
+        guard case .attached(let leader) = link else { return }
+        closeBatch()
+        var requests: [StoreRequest] = []
+        while let id = unsentQueries.first, queries[id]?.after ?? 0 <= sequence.answered {
+            unsentQueries.popFirst()
+            if let query = queries[id]?.query { requests.append(.query(id: id, query)) }
+        }
+        while transmitted < batches.count {
+            let batch = batches[transmitted]
+            transmitted += 1
+            requests.append(
+                .commands(
+                    firstSequence: batch.sequences.lowerBound, answeredThrough: sequence.answered, batch.commands))
+            send(requests, to: leader, size: batch.commands.count)
+            requests = []
+        }
+        if !requests.isEmpty { send(requests, to: leader, size: 0) }
+    }
+
+    private func send(_ requests: [StoreRequest], to leader: NodeID, size: Int) {
+        guard let group else { return }
+        frames.sent += 1
+        var frame = ByteWriter(capacity: 128 + size)
+        frame.write(GatewayPayload.toMachine.rawValue)
+        frame.writeVarint(group.rawValue)
+        StoreFrameHeader(sender, epoch: frames.epoch, number: frames.sent).encode(into: &frame)
+        for request in requests { request.encode(into: &frame) }
+        broker.node.sendToGateway(GatewayID(node: leader, shard: 0), frame.take())
+    }
+
+    private var sender: StoreBatch.Sender { StoreBatch.Sender(broker.gateway, broker.node.incarnation) }
+
+    // MARK: Events
+
+    /// - Parameter frame: a payload without its first byte and its group.
+    func receive(_ frame: Bytes, from node: NodeID) throws(DecodingFailure) {
+        try frame.decode { reader throws(DecodingFailure) in
+            let header = try StoreFrameHeader(decoding: &reader)
+            guard header.gateway == sender, header.epoch == frames.epoch, link.node == node else { return }
+            guard header.number == 0 || header.number == frames.received + 1 else { return attach(to: node) }
+            frames.received = header.number
+            var messages: [MQTTMessage] = []
+            while !reader.isAtEnd && header.epoch == frames.epoch {
+                take(try StoreEvent(decoding: &reader, in: frame), from: node, &messages)
+            }
+        }
+    }
+
+    private func take(_ event: StoreEvent, from node: NodeID, _ messages: inout [MQTTMessage]) {
+        switch event {
+        case .detached(let hint):
+            setLink(.detached)
+            redirections += 1
+            if let hint, hint != node, redirections <= 3 { attach(to: hint) }
+        case .attached(let lastStamp, let connections):
+            setLink(.attached(node))
+            host.router.observe(stamp: lastStamp)
+            host.closeStoredSessions(except: Set(connections), .nodeLost)
+            host.markDirty()
+        case .filtersAreReplaced:
+            filterVersion = 0
+            host.interests.removeStoreInterests()
+        case .filter(let filter, let interest):
+            // Until the version follows, a new leader has to send all filters again.
+            filterVersion = 0
+            host.interests.setStoreInterest(interest, in: filter)
+        case .filtersAreCurrent(let version): filterVersion = version
+        case .resumed(let connection, let subscriptions): host.storedSessions[connection]?.resume(subscriptions)
+        case .outcome(let sequence, let outcome): complete(through: sequence, outcome)
+        case .closed(let connection, let reason): host.storedSessions[connection]?.closedByStore(reason)
+        case .message(let message): messages.append(message.compacted())
+        case .delivery(let delivery):
+            let position = Int(delivery.item.message)
+            host.deliver(
+                delivery, delivery.item.state == .waiting && position < messages.count ? messages[position] : nil)
+        case .progress(let connection, let number): host.storedSessions[connection]?.outbox.skip(through: number)
+        case .answer(let id, let answer): queries.removeValue(forKey: id)?.done(answer)
+        }
+    }
+
+    private func complete(through last: UInt64, _ outcome: StoreOutcome) {
+        guard last > sequence.answered, last <= sequence.closed else { return }
+        sequence.answered = last
+        while let first = batches.first, first.sequences.upperBound <= last {
+            batches.popFirst()
+            transmitted = max(0, transmitted - 1)
+            weight.closed -= first.weight
+        }
+        while let first = completions.first, first.sequence <= last {
+            completions.popFirst()
+            first.done(first.sequence == last ? outcome : .done)
+        }
+        if !unsentQueries.isEmpty { host.markDirty() }
+        host.router.mesh.reviewHolds()
+    }
+
+    // MARK: The leader
+
+    private func setLink(_ new: Link) { (link, linkChangedAt) = (new, broker.now) }
+
+    private func attach(to node: NodeID) {
+        guard group != nil, broker.node.isUp(node) else { return setLink(.detached) }
+        setLink(.attaching(node))
+        (frames, transmitted) = ((host.router.nextEpoch(), 0, 0), 0)
+        unsentQueries = Ring()
+        for id in queries.keys.sorted() { unsentQueries.append(id) }
+        send([.attach(answeredThrough: sequence.answered, filterVersion: filterVersion)], to: node, size: 0)
+    }
+
+    private func findLeader() {
+        setLink(.detached)
+        if let leader = group.flatMap({ broker.node.leader(of: $0).node }) { attach(to: leader) }
+    }
+
+    /// - Parameter term: zero if the node is only a member that may know the leader.
+    func leaderChanged(to node: NodeID?, term: Term) {
+        guard let node, link.node == nil || (link.node != node && term != .zero) else { return }
+        attach(to: node)
+    }
+
+    /// A node has come up or gone down, or its link has been reset.
+    func linkChanged(_ node: NodeID) {
+        if link.node == node || link.node == nil { findLeader() }
+    }
+
+    func tick() {
+        redirections = 0
+        switch link {
+        case .detached where group != nil: findLeader()
+        // The request may have been sent while there was no link.
+        case .attaching where frames.received == 0 && broker.now - linkChangedAt > StoreClient.attachTimeout:
+            findLeader()
+        case .detached: create()
+        case .attaching, .attached: break
+        }
+    }
+
+    // MARK: Creation and deletion
+
+    private func create() {
+        guard sequence.last > 0, !isCreating else { return }
+        isCreating = true
+        let declaration = QueueDeclaration(
+            vhost: host.name, name: QueueRecord.mqttStoreName, durable: true, autoDelete: false,
+            placement: broker.placeQuorumQueue(size: broker.configuration.groupSize, isBalanced: false))
+        broker.node.propose(.declareQueue(declaration)) { [self, host] result in
+            isCreating = false
+            guard group == nil, case .success(let outcome) = result else { return }
+            switch outcome {
+            case .invalid(let reason):
+                broker.logger.warning("cannot create the MQTT store: \(reason)", metadata: ["vhost": "\(host.name)"])
+                fail(.quotaExceeded)
+            case .notFound: fail(.gone)
+            // The next tick tries again.
+            default: break
+            }
+        }
+    }
+
+    /// Follows the store's record in the metadata.
+    func follow(_ current: GroupID?) {
+        guard current != group else { return }
+        if group != nil {
+            (group, filterVersion) = (nil, 0)
+            setLink(.detached)
+            host.interests.removeStoreInterests()
+            host.closeStoredSessions(except: nil, .deleted)
+            fail(.gone)
+        }
+        group = current
+        if current != nil { findLeader() }
+    }
+
+    /// Answers everything that waits for a store that does not exist, and numbers the next commands from 1 again.
+    private func fail(_ outcome: StoreOutcome) {
+        let (commands, reads) = (completions, queries.sorted { $0.key < $1.key })
+        open = ByteWriter()
+        (batches, completions, queries, unsentQueries) = (Ring(), Ring(), [:], Ring())
+        (sequence, weight, transmitted, lastRetained, lastDisconnect) = ((0, 0, 0), (0, 0), 0, 0, 0)
+        for command in commands { command.done(outcome) }
+        for read in reads { read.value.done(.noStore) }
+    }
+}
+
+extension StoreLimits {
+    fileprivate init(_ options: MQTTOptions) {
+        self.init()
+        (queuedMessages, totalQueuedMessages) = (options.maxQueuedMessages, options.maxTotalQueuedMessages)
+        (retainedMessages, retainedBytes) = (options.maxRetainedMessages, options.maxRetainedBytes)
+        dropsOverflow = options.dropsOverflow
+    }
+}

@@ -1,0 +1,240 @@
+import AMQP
+import Gateway
+import MQTT
+import MQTTStore
+import Messages
+import Primitives
+import QuorumQueue
+import Topology
+
+/// The MQTT clients that one gateway has in one virtual host, and the routes of messages to all of its subscribers.
+final class VirtualHostRouter {
+    unowned let router: MQTTRouter
+    unowned let broker: BrokerLoop
+    let name: String
+    private let nameBytes: Bytes
+    var interests = InterestTable()
+    private(set) lazy var store = StoreClient(self, broker)
+    private lazy var wills = WillForwarder(self)
+    /// By client identifier.
+    private(set) var sessions: [Bytes: MQTTSession] = [:]
+    /// The sessions that the store has been asked for, by connection.
+    var storedSessions: [UInt64: MQTTSession] = [:]
+    /// What has not been added to the gateway's statistics.
+    private var traffic = MessageTraffic()
+    private var isDirty = false
+
+    init(_ name: Bytes, _ router: MQTTRouter) {
+        (self.router, broker) = (router, router.broker)
+        (self.name, nameBytes) = (String(decoding: name), name)
+    }
+
+    var isUnused: Bool { sessions.isEmpty && interests.isEmpty && !store.isInUse }
+    var sessionsInOrder: [MQTTSession] { sessions.values.sorted { $0.id < $1.id } }
+
+    func markDirty() {
+        guard !isDirty else { return }
+        isDirty = true
+        router.enlist(self)
+    }
+
+    func count(_ change: (inout MessageTraffic) -> Void) {
+        change(&traffic)
+        markDirty()
+    }
+
+    func flush() {
+        isDirty = false
+        store.flush()
+        guard traffic != MessageTraffic() else { return }
+        broker.count(traffic, of: .mqtt, in: name)
+        traffic = MessageTraffic()
+    }
+
+    // MARK: Client identifiers
+
+    /// Makes a session the only one of its client identifier here, and tells the other gateways.
+    func claim(_ session: MQTTSession) {
+        router.mesh.activate()
+        sessions[session.clientID]?.closedByStore(.takenOver)
+        sessions[session.clientID] = session
+        router.mesh.broadcast(.claim(vhost: nameBytes, clientID: session.clientID, stamp: session.stamp))
+    }
+
+    func claimed(_ clientID: Bytes, stamp: UInt64, by gateway: GatewayID) {
+        router.observe(stamp: stamp)
+        guard let own = sessions[clientID], (own.stamp, broker.gateway) < (stamp, gateway),
+            !router.planted(.ignoresClaims)
+        else { return }
+        own.closedByStore(.takenOver)
+    }
+
+    func remove(_ session: MQTTSession) {
+        if sessions[session.clientID] === session { sessions[session.clientID] = nil }
+        storedSessions[session.id] = nil
+    }
+
+    /// Closes the connections that have lost their sessions.
+    ///
+    /// - Parameter kept: the connections that the store still has; nil if the store itself is gone.
+    func closeStoredSessions(except kept: Set<UInt64>?, _ reason: CloseReason) {
+        for (connection, session) in storedSessions.sorted(by: { $0.key < $1.key }) {
+            guard kept.map({ session.isOpenInStore && !$0.contains(connection) }) ?? true else { continue }
+            session.closedByStore(reason)
+        }
+    }
+
+    /// Ends the sessions that must not continue after a gap in their QoS 1 and 2 messages.
+    func closeReliableSubscribers() {
+        for session in sessionsInOrder where session.needsReliableMesh {
+            session.connection.fail(
+                MQTTError(.unspecifiedError, "messages from another node were lost while it was unreachable"))
+        }
+    }
+
+    // MARK: Subscriptions
+
+    /// Adds, replaces or, if `subscription` is nil, removes a subscription that is not shared.
+    func set(_ subscription: MQTTSubscription?, for filter: Bytes, of session: MQTTSession) {
+        guard let interest = interests.set(subscription, for: filter, of: session) else { return }
+        router.mesh.broadcast(.interest(vhost: nameBytes, filter: filter, interest))
+    }
+
+    /// Makes all gateways treat their copies of the store's filters as outdated, until they have this version.
+    func announceStoreFilters(version: UInt64) {
+        guard let group = store.group, store.require(version, of: group) else { return }
+        router.mesh.broadcast(.storeFilters(vhost: nameBytes, store: group, version: version))
+    }
+
+    /// Passes on what another gateway has to know about this one's clients.
+    func forEachStateRecord(_ body: (MeshRecord) -> Void) {
+        for (filter, interest) in interests.localInterests {
+            body(.interest(vhost: nameBytes, filter: filter, interest))
+        }
+        for session in sessionsInOrder {
+            body(.claim(vhost: nameBytes, clientID: session.clientID, stamp: session.stamp))
+        }
+        if let required = store.required {
+            body(.storeFilters(vhost: nameBytes, store: required.store, version: required.version))
+        }
+    }
+
+    // MARK: Publishing
+
+    /// Whether publishers have to wait before their next message.
+    var isCongested: Bool { store.isCongested || router.mesh.isCongested }
+
+    func targets(of topic: UnsafeRawBufferPointer, isKept: Bool) -> MessageTargets {
+        var targets = interests.targets(of: topic, isKept: isKept)
+        // The store itself knows who subscribes, so a doubt costs a log entry but never a message.
+        if isKept && store.mayHaveOtherFilters { targets.needsStore = true }
+        router.turns.charge(4)
+        return targets
+    }
+
+    func targets(of message: MQTTMessage) -> MessageTargets {
+        var targets = message.withTopic { self.targets(of: $0, isKept: message.isKeptForSessions) }
+        if message.retain && (store.isInUse || !message.payload.isEmpty) { targets.needsStore = true }
+        return targets
+    }
+
+    /// Finds the queues that a message reaches through the exchange.
+    ///
+    /// - Throws: if the connection's user may not publish to the topic.
+    func route(
+        _ message: MQTTMessage, _ targets: MessageTargets, for connection: GatewayConnection?
+    ) throws(Refusal) -> PooledPublisher.Route {
+        router.turns.charge(16)
+        return try router.queues.route(
+            to: broker.configuration.mqtt.exchange, in: name, key: Bytes(message.withTopic(Topic.routingKey)),
+            for: connection, hasSubscribers: !targets.isEmpty
+        ) { MQTTConversion.properties(of: message) }
+    }
+
+    /// Gives a message to all of its targets, including the store.
+    ///
+    /// - Parameter confirmation: nil if nobody waits. It is sealed here.
+    func publish(
+        _ message: MQTTMessage, to targets: MessageTargets, _ route: PooledPublisher.Route?, from session: MQTTSession?,
+        _ confirmation: Confirmation?
+    ) {
+        if targets.needsStore {
+            let command = StoreCommand.publish(
+                connection: session?.id ?? StoreCommand.noConnection, packetID: 0, message)
+            if let confirmation, !router.planted(.acknowledgesEarly) {
+                confirmation.expect()
+                store.submit(command) { confirmation.answer(PublishOutcome($0)) }
+            } else {
+                store.submit(command)
+            }
+        }
+        forward(message, to: targets, route, from: session, origin: nil, confirmation)
+        confirmation?.seal(hasClients: targets.hasClients)
+    }
+
+    /// Gives a message to its targets other than the store.
+    func forward(
+        _ message: MQTTMessage, to targets: MessageTargets, _ route: PooledPublisher.Route?, from session: MQTTSession?,
+        origin: MessageOrigin?, _ confirmation: Confirmation?
+    ) {
+        if !targets.peers.isEmpty {
+            let record = MeshRecord.message(vhost: nameBytes, origin, message)
+            for peer in targets.peers {
+                router.mesh.send(record, to: peer, isReliable: message.qos != .atMostOnce)
+                router.turns.charge(bytes: message.bytes.count)
+            }
+            if let confirmation {
+                confirmation.expect()
+                router.mesh.whenKnown { confirmation.answer(.unroutable) }
+            }
+        }
+        if let route, router.queues.needsEnvelope(route) {
+            confirmation?.expect()
+            router.turns.charge((8 + message.bytes.count / 256) * (1 + route.queueCount))
+            router.queues.publish(
+                message.payload, properties: MQTTConversion.properties(of: message), on: route,
+                id: origin.map { PublishingID(publisher: $0.publisher, number: $0.number) },
+                from: session?.connection.gateway
+            ) { confirmation?.answer($0) }
+        }
+        deliver(message, to: targets.local, from: session, origin: origin)
+    }
+
+    /// Takes a message from another gateway.
+    func receive(_ message: MQTTMessage, origin: MessageOrigin?) {
+        let targets = message.withTopic { self.targets(of: $0, isKept: message.isKeptForSessions) }
+        deliver(message, to: targets.local, from: nil, origin: origin)
+    }
+
+    /// Sends one copy to each client, with the highest QoS and all identifiers of its matching subscriptions.
+    private func deliver(
+        _ message: MQTTMessage, to filters: [[LocalSubscription]], from publisher: MQTTSession?, origin: MessageOrigin?
+    ) {
+        guard !filters.isEmpty, origin.map({ router.forwarded.admit($0) }) ?? true else { return }
+        let matches = filters.count == 1 ? filters[0] : filters.joined().sorted { $0.session.id < $1.session.id }
+        var (header, granted) = (PublishHeader(qos: .atMostOnce), QoS?.none)
+        for index in matches.indices {
+            let match = matches[index]
+            if !match.options.noLocal || match.session.clientID != publisher?.clientID {
+                granted = max(granted ?? .atMostOnce, match.options.qos)
+                if match.options.retainAsPublished { header.retain = message.retain }
+                header.add(subscriptionID: match.identifier)
+            }
+            guard index + 1 == matches.count || matches[index + 1].session !== match.session, let qos = granted.take()
+            else { continue }
+            header.qos = min(qos, message.qos)
+            if !(match.session.isPersistent && qos != .atMostOnce && message.isKeptForSessions) {
+                match.session.outbox.offer(message, header)
+            }
+            header = PublishHeader(qos: .atMostOnce)
+        }
+    }
+
+    /// Takes a message from the store. It is nil for a delivery that only needs its PUBREL.
+    func deliver(_ delivery: StoreDelivery, _ message: MQTTMessage?) {
+        guard delivery.connection == StoreCommand.noConnection else {
+            return storedSessions[delivery.connection]?.outbox.take(delivery, message) ?? ()
+        }
+        if let message { wills.take(delivery, message) }
+    }
+}

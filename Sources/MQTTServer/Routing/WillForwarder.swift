@@ -1,0 +1,63 @@
+import Gateway
+import MQTT
+import MQTTStore
+import Primitives
+
+/// Forwards the wills that a store has published to the subscribers that the store does not serve: clean sessions and
+/// queues. The main event loop of the store's leader does this, and the store keeps each will until it is done.
+final class WillForwarder {
+    private unowned let host: VirtualHostRouter
+    private var waiting: [(delivery: StoreDelivery, message: MQTTMessage)] = []
+    /// The last will that has arrived. A leader sends the unfinished ones again after each attachment.
+    private var last: (store: GroupID, number: UInt64)?
+    private var isPreparing = false
+
+    init(_ host: VirtualHostRouter) { self.host = host }
+
+    func take(_ delivery: StoreDelivery, _ message: MQTTMessage) {
+        guard let store = host.store.group else { return }
+        if last?.store != store { waiting = [] } else if delivery.number <= last?.number ?? 0 { return }
+        last = (store, delivery.number)
+        waiting.append((delivery, message))
+        prepare()
+    }
+
+    /// A node that has just started may lead the store before it knows all bindings and subscribers.
+    private func prepare() {
+        guard !isPreparing, !waiting.isEmpty, let store = last?.store else { return }
+        isPreparing = true
+        let count = waiting.count
+        host.broker.confirmMetadata { [self, host] isCurrent in
+            host.router.mesh.whenKnown { [self] in
+                guard host.store.group == store else { return finish(store: store, count: 0) }
+                guard isCurrent else {
+                    return host.broker.node.schedule(after: .milliseconds(100)) { [self, host] in
+                        withExtendedLifetime(host) { finish(store: store, count: 0) }
+                    }
+                }
+                finish(store: store, count: count)
+            }
+        }
+    }
+
+    private func finish(store: GroupID, count: Int) {
+        if host.store.group != last?.store { waiting = [] }
+        let ready = waiting.prefix(count)
+        waiting.removeFirst(ready.count)
+        for (delivery, message) in ready { forward(message, delivery, of: store) }
+        isPreparing = false
+        prepare()
+    }
+
+    private func forward(_ message: MQTTMessage, _ delivery: StoreDelivery, of store: GroupID) {
+        let confirmation = Confirmation { [host] _ in
+            guard host.store.group == store else { return }
+            host.store.submit(.acknowledge(connection: StoreCommand.noConnection, number: delivery.number))
+        }
+        let targets = host.targets(of: message)
+        let route = try? host.route(message, targets, for: nil)
+        let origin = MessageOrigin(store: store, session: StoredSession.wills, number: delivery.number)
+        host.forward(message, to: targets, route, from: nil, origin: origin, confirmation)
+        confirmation.seal()
+    }
+}

@@ -1,0 +1,81 @@
+package import Primitives
+package import QuorumQueue
+
+/// The result of a gateway's command. The store keeps every result other than `done` until the gateway has seen it.
+package enum StoreOutcome: Hashable, Sendable {
+    case done
+    /// No session or shared subscription wanted the message, or there was no such session to discard.
+    case notFound
+    /// A limit is reached. Other sessions may have received a message that is refused in this way.
+    case quotaExceeded
+    /// The connection has lost its session, or the store no longer exists.
+    case gone
+    case connected(connection: UInt64, isPresent: Bool)
+    /// The session has a later connection, which has this stamp.
+    case superseded(stamp: UInt64)
+    /// - Parameter retainedThrough: the delivery number of the last retained message for the subscriptions, or 0.
+    case subscribed(filterVersion: UInt64, retainedThrough: UInt64)
+    /// The session remembers a QoS 2 message. A repetition of the message has the same session and serial number.
+    case recorded(session: UInt64, serial: UInt64)
+    case removed(count: Int)
+
+    func encode(into writer: inout ByteWriter) {
+        let (tag, fields): (UInt8, [UInt64]) =
+            switch self {
+            case .done: (0, [])
+            case .notFound: (1, [])
+            case .quotaExceeded: (2, [])
+            case .gone: (3, [])
+            case .connected(let connection, let isPresent): (isPresent ? 5 : 4, [connection])
+            case .superseded(let stamp): (6, [stamp])
+            case .subscribed(let version, let through): (7, [version, through])
+            case .recorded(let session, let serial): (8, [session, serial])
+            case .removed(let count): (9, [UInt64(count)])
+            }
+        writer.write(tag)
+        for field in fields { writer.put(field) }
+    }
+
+    init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+        let tag = try reader.read(UInt8.self)
+        switch tag {
+        case 0: self = .done
+        case 1: self = .notFound
+        case 2: self = .quotaExceeded
+        case 3: self = .gone
+        case 4, 5: self = .connected(connection: try reader.number(), isPresent: tag == 5)
+        case 6: self = .superseded(stamp: try reader.number())
+        case 7: self = .subscribed(filterVersion: try reader.number(), retainedThrough: try reader.number())
+        case 8: self = .recorded(session: try reader.number(), serial: try reader.number())
+        case 9: self = .removed(count: try reader.number())
+        default: throw .invalid("MQTT store outcome")
+        }
+    }
+}
+
+/// A client's connection, as the store names it.
+package struct ConnectionID: Hashable, Sendable {
+    package let gateway: GatewayID
+    package let incarnation: Incarnation
+    package let number: UInt64
+}
+
+/// Why the store has taken a session away from its connection.
+package enum CloseReason: UInt8, Sendable {
+    case takenOver = 1
+    case deleted
+    /// The cluster could not reach the connection's node for too long.
+    case nodeLost
+}
+
+/// What the leader has to do after an entry.
+package enum StoreEffect: Hashable, Sendable {
+    /// Commands of the gateway have been applied.
+    case applied(GatewayID)
+    case opened(ConnectionID, session: UInt64)
+    /// - Parameter reason: nil if the gateway itself has ended the connection.
+    case closed(ConnectionID, session: UInt64, reason: CloseReason?)
+    /// A connected session has new messages, or room for more deliveries.
+    case ready(session: UInt64)
+    case filterChanged(Bytes, Interest)
+}

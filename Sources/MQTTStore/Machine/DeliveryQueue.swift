@@ -1,0 +1,110 @@
+package import MQTT
+import Primitives
+
+/// One message in the queue of a session.
+package struct QueuedMessage: Hashable, Sendable {
+    package enum State: UInt8, Sendable {
+        case waiting
+        /// The client has sent PUBREC. The message is no longer needed, but its number is until PUBCOMP.
+        case released
+        /// The delivery is complete, and only keeps the numbers of the later ones in place.
+        case done
+    }
+
+    /// The value of `subscriptionID` if several of the matching subscriptions have an identifier.
+    package static let severalIDs = UInt32.max
+
+    package internal(set) var message: UInt64
+    /// 0 for none.
+    package internal(set) var subscriptionID: UInt32 = 0
+    package internal(set) var qos: QoS
+    package internal(set) var retain = false
+    package internal(set) var state = State.waiting
+
+    func encode(into writer: inout ByteWriter) {
+        writer.write(qos.rawValue | (retain ? 4 : 0) | state.rawValue << 3)
+        guard state == .waiting else { return }
+        writer.put(message)
+        writer.put(subscriptionID)
+    }
+}
+
+extension QueuedMessage {
+    package init(_ message: StoredMessage) { self.init(message: message.id, qos: message.qos) }
+
+    init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+        let flags = try reader.read(UInt8.self)
+        guard let qos = QoS(rawValue: flags & 3), let state = State(rawValue: flags >> 3) else {
+            throw .invalid("queued message")
+        }
+        self.init(message: 0, qos: qos, retain: flags & 4 != 0, state: state)
+        guard state == .waiting else { return }
+        (message, subscriptionID) = (try reader.number(), try reader.number())
+        guard subscriptionID <= Packet.maxRemainingLength || subscriptionID == QueuedMessage.severalIDs else {
+            throw .invalid("subscription identifier")
+        }
+    }
+}
+
+/// The messages of one session, numbered consecutively from 1. A packet identifier follows from the number, so every
+/// node sends a message with the same identifier although none has stored it.
+package struct DeliveryQueue: Sendable {
+    /// Only this many numbers from `first` on are sent to a client, so that their packet identifiers differ.
+    package static let window: UInt64 = 1_024
+
+    private var items = Ring<QueuedMessage>()
+    /// The number of the oldest unfinished delivery, or `next` if there is none.
+    package private(set) var first: UInt64 = 1
+    /// An earlier connection may have sent the messages up to this number.
+    package internal(set) var sentThrough: UInt64 = 0
+    /// The number of unfinished deliveries.
+    package private(set) var unfinished = 0
+
+    package static func packetID(for number: UInt64) -> UInt16 { UInt16((number &- 1) % 65_535) + 1 }
+
+    /// The number that the next message gets.
+    package var next: UInt64 { first + UInt64(items.count) }
+    /// The rows that the queue holds, including finished deliveries behind an unfinished one.
+    var count: Int { items.count }
+
+    /// Nil unless the delivery is unfinished.
+    package subscript(number: UInt64) -> QueuedMessage? {
+        guard number >= first, number < next else { return nil }
+        let item = items[Int(number - first)]
+        return item.state == .done ? nil : item
+    }
+
+    mutating func append(_ item: QueuedMessage) {
+        items.append(item)
+        if item.state != .done { unfinished += 1 }
+    }
+
+    /// Changes the state of an unfinished delivery, and returns it as it was.
+    mutating func advance(_ number: UInt64, to state: QueuedMessage.State) -> QueuedMessage? {
+        guard let item = self[number] else { return nil }
+        items[Int(number - first)].state = state
+        guard state == .done else { return item }
+        unfinished -= 1
+        while items.first?.state == .done {
+            items.popFirst()
+            first += 1
+        }
+        // An idle session keeps no buffer.
+        if items.isEmpty { items.removeAll() }
+        return item
+    }
+
+    func encode(into writer: inout ByteWriter) {
+        writer.put(first)
+        writer.put(sentThrough)
+        writer.put(0..<items.count) { items[$1].encode(into: &$0) }
+    }
+}
+
+extension DeliveryQueue {
+    init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+        (first, sentThrough) = (try reader.number(), try reader.number())
+        for _ in 0..<(try reader.count()) { append(try QueuedMessage(decoding: &reader)) }
+        guard first > 0, sentThrough < next, items.first?.state != .done else { throw .invalid("delivery queue") }
+    }
+}

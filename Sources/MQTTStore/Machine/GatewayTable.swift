@@ -1,0 +1,92 @@
+package import Primitives
+package import QuorumQueue
+
+/// What the store knows about one process of a gateway.
+package struct GatewayRecord: Sendable {
+    /// The number of its last applied command.
+    package internal(set) var applied: UInt64 = 0
+    /// The outcomes other than `done` that the gateway may not have seen, in ascending order.
+    package internal(set) var outcomes = Ring<(sequence: UInt64, outcome: StoreOutcome)>()
+    /// The sessions of its connections, by connection number.
+    package internal(set) var sessions: [UInt64: UInt64] = [:]
+}
+
+/// The gateways that have sent commands. It makes each command take effect once, and in order.
+package struct GatewayTable: Sendable {
+    package internal(set) var records: [GatewayID: GatewayRecord] = [:]
+    /// The newest process of each node. `records` holds only gateways of these processes.
+    package internal(set) var incarnations: [NodeID: Incarnation] = [:]
+
+    /// The nodes that have connected clients.
+    package var nodesWithClients: [NodeID] {
+        Set(records.filter { !$0.value.sessions.isEmpty }.keys.map(\.node)).sorted()
+    }
+
+    /// The record of a process, which is empty if the process has not sent a command.
+    package subscript(sender: StoreBatch.Sender) -> GatewayRecord {
+        (incarnations[sender.gateway.node] == sender.incarnation ? records[sender.gateway] : nil) ?? GatewayRecord()
+    }
+
+    /// The sessions of a node's connections, ascending.
+    func sessions(on node: NodeID) -> [UInt64] {
+        records.filter { $0.key.node == node }.values.flatMap(\.sessions.values).sorted()
+    }
+
+    /// Returns whether a batch is its sender's next one, and forgets the outcomes that the sender has seen.
+    mutating func admit(_ batch: StoreBatch, from sender: StoreBatch.Sender) -> Bool {
+        guard incarnations[sender.gateway.node] == sender.incarnation,
+            batch.firstSequence == (records[sender.gateway]?.applied ?? 0) + 1
+        else { return false }
+        var record = records.removeValue(forKey: sender.gateway) ?? GatewayRecord()
+        while let first = record.outcomes.first, first.sequence <= batch.answeredThrough { record.outcomes.popFirst() }
+        if record.outcomes.isEmpty { record.outcomes.removeAll() }
+        records[sender.gateway] = record
+        return true
+    }
+
+    /// Records the outcome of a gateway's next command.
+    mutating func record(_ outcome: StoreOutcome, for gateway: GatewayID) {
+        guard let index = records.index(forKey: gateway) else { return }
+        records.values[index].applied += 1
+        if case .done = outcome { return }
+        records.values[index].outcomes.append((records.values[index].applied, outcome))
+    }
+}
+
+extension GatewayTable {
+    /// The connections are not encoded, because the sessions name them.
+    func encode(into writer: inout ByteWriter) {
+        writer.put(incarnations.sorted { $0.key < $1.key }) {
+            $0.put($1.key.rawValue)
+            $0.put($1.value.rawValue)
+        }
+        writer.put(records.sorted { $0.key < $1.key }) { writer, entry in
+            writer.put(entry.key)
+            writer.put(entry.value.applied)
+            writer.put(Array(entry.value.outcomes)) {
+                $0.put($1.sequence)
+                $1.outcome.encode(into: &$0)
+            }
+        }
+    }
+
+    init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+        for _ in 0..<(try reader.count()) {
+            let node = NodeID(try reader.number())
+            incarnations[node] = Incarnation(try reader.number())
+        }
+        for _ in 0..<(try reader.count()) {
+            let gateway = try reader.gateway()
+            var record = GatewayRecord(applied: try reader.number())
+            for _ in 0..<(try reader.count()) {
+                let sequence: UInt64 = try reader.number()
+                guard sequence > record.outcomes.last?.sequence ?? 0, sequence <= record.applied else {
+                    throw .invalid("outcome")
+                }
+                record.outcomes.append((sequence, try StoreOutcome(decoding: &reader)))
+            }
+            guard incarnations[gateway.node] != nil else { throw .invalid("gateway") }
+            records[gateway] = record
+        }
+    }
+}

@@ -1,0 +1,27 @@
+package import Primitives
+
+/// The members of one `$share/NAME/FILTER`, and the messages that none of them has room for.
+package struct SharedSubscription: Sendable {
+    /// The most messages that one member holds, if its Receive Maximum is not lower.
+    static let prefetch: UInt16 = 100
+
+    /// The number of messages that each member holds, by session.
+    package internal(set) var members: [UInt64: Int] = [:]
+    /// The connected members that have room, in the order of their turns.
+    var ready = Ring<UInt64>()
+    /// The IDs of the waiting messages.
+    package internal(set) var queue = Ring<UInt64>()
+
+    mutating func unlist(_ session: UInt64) {
+        for _ in 0..<ready.count {
+            if let member = ready.popFirst(), member != session { ready.append(member) }
+        }
+    }
+}
+
+extension StoredSession {
+    /// The most messages that it takes from one shared subscription.
+    var sharedPrefetch: Int { Int(max(1, min(receiveMaximum, SharedSubscription.prefetch))) }
+
+    func borrowedCount(from filter: Bytes) -> Int { borrowed.values.count { $0 == filter } }
+}

@@ -1,0 +1,368 @@
+import MQTT
+package import Primitives
+import QuorumQueue
+
+/// The replicated state of one virtual host's MQTT clients: sessions, shared subscriptions, wills and retained
+/// messages. The bytes of messages stay in the entries that brought them.
+package struct StoreMachine: Sendable {
+    /// The estimated size from which the store takes nothing new. A snapshot may have 256 MiB.
+    static let capacity = 192 << 20
+    /// The most wills and session expiries that one entry handles, so that a lost node does not stall the others.
+    private static let deadlinesPerEntry = 1_000
+    /// The least time between two searches for expired messages, in seconds.
+    private static let sweepInterval: UInt32 = 10
+
+    package internal(set) var appliedIndex = LogIndex.zero
+    package internal(set) var limits = StoreLimits()
+    package internal(set) var gateways = GatewayTable()
+    package internal(set) var queues = SessionQueues()
+    package internal(set) var retained = RetainedMessages()
+    /// The highest stamp of any connection.
+    package internal(set) var lastStamp: UInt64 = 0
+    /// The batches that could not be decoded to their end.
+    package internal(set) var faults: UInt64 = 0
+    var restoration = Restoration()
+    var lastSweep = WallTime.zero
+    /// When expired messages are next removed; nil if no message is known to expire.
+    var nextSweep: WallTime?
+    package var planted = BugSwitch<MQTTBug>()
+
+    package init() {}
+
+    package var time: WallTime { queues.time }
+
+    package var nextTimeout: WallTime? {
+        guard let deadline = queues.sessions.nextDeadline else { return nextSweep }
+        return min(deadline, nextSweep ?? deadline)
+    }
+
+    package var approximateSnapshotSize: Int {
+        256 + queues.sessions.size + queues.subscriptionSize + 8 * queues.rows + 32 * queues.messages.count
+            + retained.topicBytes + 8 * retained.count
+    }
+
+    /// The bytes that may still be added. A level of a topic takes far more memory than space in a snapshot.
+    var room: Int {
+        StoreMachine.capacity - approximateSnapshotSize - 128 * (queues.index.nodeCount + retained.nodeCount)
+    }
+
+    // MARK: Entries
+
+    /// Applies a committed entry. What follows a malformed part of it is ignored, identically on every replica.
+    package mutating func apply(_ entry: Entry, into effects: inout [StoreEffect]) {
+        swap(&effects, &queues.effects)
+        defer { swap(&effects, &queues.effects) }
+        appliedIndex = entry.index
+        queues.time = max(time, WallTime(milliseconds: min(entry.header.timestamp.milliseconds, 1 << 60)))
+        if entry.header.kind == .commands {
+            do { try applyBatches(of: entry) } catch { faults += 1 }
+        }
+        for _ in 0..<StoreMachine.deadlinesPerEntry {
+            guard let session = queues.sessions.takeDue(at: time) else { break }
+            meetDeadline(of: session)
+        }
+        if let nextSweep, nextSweep <= time { sweep() }
+    }
+
+    private mutating func applyBatches(of entry: Entry) throws(DecodingFailure) {
+        let bodies = entry.bodies
+        var offset = 0
+        try entry.headers.decode { headers throws(DecodingFailure) in
+            while !headers.isAtEnd {
+                let batch = try StoreBatch(header: &headers, bodies: bodies, at: offset)
+                let start = MessagePosition(index: entry.index, entrySize: entry.bytes.count, end: offset)
+                offset += batch.commands.count
+                if let sender = batch.sender {
+                    noteProcess(sender.incarnation, of: sender.gateway.node)
+                    guard gateways.admit(batch, from: sender) else { continue }
+                    queues.effects.append(.applied(sender.gateway))
+                }
+                try apply(batch, from: start)
+            }
+        }
+    }
+
+    private mutating func apply(_ batch: StoreBatch, from start: MessagePosition) throws(DecodingFailure) {
+        try batch.commands.decode { reader throws(DecodingFailure) in
+            while !reader.isAtEnd {
+                let command = try StoreCommand(decoding: &reader, in: batch.commands)
+                var position = start
+                position.end += reader.offset
+                if let gateway = batch.sender?.gateway {
+                    gateways.record(apply(command, from: gateway, at: position), for: gateway)
+                } else {
+                    applyOwn(command, at: position)
+                }
+            }
+        }
+    }
+
+    private mutating func applyOwn(_ command: StoreCommand, at position: MessagePosition) {
+        switch command {
+        case .nodeLost(let node): disconnectClients(of: node)
+        case .nodeRestarted(let node, let incarnation): noteProcess(incarnation, of: node)
+        case .relocate(let id, let message): queues.messages.relocate(id, length: message.bytes.count, to: position)
+        default: faults += 1
+        }
+    }
+
+    private mutating func apply(
+        _ command: StoreCommand, from gateway: GatewayID, at position: MessagePosition
+    ) -> StoreOutcome {
+        switch command {
+        case .configure(let new): limits = new
+        case .connect(let number, let request):
+            guard let process = gateways.incarnations[gateway.node] else { return .gone }
+            return connect(ConnectionID(gateway: gateway, incarnation: process, number: number), request, at: position)
+        case .disconnect(let connection, let expiry, let publishesWill, let sentThrough):
+            guard let session = session(of: connection, on: gateway) else { break }
+            if let expiry { queues.sessions.update(session) { $0.expiry = expiry } }
+            disconnect(session, publishesWill: publishesWill, sentThrough: sentThrough, reason: nil)
+            if queues.sessions.read(session, { $0.expiry == 0 }) == true { end(session) }
+        case .subscribe(let connection, let subscriptions):
+            return session(of: connection, on: gateway).map { subscribe(subscriptions, for: $0) } ?? .gone
+        case .unsubscribe(let connection, let filters):
+            guard let session = session(of: connection, on: gateway) else { return .gone }
+            for filter in filters { queues.unsubscribe(filter, for: session) }
+        case .publish(let connection, let packetID, let message):
+            let session = session(of: connection, on: gateway)
+            guard packetID == 0 else { return session.map { publishOnce(message, packetID, $0, position) } ?? .gone }
+            if let message { return publish(message, from: session, at: position, isAtomic: false) }
+        case .release(let connection, let packetID):
+            guard let session = session(of: connection, on: gateway) else { return .gone }
+            queues.sessions.update(session) { $0.incoming[packetID] = nil }
+        case .received(let connection, let number):
+            guard let session = session(of: connection, on: gateway) else { return .gone }
+            queues.advance(number, of: session, to: .released)
+        case .acknowledge(let connection, let number):
+            let isWill = connection == StoreCommand.noConnection
+            guard let session = isWill ? StoredSession.wills : session(of: connection, on: gateway) else { break }
+            queues.advance(number, of: session, to: .done)
+        case .discard(let clientID, let stamp): return discard(clientID, stamp: stamp)
+        case .clearRetained(let filter):
+            return .removed(count: retained.remove(matching: filter, &queues.messages) { _ in true })
+        case .restore(let command): return restore(command, at: position)
+        case .nodeLost, .nodeRestarted, .relocate: faults += 1
+        }
+        return .done
+    }
+
+    private func session(of connection: UInt64, on gateway: GatewayID) -> UInt64? {
+        gateways.records[gateway]?.sessions[connection]
+    }
+
+    // MARK: Connections
+
+    private mutating func connect(
+        _ connection: ConnectionID, _ request: SessionRequest, at position: MessagePosition
+    ) -> StoreOutcome {
+        guard session(of: connection.number, on: connection.gateway) == nil else { return .gone }
+        var existing = queues.sessions.clients[request.clientID]
+        if let stamp = existing.flatMap({ queues.sessions.read($0) { $0.stamp } }), stamp > request.stamp {
+            return .superseded(stamp: stamp)
+        }
+        // A returning client is what empties a full store.
+        guard existing != nil || room > 0 else { return .quotaExceeded }
+        if let number = existing {
+            disconnect(number, publishesWill: true, sentThrough: nil, reason: .takenOver)
+            meetDeadline(of: number)
+            if request.cleanStart { end(number) }
+            existing = queues.sessions.clients[request.clientID]
+        }
+        let number = existing ?? queues.sessions.add(StoredSession(clientID: request.clientID))
+        cancelWill(of: number)
+        let will = request.will.map { will in
+            StoredWill(
+                message: queues.messages.add(will.message, at: position, time: time).id,
+                topic: will.message.topic.compacted(), delay: will.delay, isEmpty: will.message.payload.isEmpty)
+        }
+        let (now, forgets) = (time, planted(.forgetsPacketIDs))
+        queues.sessions.update(number) { session in
+            (session.user, session.expiry, session.stamp) = (request.user, request.expiry, request.stamp)
+            (session.connection, session.since, session.will) = (connection, now, will)
+            session.receiveMaximum = request.receiveMaximum
+            if forgets { session.incoming = [:] }
+        }
+        lastStamp = max(lastStamp, request.stamp)
+        gateways.records[connection.gateway]?.sessions[connection.number] = number
+        queues.effects.append(.opened(connection, session: number))
+        queues.resumeShared(of: number)
+        return .connected(connection: connection.number, isPresent: existing != nil)
+    }
+
+    /// Takes a session offline, if it has a connection.
+    ///
+    /// - Parameter sentThrough: nil if the gateway has not said what it has sent.
+    private mutating func disconnect(_ number: UInt64, publishesWill: Bool, sentThrough: UInt64?, reason: CloseReason?)
+    {
+        guard let connection = queues.sessions.read(number, { $0.connection }) ?? nil else { return }
+        let now = time
+        queues.sessions.update(number) { session in
+            let sent = min(sentThrough ?? session.queue.first + DeliveryQueue.window - 1, session.queue.next - 1)
+            session.queue.sentThrough = max(session.queue.sentThrough, sent)
+            (session.connection, session.since) = (nil, now)
+        }
+        if !publishesWill { cancelWill(of: number) }
+        gateways.records[connection.gateway]?.sessions[connection.number] = nil
+        queues.effects.append(.closed(connection, session: number, reason: reason))
+        queues.suspendShared(of: number)
+        if queues.messages.expiringCount > 0 { scheduleSweep(for: time) }
+    }
+
+    private mutating func discard(_ clientID: Bytes, stamp: UInt64?) -> StoreOutcome {
+        guard let number = queues.sessions.clients[clientID] else { return .notFound }
+        if let own = queues.sessions.read(number, { $0.stamp }), let stamp, own > stamp {
+            return .superseded(stamp: own)
+        }
+        disconnect(number, publishesWill: true, sentThrough: nil, reason: stamp == nil ? .deleted : .takenOver)
+        end(number)
+        return .done
+    }
+
+    private mutating func disconnectClients(of node: NodeID) {
+        for number in gateways.sessions(on: node) {
+            disconnect(number, publishesWill: !planted(.losesWills), sentThrough: nil, reason: .nodeLost)
+        }
+    }
+
+    /// Ends the earlier processes of a node when a newer one appears.
+    private mutating func noteProcess(_ incarnation: Incarnation, of node: NodeID) {
+        if let known = gateways.incarnations[node], known >= incarnation { return }
+        disconnectClients(of: node)
+        gateways.records = gateways.records.filter { $0.key.node != node }
+        gateways.incarnations[node] = incarnation
+    }
+
+    /// Publishes the will of an offline session and ends the session, as far as their times have come.
+    private mutating func meetDeadline(of number: UInt64) {
+        guard let deadline = queues.sessions.read(number, { $0.deadline }) ?? nil, deadline <= time else { return }
+        publishWill(of: number)
+        if let expiry = queues.sessions.read(number, { $0.expiresAt }) ?? nil, expiry <= time { end(number) }
+    }
+
+    private mutating func end(_ number: UInt64) {
+        publishWill(of: number)
+        queues.remove(number)
+    }
+
+    // MARK: Wills
+
+    private mutating func cancelWill(of number: UInt64) {
+        if let will = queues.sessions.update(number, { $0.will.take() }) ?? nil {
+            queues.messages.release(will.message)
+        }
+    }
+
+    private mutating func publishWill(of number: UInt64) {
+        guard let will = queues.sessions.update(number, { $0.will.take() }) ?? nil,
+            let message = queues.messages.restart(will.message, at: time)
+        else { return }
+        _ = distribute(message, topic: will.topic, isEmpty: will.isEmpty, from: number, isAtomic: false)
+        queues.append(QueuedMessage(message), to: StoredSession.wills)
+    }
+
+    // MARK: Subscribing
+
+    /// Adds all subscriptions or none, and queues their retained messages.
+    private mutating func subscribe(_ subscriptions: [MQTTSubscription], for number: UInt64) -> StoreOutcome {
+        var replay: [QueuedMessage] = []
+        var size = 0
+        let allowed = limits.queuedMessages + limits.retainedMessages - (queues.sessions[number]?.queue.count ?? 0)
+        for subscription in subscriptions {
+            let isNew = queues.sessions.read(number) { $0.subscriptions[subscription.filter] == nil } ?? true
+            if isNew { size += 16 + subscription.filter.count }
+            guard !subscription.isShared, subscription.options.wantsRetained(isNew: isNew) else { continue }
+            for id in retained.messages(matching: subscription.filter) {
+                guard let message = queues.messages[id], !message.isExpired(at: time) else { continue }
+                replay.append(
+                    QueuedMessage(
+                        message: id, subscriptionID: subscription.identifier,
+                        qos: min(message.qos, subscription.options.qos), retain: true))
+            }
+            guard replay.isEmpty || replay.count <= min(allowed, queueRoom) else { return .quotaExceeded }
+        }
+        guard size == 0 || size <= room else { return .quotaExceeded }
+        for subscription in subscriptions { queues.subscribe(subscription, for: number) }
+        for item in replay {
+            queues.messages.addReferences(to: item.message)
+            queues.append(item, to: number)
+        }
+        let last = replay.isEmpty ? nil : queues.sessions.read(number) { $0.queue.next - 1 }
+        return .subscribed(filterVersion: queues.index.version, retainedThrough: last ?? 0)
+    }
+
+    // MARK: Publishing
+
+    /// How many more rows all queues may have.
+    var queueRoom: Int { min(limits.totalQueuedMessages - queues.rows, room / 8) }
+
+    private mutating func publishOnce(
+        _ message: MQTTMessage?, _ packetID: UInt16, _ number: UInt64, _ position: MessagePosition
+    ) -> StoreOutcome {
+        if let serial = queues.sessions.read(number, { $0.incoming[packetID] }) ?? nil {
+            return .recorded(session: number, serial: serial)
+        }
+        // The client may repeat a refused message, so no session must have it.
+        if let message, publish(message, from: number, at: position, isAtomic: true) == .quotaExceeded {
+            return .quotaExceeded
+        }
+        let serial = queues.sessions.update(number) { session in
+            session.lastSerial += 1
+            session.incoming[packetID] = session.lastSerial
+            return session.lastSerial
+        }
+        return .recorded(session: number, serial: serial ?? 0)
+    }
+
+    private mutating func publish(
+        _ content: MQTTMessage, from session: UInt64?, at position: MessagePosition, isAtomic: Bool
+    ) -> StoreOutcome {
+        let message = queues.messages.add(content, at: position, time: time)
+        defer { queues.messages.release(message.id) }
+        return distribute(
+            message, topic: content.topic, isEmpty: content.payload.isEmpty, from: session, isAtomic: isAtomic)
+    }
+
+    /// Gives a message to its subscribers, and retains it if it asks for that.
+    private mutating func distribute(
+        _ message: StoredMessage, topic: Bytes, isEmpty: Bool, from session: UInt64?, isAtomic: Bool
+    ) -> StoreOutcome {
+        let fits = !message.retain || isEmpty || mayRetain(message, on: topic)
+        if !fits { queues.losses.overflowed += 1 }
+        guard fits || !isAtomic else { return .quotaExceeded }
+        let (recipients, full) = queues.route(
+            message, topic: topic, from: session, limits: limits, totalRoom: queueRoom,
+            isAtomic: isAtomic && !limits.dropsOverflow)
+        let isRefused = full > 0 && !limits.dropsOverflow
+        if message.retain && fits && !(isRefused && isAtomic) {
+            retained.set(isEmpty ? nil : message, on: topic, &queues.messages)
+        }
+        if let expiry = message.expiresAt { scheduleSweep(for: expiry) }
+        return isRefused || !fits ? .quotaExceeded : recipients == 0 ? .notFound : .done
+    }
+
+    func mayRetain(_ message: StoredMessage, on topic: Bytes) -> Bool {
+        retained.hasRoom(for: message.length, on: topic, limits, queues.messages)
+            && (room > 0 || retained[topic] != nil)
+    }
+
+    // MARK: Message expiry
+
+    mutating func scheduleSweep(for expiry: WallTime) {
+        let due = max(expiry + 1, lastSweep + StoreMachine.sweepInterval)
+        nextSweep = min(nextSweep ?? due, due)
+    }
+
+    private mutating func sweep() {
+        (lastSweep, nextSweep) = (time, nil)
+        var next = queues.expire()
+        let now = time
+        let removed = retained.remove(matching: nil, &queues.messages) { message in
+            guard let expiry = message.expiresAt else { return false }
+            if expiry >= now { next = min(next ?? expiry, expiry) }
+            return expiry < now
+        }
+        queues.losses.expired += UInt64(removed)
+        if let next { scheduleSweep(for: next) }
+    }
+}

@@ -1,0 +1,115 @@
+package import Primitives
+import QuorumQueue
+
+// Equal states have equal snapshots. Indexes and totals are not encoded, but computed again.
+extension StoreMachine {
+    private static let snapshotVersion: UInt8 = 1
+
+    package func encodeSnapshot(into writer: inout ByteWriter) {
+        writer.write(StoreMachine.snapshotVersion)
+        let losses = queues.losses
+        for number in [
+            appliedIndex.rawValue, time.milliseconds, lastStamp, faults, losses.expired, losses.overflowed,
+            losses.abandoned, lastSweep.milliseconds, nextSweep?.milliseconds ?? 0, queues.index.version,
+            queues.sessions.lastNumber,
+        ] {
+            writer.put(number)
+        }
+        limits.encode(into: &writer)
+        gateways.encode(into: &writer)
+        queues.messages.encode(into: &writer)
+        writer.put([StoredSession.wills] + queues.sessions.sortedNumbers) { writer, number in
+            writer.put(number)
+            queues.sessions[number]?.encode(into: &writer)
+        }
+        writer.put(queues.shared.sorted { $0.key.precedes($1.key) }) { writer, shared in
+            writer.put(shared.key)
+            writer.put(Array(shared.value.ready)) { $0.put($1) }
+            writer.put(Array(shared.value.queue)) { $0.put($1) }
+        }
+        writer.put(retained.entries(matching: nil).sorted { $0.topic.precedes($1.topic) }) {
+            $0.put($1.topic)
+            $0.put($1.message)
+        }
+        restoration.encode(into: &writer)
+    }
+
+    /// Treats its input as untrusted: every reference must be to something that the snapshot holds.
+    package init(snapshot: Bytes) throws(DecodingFailure) {
+        self.init()
+        try snapshot.decode { reader throws(DecodingFailure) in try decode(&reader) }
+    }
+
+    private mutating func decode(_ reader: inout ByteReader) throws(DecodingFailure) {
+        guard try reader.read(UInt8.self) == StoreMachine.snapshotVersion else { throw .invalid("snapshot version") }
+        (appliedIndex, queues.time) = (LogIndex(try reader.number()), try reader.time())
+        (lastStamp, faults) = (try reader.number(), try reader.number())
+        (queues.losses.expired, queues.losses.overflowed) = (try reader.number(), try reader.number())
+        (queues.losses.abandoned, lastSweep) = (try reader.number(), try reader.time())
+        let sweep = try reader.time()
+        nextSweep = sweep == .zero ? nil : sweep
+        let filterVersion: UInt64 = try reader.number()
+        queues.sessions.lastNumber = try reader.number()
+        limits = try StoreLimits(decoding: &reader)
+        gateways = try GatewayTable(decoding: &reader)
+        queues.messages = try StoredMessages(decoding: &reader, appliedIndex: appliedIndex)
+        try decodeSessions(&reader)
+        try decodeSharedSubscriptions(&reader)
+        for _ in 0..<(try reader.count()) {
+            let topic = try reader.topic()
+            guard let message = queues.messages[try reader.number()], retained[topic] == nil else {
+                throw .invalid("retained message")
+            }
+            retained.set(message, on: topic, &queues.messages)
+        }
+        restoration = try Restoration(decoding: &reader)
+        for id in restoration.messages.values { try queues.messages.restoreReference(to: id) }
+        try queues.messages.finishDecoding()
+        guard reader.isAtEnd else { throw .invalid("bytes after the snapshot") }
+        (queues.index.version, queues.effects) = (filterVersion, [])
+    }
+
+    private mutating func decodeSessions(_ reader: inout ByteReader) throws(DecodingFailure) {
+        var previous: UInt64?
+        for _ in 0..<(try reader.count()) {
+            let number: UInt64 = try reader.number()
+            let session = try StoredSession(decoding: &reader)
+            let isValid =
+                previous.map { number > $0 && queues.sessions.clients[session.clientID] == nil }
+                ?? (number == StoredSession.wills && session.connection == nil && session.subscriptions.isEmpty)
+            guard isValid, number <= queues.sessions.lastNumber else { throw .invalid("session") }
+            previous = number
+            if let connection = session.connection {
+                guard let record = gateways.records.index(forKey: connection.gateway),
+                    gateways.records.values[record].sessions.updateValue(number, forKey: connection.number) == nil
+                else { throw .invalid("connection") }
+            }
+            if let will = session.will { try queues.messages.restoreReference(to: will.message) }
+            for delivery in session.queue.first..<session.queue.next {
+                guard let item = session.queue[delivery], item.state == .waiting else { continue }
+                try queues.messages.restoreReference(to: item.message)
+            }
+            queues.sessions.insert(session, as: number)
+            queues.restoreSubscriptions(of: session, number)
+        }
+    }
+
+    private mutating func decodeSharedSubscriptions(_ reader: inout ByteReader) throws(DecodingFailure) {
+        for _ in 0..<(try reader.count()) {
+            let filter = try reader.filter()
+            guard var shared = queues.shared.removeValue(forKey: filter) else { throw .invalid("shared subscription") }
+            for _ in 0..<(try reader.count()) {
+                let member: UInt64 = try reader.number()
+                guard shared.members[member] != nil else { throw .invalid("member of a shared subscription") }
+                shared.ready.append(member)
+            }
+            for _ in 0..<(try reader.count()) {
+                let message: UInt64 = try reader.number()
+                try queues.messages.restoreReference(to: message)
+                shared.queue.append(message)
+                queues.sharedBacklog += 1
+            }
+            queues.shared[filter] = shared
+        }
+    }
+}

@@ -1,0 +1,242 @@
+package import MQTT
+package import Primitives
+
+/// A message whose bytes are in an entry of the log.
+package struct StoredMessage: Hashable, Sendable {
+    package let id: UInt64
+    package fileprivate(set) var index: LogIndex
+    package internal(set) var storedAt: WallTime
+    /// The position in the entry's bodies.
+    fileprivate var offset: UInt32
+    fileprivate let size: UInt32
+    /// The sessions, wills and topics that refer to it. A message without references no longer exists.
+    fileprivate(set) var references: UInt32 = 0
+    /// The expiry interval, in seconds.
+    let expiry: UInt32?
+    package let qos: QoS
+    let retain: Bool
+    let isKeptForSessions: Bool
+
+    package var length: Int { Int(size) }
+
+    package var expiresAt: WallTime? { expiry.map { storedAt + $0 } }
+
+    package func isExpired(at time: WallTime) -> Bool { expiresAt.map { $0 < time } ?? false }
+
+    /// Returns nil if the entry does not hold a message at this position.
+    package func content(in entry: Entry) -> MQTTMessage? {
+        let bodies = entry.bodies
+        guard Int(offset) + length <= bodies.count else { return nil }
+        return try? MQTTMessage(decoding: bodies[Int(offset)..<Int(offset) + length])
+    }
+
+    fileprivate func encode(into writer: inout ByteWriter) {
+        writer.put(id)
+        writer.put(index.rawValue)
+        writer.put(storedAt)
+        writer.put(offset)
+        writer.put(size)
+        writer.put(optional: expiry)
+        writer.write(qos.rawValue)
+        writer.write(UInt8((retain ? 1 : 0) | (isKeptForSessions ? 2 : 0)))
+    }
+}
+
+extension StoredMessage {
+    fileprivate init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+        (id, index, storedAt) = (try reader.number(), LogIndex(try reader.number()), try reader.time())
+        (offset, size, expiry) = (try reader.number(), try reader.number(), try reader.optionalNumber())
+        qos = try reader.qos()
+        let flags = try reader.read(UInt8.self)
+        guard flags < 4, size > 0 else { throw .invalid("stored message") }
+        (retain, isKeptForSessions) = (flags & 1 != 0, flags & 2 != 0)
+    }
+}
+
+extension WallTime {
+    static func + (time: WallTime, seconds: UInt32) -> WallTime {
+        WallTime(milliseconds: time.milliseconds + UInt64(seconds) * 1_000)
+    }
+}
+
+/// Where a command's message is in the log.
+struct MessagePosition {
+    var index: LogIndex
+    var entrySize: Int
+    /// The offset in the entry's bodies at which the message ends.
+    var end: Int
+}
+
+/// The messages that the store refers to, and the entries that hold them. Each message is stored once, however many
+/// sessions wait for it.
+///
+/// Both tables are sorted arrays, whose dead rows are removed once they are the majority. Plain arrays are cheap to
+/// copy for a snapshot, and yield the live entries without sorting.
+package struct StoredMessages: Sendable {
+    private struct EntryUse {
+        let index: LogIndex
+        let size: UInt32
+        /// The bytes of its messages that still exist.
+        var liveBytes: UInt32 = 0
+    }
+
+    private var rows: [StoredMessage] = []
+    private var entries: [EntryUse] = []
+    private var liveEntries = 0
+    private(set) var lastID: UInt64 = 0
+    package private(set) var count = 0
+    /// The number of messages with an expiry interval.
+    private(set) var expiringCount = 0
+    /// The size of all messages.
+    package private(set) var bytes = 0
+    /// The size of the entries that hold them.
+    package private(set) var pinnedBytes = 0
+
+    package subscript(id: UInt64) -> StoredMessage? { position(of: id).map { rows[$0] } }
+
+    /// The messages above an ID, in ascending order.
+    package func messages(after id: UInt64) -> some Sequence<StoredMessage> {
+        rows[rows.partitioningIndex { $0.id > id }...].lazy.filter { $0.references > 0 }
+    }
+
+    package var liveIndices: [ClosedRange<LogIndex>] {
+        var ranges: [ClosedRange<LogIndex>] = []
+        for entry in entries where entry.liveBytes > 0 {
+            if let last = ranges.last, last.upperBound.next == entry.index {
+                ranges[ranges.count - 1] = last.lowerBound...entry.index
+            } else {
+                ranges.append(entry.index...entry.index)
+            }
+        }
+        return ranges
+    }
+
+    /// The size of an entry that holds messages, and the part of it that they take.
+    package func use(of index: LogIndex) -> (size: Int, liveBytes: Int)? {
+        position(ofEntry: index).map { (Int(entries[$0].size), Int(entries[$0].liveBytes)) }
+    }
+
+    private func position(of id: UInt64) -> Int? {
+        let position = rows.partitioningIndex { $0.id >= id }
+        return position < rows.count && rows[position].id == id && rows[position].references > 0 ? position : nil
+    }
+
+    private func position(ofEntry index: LogIndex) -> Int? {
+        let position = entries.partitioningIndex { $0.index >= index }
+        return position < entries.count && entries[position].index == index ? position : nil
+    }
+
+    // MARK: Changes
+
+    /// Adds a message of the entry that is being applied. It has one reference, which the caller must release.
+    mutating func add(_ message: MQTTMessage, at position: MessagePosition, time: WallTime) -> StoredMessage {
+        lastID += 1
+        let row = StoredMessage(
+            id: lastID, index: position.index, storedAt: time, offset: UInt32(position.end - message.bytes.count),
+            size: UInt32(message.bytes.count), references: 1, expiry: message.expiry, qos: message.qos,
+            retain: message.retain, isKeptForSessions: message.isKeptForSessions)
+        rows.append(row)
+        count += 1
+        if row.expiry != nil { expiringCount += 1 }
+        bytes += row.length
+        pin(row, entrySize: position.entrySize)
+        return row
+    }
+
+    mutating func addReferences(_ added: Int = 1, to id: UInt64) {
+        if let position = position(of: id) { rows[position].references += UInt32(added) }
+    }
+
+    mutating func release(_ id: UInt64) {
+        guard let position = position(of: id) else { return }
+        rows[position].references -= 1
+        guard rows[position].references == 0 else { return }
+        count -= 1
+        if rows[position].expiry != nil { expiringCount -= 1 }
+        bytes -= rows[position].length
+        unpin(rows[position])
+        if rows.count > 2 * count + 64 { rows = rows.filter { $0.references > 0 } }
+    }
+
+    /// Starts the expiry interval of a will, which counts from its publication.
+    mutating func restart(_ id: UInt64, at time: WallTime) -> StoredMessage? {
+        guard let position = position(of: id) else { return nil }
+        rows[position].storedAt = time
+        return rows[position]
+    }
+
+    mutating func relocate(_ id: UInt64, length: Int, to target: MessagePosition) {
+        guard let position = position(of: id), rows[position].length == length else { return }
+        unpin(rows[position])
+        (rows[position].index, rows[position].offset) = (target.index, UInt32(target.end - length))
+        pin(rows[position], entrySize: target.entrySize)
+    }
+
+    private mutating func pin(_ message: StoredMessage, entrySize: Int) {
+        if entries.last?.index != message.index {
+            entries.append(EntryUse(index: message.index, size: UInt32(clamping: entrySize)))
+        }
+        if entries[entries.count - 1].liveBytes == 0 {
+            liveEntries += 1
+            pinnedBytes += Int(entries[entries.count - 1].size)
+        }
+        entries[entries.count - 1].liveBytes += message.size
+    }
+
+    private mutating func unpin(_ message: StoredMessage) {
+        guard let position = position(ofEntry: message.index) else { preconditionFailure("the entry is pinned") }
+        entries[position].liveBytes -= message.size
+        guard entries[position].liveBytes == 0 else { return }
+        liveEntries -= 1
+        pinnedBytes -= Int(entries[position].size)
+        if entries.count > 2 * liveEntries + 64 { entries = entries.filter { $0.liveBytes > 0 } }
+    }
+}
+
+extension StoredMessages {
+    func encode(into writer: inout ByteWriter) {
+        writer.put(lastID)
+        writer.put(entries.filter { $0.liveBytes > 0 }) {
+            $0.put($1.index.rawValue)
+            $0.put($1.size)
+        }
+        writer.put(count)
+        for row in rows where row.references > 0 { row.encode(into: &writer) }
+    }
+
+    /// Every message starts with one reference, which `finishDecoding` takes back.
+    init(decoding reader: inout ByteReader, appliedIndex: LogIndex) throws(DecodingFailure) {
+        lastID = try reader.number()
+        for _ in 0..<(try reader.count()) {
+            let entry = EntryUse(index: LogIndex(try reader.number()), size: try reader.number())
+            guard entry.index > entries.last?.index ?? .zero, entry.index <= appliedIndex else {
+                throw .invalid("entry of stored messages")
+            }
+            entries.append(entry)
+            pinnedBytes += Int(entry.size)
+        }
+        for _ in 0..<(try reader.count()) {
+            var row = try StoredMessage(decoding: &reader)
+            guard row.id > rows.last?.id ?? 0, row.id <= lastID, let entry = position(ofEntry: row.index),
+                row.size <= entries[entry].size - entries[entry].liveBytes
+            else { throw .invalid("stored message") }
+            row.references = 1
+            entries[entry].liveBytes += row.size
+            bytes += row.length
+            rows.append(row)
+        }
+        guard entries.allSatisfy({ $0.liveBytes > 0 }) else { throw .invalid("entry without messages") }
+        (count, liveEntries, expiringCount) = (rows.count, entries.count, rows.count { $0.expiry != nil })
+    }
+
+    /// Counts a reference that a snapshot holds.
+    mutating func restoreReference(to id: UInt64) throws(DecodingFailure) {
+        guard let position = position(of: id) else { throw .invalid("reference to a missing message") }
+        rows[position].references += 1
+    }
+
+    mutating func finishDecoding() throws(DecodingFailure) {
+        guard rows.allSatisfy({ $0.references > 1 }) else { throw .invalid("message without references") }
+        for position in rows.indices { rows[position].references -= 1 }
+    }
+}

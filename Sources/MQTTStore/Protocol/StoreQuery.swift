@@ -1,0 +1,151 @@
+package import MQTT
+package import Primitives
+
+/// A read of the store, which adds nothing to its log.
+package enum StoreQuery: Hashable, Sendable {
+    case hasSession(clientID: Bytes)
+    /// The retained messages that match each of the filters.
+    case retained([Bytes])
+    /// The messages with these IDs, as far as they fit into one answer.
+    case messages([UInt64])
+    case summary
+    case sessions(SessionSelection)
+    /// The next page of a backup.
+    case export(ExportCursor)
+
+    func encode(into writer: inout ByteWriter) {
+        switch self {
+        case .hasSession(let clientID):
+            writer.write(UInt8(1))
+            writer.put(clientID)
+        case .retained(let filters):
+            writer.write(UInt8(2))
+            writer.put(filters) { $0.put($1) }
+        case .messages(let ids):
+            writer.write(UInt8(3))
+            writer.put(ids) { $0.put($1) }
+        case .summary: writer.write(UInt8(4))
+        case .sessions(let selection):
+            writer.write(UInt8(5))
+            selection.encode(into: &writer)
+        case .export(let cursor):
+            writer.write(UInt8(6))
+            cursor.encode(into: &writer)
+        }
+    }
+
+    init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+        switch try reader.read(UInt8.self) {
+        case 1: self = .hasSession(clientID: try reader.name())
+        case 2: self = .retained(try reader.list { reader throws(DecodingFailure) in try reader.filter() })
+        case 3: self = .messages(try reader.numbers())
+        case 4: self = .summary
+        case 5: self = .sessions(try SessionSelection(decoding: &reader))
+        case 6: self = .export(try ExportCursor(decoding: &reader))
+        default: throw .invalid("MQTT store query")
+        }
+    }
+}
+
+/// A retained message that matches a filter of a query.
+package struct RetainedMatch: Hashable, Sendable {
+    package let message: UInt64
+    /// The position of the filter in the query.
+    package let filter: Int
+}
+
+/// The first part of a list of messages.
+package struct MessagePage: Hashable, Sendable {
+    package struct Message: Hashable, Sendable {
+        package let content: MQTTMessage
+        /// How long it has been stored, in milliseconds.
+        package let age: UInt64
+    }
+
+    /// One element for each of the first IDs of the list. It is nil if the message is gone or has expired.
+    package var messages: [Message?] = []
+
+    fileprivate func encode(into writer: inout ByteWriter) {
+        writer.put(messages) { writer, message in
+            writer.put(message != nil)
+            guard let message else { return }
+            writer.put(message.content.bytes)
+            writer.put(message.age)
+        }
+    }
+}
+
+extension MessagePage {
+    fileprivate init(decoding reader: inout ByteReader, in source: Bytes) throws(DecodingFailure) {
+        messages = try reader.list { reader throws(DecodingFailure) in
+            try reader.flag() ? Message(content: reader.message(in: source), age: reader.number()) : nil
+        }
+    }
+}
+
+/// The answer to a ``StoreQuery``.
+package enum StoreAnswer: Hashable, Sendable {
+    /// The virtual host has no store, or it has been deleted.
+    case noStore
+    case hasSession(Bool)
+    /// The matches are ordered by message, oldest first. The page has those of their messages that were in memory.
+    case retained([RetainedMatch], MessagePage)
+    /// The filters match more retained messages than a subscriber may receive at once.
+    case tooManyRetained
+    case messages(MessagePage)
+    case summary(StoreSummary)
+    /// - Parameter matching: the number of sessions that the selection matches, on this page or another.
+    case sessions([SessionSummary], matching: Int)
+    /// Encoded ``RestoreCommand``s, and where the next page begins; nil after the last page.
+    case export(Bytes, next: ExportCursor?)
+
+    func encode(into writer: inout ByteWriter) {
+        switch self {
+        case .noStore: writer.write(UInt8(0))
+        case .hasSession(let exists): writer.write([1, exists ? 1 : 0])
+        case .retained(let matches, let page):
+            writer.write(UInt8(2))
+            writer.put(matches) {
+                $0.put($1.message)
+                $0.put($1.filter)
+            }
+            page.encode(into: &writer)
+        case .tooManyRetained: writer.write(UInt8(3))
+        case .messages(let page):
+            writer.write(UInt8(4))
+            page.encode(into: &writer)
+        case .summary(let summary):
+            writer.write(UInt8(5))
+            summary.encode(into: &writer)
+        case .sessions(let sessions, let matching):
+            writer.write(UInt8(6))
+            writer.put(sessions) { $1.encode(into: &$0) }
+            writer.put(matching)
+        case .export(let page, let next):
+            writer.write(UInt8(7))
+            writer.put(page)
+            writer.put(next != nil)
+            next?.encode(into: &writer)
+        }
+    }
+
+    init(decoding reader: inout ByteReader, in source: Bytes) throws(DecodingFailure) {
+        switch try reader.read(UInt8.self) {
+        case 0: self = .noStore
+        case 1: self = .hasSession(try reader.flag())
+        case 2:
+            let matches = try reader.list { reader throws(DecodingFailure) in
+                RetainedMatch(message: try reader.number(), filter: try reader.number())
+            }
+            self = .retained(matches, try MessagePage(decoding: &reader, in: source))
+        case 3: self = .tooManyRetained
+        case 4: self = .messages(try MessagePage(decoding: &reader, in: source))
+        case 5: self = .summary(try StoreSummary(decoding: &reader))
+        case 6: self = .sessions(try reader.list(SessionSummary.init(decoding:)), matching: try reader.number())
+        case 7:
+            self = .export(
+                try reader.readSlice(of: source), next: try reader.flag() ? ExportCursor(decoding: &reader) : nil)
+        default: throw .invalid("MQTT store answer")
+        }
+    }
+}

@@ -1,0 +1,161 @@
+package import MQTT
+package import Primitives
+import QuorumQueue
+
+/// The totals of a store, for operators.
+package struct StoreSummary: Hashable, Sendable {
+    package struct Shared: Hashable, Sendable {
+        package let filter: Bytes
+        package let members: Int
+        /// The messages that no member holds.
+        package let waiting: Int
+    }
+
+    /// The most shared subscriptions that a summary lists.
+    static let sharedLimit = 1_000
+
+    package var (sessions, connected, subscriptions, sharedSubscriptions) = (0, 0, 0, 0)
+    /// The unfinished deliveries of all sessions and shared subscriptions.
+    package var queued = 0
+    package var (retained, retainedBytes) = (0, 0)
+    /// The size of all stored messages, and of the log entries that hold them.
+    package var (messageBytes, logBytes) = (0, 0)
+    package var losses = StoreLosses()
+    /// The shared subscriptions with the longest backlogs.
+    package var shared: [Shared] = []
+
+    package init() {}
+
+    /// - Parameter listsShared: whether to fill `shared`.
+    package init(_ machine: StoreMachine, listsShared: Bool) {
+        let queues = machine.queues
+        (sessions, subscriptions) = (queues.sessions.count, queues.subscriptionCount)
+        connected = machine.gateways.records.values.reduce(0) { $0 + $1.sessions.count }
+        (sharedSubscriptions, queued) = (queues.shared.count, queues.sessions.unfinished + queues.sharedBacklog)
+        (retained, retainedBytes) = (machine.retained.count, machine.retained.bytes)
+        (messageBytes, logBytes, losses) = (queues.messages.bytes, queues.messages.pinnedBytes, queues.losses)
+        guard listsShared else { return }
+        shared = queues.shared.lazy.map { Shared(filter: $0, members: $1.members.count, waiting: $1.queue.count) }
+            .least(StoreSummary.sharedLimit) {
+                $0.waiting == $1.waiting ? $0.filter.precedes($1.filter) : $0.waiting > $1.waiting
+            }
+    }
+
+    private static var counts: [WritableKeyPath<StoreSummary, Int>] {
+        [
+            \.sessions, \.connected, \.subscriptions, \.sharedSubscriptions, \.queued, \.retained, \.retainedBytes,
+            \.messageBytes, \.logBytes,
+        ]
+    }
+
+    func encode(into writer: inout ByteWriter) {
+        for count in StoreSummary.counts { writer.put(self[keyPath: count]) }
+        for loss in [losses.expired, losses.overflowed, losses.abandoned] { writer.put(loss) }
+        writer.put(shared) {
+            $0.put($1.filter)
+            $0.put($1.members)
+            $0.put($1.waiting)
+        }
+    }
+
+    init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+        for count in StoreSummary.counts { self[keyPath: count] = try reader.number() }
+        (losses.expired, losses.overflowed) = (try reader.number(), try reader.number())
+        losses.abandoned = try reader.number()
+        shared = try reader.list { reader throws(DecodingFailure) in
+            Shared(filter: try reader.name(), members: try reader.number(), waiting: try reader.number())
+        }
+    }
+}
+
+/// Selects one page of sessions.
+package struct SessionSelection: Hashable, Sendable {
+    /// The most sessions in one answer.
+    package static let maxLimit = 10_000
+
+    /// What the client identifiers begin with.
+    package var prefix = Bytes()
+    /// Select only the session whose identifier is `prefix`, and list its subscriptions.
+    package var isExact = false
+    /// The last client identifier of the previous page.
+    package var after = Bytes()
+    /// Put the longest backlogs first, instead of ordering by client identifier.
+    package var ordersByBacklog = false
+    package var limit = 100
+
+    package init() {}
+
+    func encode(into writer: inout ByteWriter) {
+        writer.put(prefix)
+        writer.put(isExact)
+        writer.put(after)
+        writer.put(ordersByBacklog)
+        writer.put(limit)
+    }
+
+    init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+        (prefix, isExact, after) = (try reader.name(), try reader.flag(), try reader.name())
+        (ordersByBacklog, limit) = (try reader.flag(), min(try reader.number(), SessionSelection.maxLimit))
+    }
+}
+
+/// One session, for operators.
+package struct SessionSummary: Hashable, Sendable {
+    package let clientID: Bytes
+    package let user: Bytes
+    /// The node of its connection; nil while it is offline.
+    package let node: NodeID?
+    /// When its client last connected or disconnected.
+    package let since: WallTime
+    /// The session expiry interval, in seconds.
+    package let expiry: UInt32
+    /// Its unfinished deliveries.
+    package let queued: Int
+    /// Empty if it has no will.
+    package let willTopic: Bytes
+    package let subscriptionCount: Int
+    /// Only for an exact selection.
+    package let subscriptions: [MQTTSubscription]
+
+    init(_ session: StoredSession, isDetailed: Bool) {
+        (clientID, user, node) = (session.clientID, session.user, session.connection?.gateway.node)
+        (since, expiry, queued) = (session.since, session.expiry, session.queue.unfinished)
+        (willTopic, subscriptionCount) = (session.will?.topic ?? Bytes(), session.subscriptions.count)
+        subscriptions = isDetailed ? session.sortedSubscriptions : []
+    }
+
+    func encode(into writer: inout ByteWriter) {
+        writer.put(clientID)
+        writer.put(user)
+        writer.put(optional: node.map { UInt32($0.rawValue) })
+        writer.put(since)
+        writer.put(expiry)
+        writer.put(queued)
+        writer.put(willTopic)
+        writer.put(subscriptionCount)
+        writer.put(subscriptions)
+    }
+
+    init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+        (clientID, user) = (try reader.name(), try reader.name())
+        node = try reader.optionalNumber().map { NodeID(UInt16(truncatingIfNeeded: $0)) }
+        (since, expiry, queued) = (try reader.time(), try reader.number(), try reader.number())
+        (willTopic, subscriptionCount) = (try reader.name(), try reader.number())
+        subscriptions = try reader.subscriptions()
+    }
+}
+
+extension Sequence {
+    /// The first `limit` elements in an order, found without sorting all of them.
+    func least(_ limit: Int, by precedes: (Element, Element) -> Bool) -> [Element] {
+        var kept: [Element] = []
+        var bound: Element?
+        for element in self where bound.map({ precedes(element, $0) }) ?? true {
+            kept.append(element)
+            guard kept.count > 2 * limit else { continue }
+            kept = Array(kept.sorted(by: precedes).prefix(limit))
+            bound = kept.last
+        }
+        return Array(kept.sorted(by: precedes).prefix(limit))
+    }
+}

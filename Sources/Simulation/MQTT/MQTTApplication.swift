@@ -1,0 +1,214 @@
+import MQTT
+import Primitives
+
+/// An MQTT client that follows the specification: it keeps its half of the session, and moves to any node when its
+/// connection is lost. It loses connections at random, before and after every kind of packet.
+final class MQTTApplication {
+    struct Habits {
+        var name: String
+        var isPersistent = true
+        /// It publishes to the topic of its own name.
+        var publishes: QoS?
+        var retains = false
+        var subscriptions: [(filter: String, qos: QoS)] = []
+        var hasWill = false
+    }
+
+    private struct Outgoing {
+        let packetID: UInt16
+        let number: UInt64
+        var isReleased = false
+    }
+
+    private unowned let workload: MQTTWorkload
+    private unowned let simulation: Simulation
+    let habits: Habits
+    private var random: SeededRandom
+    private(set) var connection: SimulatedMQTTConnection?
+    /// The connections that it has left without closing them.
+    private var abandoned: [SimulatedMQTTConnection] = []
+    /// The number of the present connection.
+    private var attempt: UInt64 = 0
+    private var hasSession = false
+    private(set) var isSubscribed = false
+    private var outgoing: [Outgoing] = []
+    private var lastPacketID: UInt16 = 0
+    /// The QoS 2 deliveries without PUBREL.
+    private var unreleased: Set<UInt16> = []
+
+    init(_ habits: Habits, _ workload: MQTTWorkload, _ simulation: Simulation, seed: UInt64) {
+        (self.habits, self.workload, self.simulation) = (habits, workload, simulation)
+        random = SeededRandom(seed: seed)
+    }
+
+    private var checker: MQTTChecker { workload.checker }
+
+    var unfinishedWork: String? {
+        guard connection?.isAccepted == true else { return "\(habits.name) is not connected" }
+        guard isSubscribed || habits.subscriptions.isEmpty else { return "\(habits.name) is not subscribed" }
+        return outgoing.isEmpty ? nil : "\(habits.name) has \(outgoing.count) unacknowledged messages"
+    }
+
+    func start() {
+        simulation.scheduler.after(.milliseconds(1 + random.next(below: 100))) { [unowned self] in
+            start()
+            guard let connection else { return connect() }
+            guard connection.isAccepted || simulation.now - connection.openedAt < .seconds(2) else { return drop() }
+            connection.process.loop(after: .zero) { [unowned self] in
+                guard connection === self.connection, !loses(connection, rarity: 4) else { return }
+                for _ in 0...random.next(below: 3) { publish() }
+            }
+        }
+    }
+
+    // MARK: Connections
+
+    private func connect() {
+        let processes = simulation.processes
+        guard !processes.isEmpty, !habits.hasWill || workload.areSessionsSubscribed else { return }
+        let process = processes[Int(random.next(below: UInt64(processes.count)))]
+        process.loop(after: .zero) { [unowned self, unowned process] in
+            // A session's version may change from one connection to the next.
+            let version = MQTTVersion.allCases[Int(random.next(below: 3))]
+            guard connection == nil, let socket = process.clients.openSocket(),
+                let new = SimulatedMQTTConnection(socket, version, seed: random.next())
+            else { return }
+            (connection, attempt) = (new, attempt + 1)
+            new.onPacket = { [unowned self, unowned new] packet throws(MQTTError) in try take(packet, on: new) }
+            new.onClose = { [unowned self] in drop() }
+            var request = Connect(version, clientID: habits.name)
+            (request.cleanStart, request.sessionExpiry) = (!habits.isPersistent, habits.isPersistent ? 80_000 : 0)
+            request.receiveMaximum = random.oneIn(2) ? .max : UInt16(1 + random.next(below: 8))
+            if habits.hasWill { request.will = Will(message("wills/\(habits.name)", attempt, .exactlyOnce)) }
+            new.send { $0.writeConnect(request) }
+        }
+    }
+
+    /// Returns whether the connection has been lost at this step.
+    private func loses(_ connection: SimulatedMQTTConnection, rarity: UInt64 = 1) -> Bool {
+        guard !simulation.isDraining, random.oneIn(workload.stepsPerLoss * rarity) else { return false }
+        simulation.coverage.add(.mqttConnectionLost)
+        let isOrderly = connection.isAccepted && random.oneIn(4)
+        if isOrderly { connection.send { $0.writeDisconnect(.success, connection.version) } }
+        if habits.hasWill && isOrderly { checker.cancelledWill(attempt, of: habits.name) }
+        drop(closes: isOrderly || random.oneIn(2))
+        if random.oneIn(2) { connect() }
+        return true
+    }
+
+    private func drop(closes: Bool = true) {
+        guard let lost = connection.take() else { return }
+        lost.giveUp(closes: closes)
+        abandoned = abandoned.filter(\.socket.isConnected) + [lost]
+        if habits.hasWill && lost.isAccepted { checker.endedWithWill(attempt, of: habits.name) }
+        guard !habits.isPersistent else { return }
+        (outgoing, unreleased, isSubscribed) = ([], [], false)
+        checker.sessionEnded(habits.name)
+    }
+
+    func crashed(_ process: SimulatedProcess) {
+        if let connection, connection.process === process { connection.socket.read() }
+        if connection?.process === process { drop(closes: false) }
+        for connection in abandoned where connection.process === process { connection.socket.disconnect() }
+        abandoned.removeAll { $0.process === process }
+    }
+
+    // MARK: Publishing
+
+    private func message(_ topic: String, _ number: UInt64, _ qos: QoS, retain: Bool = false) -> MQTTMessage {
+        // The length depends on the number alone, so that a repetition is the same message.
+        let payload = Bytes(String(number) + String(repeating: " ", count: Int(number * 37 % 200)))
+        return Bytes(topic).withUnsafeBytes { topic in
+            payload.withUnsafeBytes { MQTTMessage(topic: topic, qos: qos, retain: retain, payload: $0) }
+        }
+    }
+
+    /// Publishes one message, if it may now. It must be called on the loop of the connection's process.
+    func publish() {
+        guard habits.publishes != nil, let connection, connection.isAccepted, outgoing.count < 20,
+            !simulation.isDraining, workload.areSessionsSubscribed
+        else { return }
+        repeat { lastPacketID = lastPacketID % 32 + 1 } while outgoing.contains { $0.packetID == lastPacketID }
+        let new = Outgoing(packetID: lastPacketID, number: checker.published(by: habits))
+        outgoing.append(new)
+        send(new, on: connection, isDuplicate: false)
+        _ = loses(connection)
+    }
+
+    private func send(_ item: Outgoing, on connection: SimulatedMQTTConnection, isDuplicate: Bool) {
+        guard !item.isReleased else { return acknowledge(.pubrel, item.packetID, on: connection) }
+        var header = PublishHeader(qos: habits.publishes ?? .atLeastOnce)
+        (header.packetID, header.isDuplicate, header.retain) = (item.packetID, isDuplicate, habits.retains)
+        let content = message(habits.name, item.number, header.qos, retain: habits.retains)
+        connection.send { $0.writePublish(content, header, connection.version) }
+    }
+
+    private func acknowledge(_ type: PacketType, _ packetID: UInt16, on connection: SimulatedMQTTConnection) {
+        connection.send { $0.writeAcknowledgement(type, packetID, .success, connection.version) }
+    }
+
+    // MARK: Packets
+
+    private func take(_ packet: Packet, on connection: SimulatedMQTTConnection) throws(MQTTError) {
+        guard !loses(connection) else { return }
+        switch packet.type {
+        case .connack: accepted(try Connack(packet, connection.version), connection)
+        case .suback:
+            guard try Suback(packet, connection.version).codes.allSatisfy({ !$0.isError }) else { return drop() }
+            isSubscribed = true
+            checker.subscribed(habits)
+            workload.publishSoon()
+        case .publish: received(try Publish(packet, connection.version, isFromServer: true), connection)
+        case .pubrel:
+            let packetID = try Acknowledgement(packet, connection.version).packetID
+            unreleased.remove(packetID)
+            if !loses(connection) { acknowledge(.pubcomp, packetID, on: connection) }
+        case .puback, .pubrec, .pubcomp: answered(try Acknowledgement(packet, connection.version), connection)
+        case .disconnect: drop()
+        default: throw .violation("unexpected \(packet.type.name)")
+        }
+        if connection === self.connection { _ = loses(connection) }
+    }
+
+    private func accepted(_ answer: Connack, _ connection: SimulatedMQTTConnection) {
+        guard answer.code == 0 else { return drop() }
+        connection.isAccepted = true
+        // MQTT 3.1 has no such flag.
+        if connection.version != .v31 {
+            checker.connected(habits, hadSession: hasSession, isPresent: answer.isSessionPresent)
+        }
+        hasSession = habits.isPersistent
+        checker.expectClosed(abandoned.map(\.socket), of: habits.name)
+        if !outgoing.isEmpty { simulation.coverage.add(.mqttResent) }
+        for item in outgoing { send(item, on: connection, isDuplicate: true) }
+        guard !isSubscribed && !habits.subscriptions.isEmpty else { return }
+        checker.subscribing(habits)
+        let subscriptions = habits.subscriptions.map { MQTTSubscription(Bytes($0.filter), .init(qos: $0.qos)) }
+        connection.send { $0.writeSubscribe(.subscribe, 1_000, subscriptions, connection.version) }
+    }
+
+    private func answered(_ answer: Acknowledgement, _ connection: SimulatedMQTTConnection) {
+        guard let index = outgoing.firstIndex(where: { $0.packetID == answer.packetID }) else {
+            return simulation.fail("MQTT packets", "\(habits.name) got an unexpected \(answer.type.name)")
+        }
+        if answer.type != .pubcomp && !answer.reason.isError {
+            checker.acknowledged(outgoing[index].number, of: habits)
+        }
+        guard answer.type == .pubrec && !answer.reason.isError else { return _ = outgoing.remove(at: index) }
+        outgoing[index].isReleased = true
+        if !loses(connection) { acknowledge(.pubrel, answer.packetID, on: connection) }
+    }
+
+    private func received(_ packet: Publish, _ connection: SimulatedMQTTConnection) {
+        let delivery = MQTTChecker.Delivery(
+            topic: String(decoding: packet.topic, as: UTF8.self),
+            number: UInt64(String(decoding: packet.payload.prefix { $0 != 32 }, as: UTF8.self)) ?? 0, qos: packet.qos,
+            packetID: packet.packetID, isDuplicate: packet.isDuplicate, isRetained: packet.retain)
+        checker.arrived(delivery, at: habits)
+        if packet.qos != .exactlyOnce || unreleased.insert(packet.packetID).inserted {
+            checker.delivered(delivery, to: habits)
+        }
+        guard packet.qos != .atMostOnce, !loses(connection) else { return }
+        acknowledge(packet.qos == .atLeastOnce ? .puback : .pubrec, packet.packetID, on: connection)
+    }
+}

@@ -1,0 +1,70 @@
+import MQTTHost
+import MQTTStore
+import Primitives
+import Replication
+import Topology
+
+/// Applies the committed entries of each MQTT store without interruption, and compares the replicas with the result.
+final class MQTTStoreModel {
+    private unowned let simulation: Simulation
+    private var machines: [GroupID: StoreMachine] = [:]
+
+    init(_ simulation: Simulation) { self.simulation = simulation }
+
+    /// Follows a committed entry, and returns whether its group is an MQTT store.
+    func apply(_ entry: Entry) -> Bool {
+        let group = entry.group
+        guard machines[group] != nil || simulation.checker.topology.queue(group: group)?.isMQTTStore == true else {
+            return false
+        }
+        var machine = machines.removeValue(forKey: group) ?? StoreMachine()
+        var effects: [StoreEffect] = []
+        machine.planted.activeBug = simulation.plant?.mqttBug
+        machine.apply(entry, into: &effects)
+        if machine.faults > 0 { simulation.fail("MQTT store", "\(entry.index) of \(group) is malformed") }
+        machines[group] = machine
+        return true
+    }
+
+    /// The group's entries are applied again from the first.
+    func forget(_ group: GroupID) { machines[group] = machines[group].map { _ in StoreMachine() } }
+
+    /// The group has never existed, and a queue may get its number.
+    func remove(_ group: GroupID) { machines[group] = nil }
+
+    /// Returns nil if the group is not a store.
+    func isLive(_ index: LogIndex, in group: GroupID) -> Bool? {
+        machines[group]?.liveIndices.contains { $0.contains(index) }
+    }
+
+    func compareStates(of process: SimulatedProcess) {
+        for (group, model) in machines.sorted(by: { $0.key < $1.key }) {
+            guard let machine = process.shard.mqttStores?.machine(of: group),
+                machine.appliedIndex == model.appliedIndex,
+                MQTTStoreModel.digest(machine) != MQTTStoreModel.digest(model)
+            else { continue }
+            simulation.fail("equal states", "\(group) of \(process.node) differs at \(model.appliedIndex)")
+        }
+    }
+
+    /// What remains in a store although every client has acknowledged everything.
+    var leftovers: String? {
+        for (group, machine) in machines.sorted(by: { $0.key < $1.key })
+        where simulation.checker.topology.queue(group: group) != nil {
+            let summary = StoreSummary(machine, listsShared: false)
+            let wills = machine.queues.sessions.sortedNumbers.count { machine.queues.sessions[$0]?.will != nil }
+            guard summary.queued > 0 || machine.queues.messages.count != summary.retained + wills else { continue }
+            return "\(group) holds \(machine.queues.messages.count) messages: \(summary)"
+        }
+        return nil
+    }
+
+    /// The snapshot, and the totals that it does not contain but on which later entries depend.
+    private static func digest(_ machine: StoreMachine) -> [Int] {
+        var writer = ByteWriter()
+        machine.encodeSnapshot(into: &writer)
+        return [
+            Int(CRC32C.checksum(writer.take())), machine.approximateSnapshotSize, machine.queues.messages.pinnedBytes,
+        ]
+    }
+}

@@ -1,0 +1,67 @@
+import MQTT
+import Primitives
+import Topology
+
+/// The MQTT clients of a run with `SimulationOptions.hasMQTT`.
+final class MQTTWorkload {
+    private typealias Habits = MQTTApplication.Habits
+
+    private static let clients = [
+        Habits(name: "data/exact", publishes: .exactlyOnce),
+        Habits(name: "data/state", publishes: .exactlyOnce, retains: true),
+        Habits(name: "data/plain", publishes: .atLeastOnce),
+        Habits(name: "data/clean", isPersistent: false, publishes: .atLeastOnce, hasWill: true),
+        Habits(name: "archive", subscriptions: [("data/#", .exactlyOnce), ("data/+", .atLeastOnce)]),
+        Habits(name: "monitor", subscriptions: [("wills/#", .exactlyOnce), ("data/exact", .exactlyOnce)]),
+        Habits(name: "worker-1", subscriptions: [("$share/workers/data/+", .atLeastOnce)]),
+        Habits(name: "worker-2", subscriptions: [("$share/workers/data/+", .atLeastOnce)]),
+        Habits(name: "viewer-1", isPersistent: false, subscriptions: [("data/#", .exactlyOnce)]),
+        Habits(name: "viewer-2", isPersistent: false, subscriptions: [("+/exact", .exactlyOnce)], hasWill: true),
+    ]
+
+    private unowned let simulation: Simulation
+    let checker: MQTTChecker
+    let model: MQTTStoreModel
+    /// The mean number of steps after which a client loses its connection.
+    let stepsPerLoss: UInt64
+    private var applications: [MQTTApplication] = []
+
+    init(_ simulation: Simulation) {
+        self.simulation = simulation
+        (checker, model) = (MQTTChecker(simulation), MQTTStoreModel(simulation))
+        var random = SeededRandom(seed: simulation.options.seed ^ 0x3077)
+        stepsPerLoss = 32 << random.next(below: 6)
+        applications = MQTTWorkload.clients.map { MQTTApplication($0, self, simulation, seed: random.next()) }
+    }
+
+    func start() { for application in applications { application.start() } }
+
+    func crashed(_ process: SimulatedProcess) { for application in applications { application.crashed(process) } }
+
+    /// Publishing begins once every persistent session is owed all messages.
+    var areSessionsSubscribed: Bool {
+        applications.allSatisfy { $0.isSubscribed || !$0.habits.isPersistent || $0.habits.subscriptions.isEmpty }
+    }
+
+    /// Publishes at once, on other nodes too, after a client has got its SUBACK packet.
+    func publishSoon() {
+        for application in applications {
+            guard application.habits.publishes != nil, let connection = application.connection else { continue }
+            connection.process.loop(after: .zero) { if application.connection === connection { application.publish() } }
+        }
+    }
+
+    /// Waits until every client has all that it is owed, and the store is empty.
+    func finish() {
+        guard checker.isComparable, simulation.checker.topology.isEnabled(.mqtt) else { return }
+        simulation.reach("MQTT clients finish", within: .seconds(30)) {
+            applications.lazy.compactMap(\.unfinishedWork).first
+        }
+        let deadline = simulation.now + .seconds(30)
+        while simulation.failure == nil, let missing = checker.missing {
+            guard simulation.now < deadline else { return simulation.fail(missing.invariant, missing.detail) }
+            simulation.advance(to: simulation.now + .milliseconds(50))
+        }
+        simulation.reach("the MQTT store drains", within: .seconds(30)) { model.leftovers }
+    }
+}
