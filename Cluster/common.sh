@@ -32,6 +32,9 @@ stomp_port() { client_port 61612 "$1"; }
 stomp_tls_port() { client_port 61600 "$1"; }
 stream_port() { client_port 5551 "$1"; }
 stream_tls_port() { client_port 5540 "$1"; }
+mqtt_port() { client_port 1882 "$1"; }
+mqtt_tls_port() { client_port 8882 "$1"; }
+web_mqtt_port() { client_port 15700 "$1"; }
 web_stomp_port() { client_port 15710 "$1"; }
 web_amqp_port() { client_port 15720 "$1"; }
 http_port() { echo $((15671 + $1 + PORT_OFFSET)); }

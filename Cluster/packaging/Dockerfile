@@ -20,6 +20,8 @@ VOLUME /var/lib/warren
 EXPOSE 5672 5671 15672 25672
 # STOMP, STOMP over TLS, STOMP over WebSocket and AMQP over WebSocket, once the configuration turns them on.
 EXPOSE 61613 61614 15674 15678
+# MQTT, MQTT over TLS and MQTT over WebSocket, likewise.
+EXPOSE 1883 8883 15675
 # The stream protocol, without and with TLS, likewise.
 EXPOSE 5552 5551
 # A starting node reads its whole data directory before it responds. Docker defines only the exit statuses 0 and 1.

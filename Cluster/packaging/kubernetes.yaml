@@ -17,6 +17,9 @@ data:
     log.console.formatter = json
     # Remove the comment signs to turn on more protocols. The service and the network policy have their ports.
     #stream.listeners.tcp.1 = 5552
+    #mqtt.listeners.tcp.1 = 1883
+    #web_mqtt.tcp.port = 15675
+    #web_mqtt.allow_origins.1 = https://app.example.com
     #stomp.listeners.tcp.1 = 61613
     #web_stomp.tcp.port = 15674
     #web_stomp.allow_origins.1 = https://app.example.com
@@ -48,6 +51,8 @@ spec:
     - {name: amqp, port: 5672}
     - {name: http, port: 15672}
     - {name: stream, port: 5552}
+    - {name: mqtt, port: 1883}
+    - {name: web-mqtt, port: 15675}
     - {name: stomp, port: 61613}
     - {name: web-stomp, port: 15674}
     - {name: web-amqp, port: 15678}
@@ -67,6 +72,8 @@ spec:
         - {port: 5672}
         - {port: 15672}
         - {port: 5552}
+        - {port: 1883}
+        - {port: 15675}
         - {port: 61613}
         - {port: 15674}
         - {port: 15678}
@@ -154,6 +161,8 @@ spec:
             - {name: amqp, containerPort: 5672}
             - {name: http, containerPort: 15672}
             - {name: stream, containerPort: 5552}
+            - {name: mqtt, containerPort: 1883}
+            - {name: web-mqtt, containerPort: 15675}
             - {name: stomp, containerPort: 61613}
             - {name: web-stomp, containerPort: 15674}
             - {name: web-amqp, containerPort: 15678}

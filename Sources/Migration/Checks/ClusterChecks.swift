@@ -28,7 +28,7 @@ package struct ClusterChecks {
             "event_exchange", "exchange_federation", "federation", "federation_common", "federation_management",
             "federation_prometheus", "management", "management_agent", "prometheus", "queue_federation",
             "random_exchange", "recent_history_exchange", "shovel", "shovel_management", "shovel_prometheus", "stomp",
-            "stream", "stream_management", "web_dispatch", "web_stomp",
+            "stream", "stream_management", "web_dispatch", "web_stomp", "mqtt", "web_mqtt",
         ].map { "rabbitmq_\($0)" })
 
     package var findings: [MigrationFinding] { access + definitions + clients }
@@ -143,6 +143,8 @@ package struct ClusterChecks {
     /// The listener that Warren needs for a client; nil for a protocol that Warren does not speak.
     private static func listeners(for name: String) -> [String]? {
         if name.hasPrefix("Web STOMP") { return ["http/web-stomp", "https/web-stomp"] }
+        if name.hasPrefix("Web MQTT") { return ["http/web-mqtt", "https/web-mqtt"] }
+        if name.hasPrefix("MQTT") { return ["mqtt", "mqtt/ssl"] }
         if name.hasPrefix("STOMP") { return ["stomp", "stomp/ssl"] }
         if name.lowercased().hasPrefix("stream") { return ["stream", "stream/ssl"] }
         // RabbitMQ names the protocol only after the handshake, and its own plugins connect directly.
