@@ -1,0 +1,69 @@
+import Foundation
+import MQTTStore
+import Primitives
+import Testing
+
+/// The log of an MQTT store as a release wrote it, in `Tests/Golden`. Each line has an entry and the checksum of the
+/// snapshot after it. The last two lines are the final snapshot and a backup. An existing log is never written again,
+/// because a store that lives through an upgrade has such entries.
+@Suite struct GoldenLogTests {
+    private static let file = URL(fileURLWithPath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
+        .appendingPathComponent("Golden/mqtt-1.log")
+    private static let length = 250
+
+    /// With `WRITE_GOLDEN_LOGS=1` in the environment, a missing log is written.
+    @Test func theFormatsAndTheBehaviourOfVersion1AreUnchanged() throws {
+        let file = GoldenLogTests.file
+        if ProcessInfo.processInfo.environment["WRITE_GOLDEN_LOGS"] == "1",
+            !FileManager.default.fileExists(atPath: file.path)
+        {
+            try GoldenLogTests.record().write(to: file, atomically: true, encoding: .utf8)
+        }
+        let lines = try String(contentsOf: file, encoding: .utf8).split(separator: "\n").map { line in
+            let words = line.split(separator: " ").map { String($0) }
+            return (label: words[0], bytes: Bytes(Array(try #require(Data(base64Encoded: words[1])))))
+        }
+        try #require(lines.count == GoldenLogTests.length + 2)
+        let store = TestStore()
+        var tags = Set<UInt8>()
+        for (checksum, bytes) in lines.dropLast(2) {
+            let entry = try Entry(bytes)
+            store.log.append(entry)
+            store.machine.apply(entry, into: &store.effects)
+            try #require("\(CRC32C.checksum(store.machine.snapshot))" == checksum, "\(entry.index) has another effect")
+            let commands = try GoldenLogTests.encodeAgain(entry.bodies)
+            #expect(Bytes(commands.flatMap(\.self)) == entry.bodies)
+            tags.formUnion(commands.map { $0[0] })
+        }
+        #expect(tags == Set<UInt8>(1...13).union(32...34), "the log must have every kind of command")
+        let (snapshot, backup) = (lines[lines.count - 2].bytes, lines[lines.count - 1].bytes)
+        #expect(try StoreMachine(snapshot: snapshot).snapshot == store.machine.snapshot)
+        #expect(try RestoreCommand.all(in: backup) == store.export().flatMap(\.self))
+    }
+
+    private static func encodeAgain(_ bodies: Bytes) throws -> [[UInt8]] {
+        try bodies.decode { reader throws(DecodingFailure) in
+            var commands: [[UInt8]] = []
+            while !reader.isAtEnd {
+                commands.append(StoreBatch([try StoreCommand(decoding: &reader, in: bodies)]).commands.toArray())
+            }
+            return commands
+        }
+    }
+
+    private static func record() throws -> String {
+        func line(_ label: String, _ bytes: Bytes) -> String {
+            "\(label) \(Data(bytes.toArray()).base64EncodedString())\n"
+        }
+        let workload = Workload(seed: 1)
+        let store = workload.store
+        var text = ""
+        for index in 0..<length {
+            workload.step()
+            text += line("\(CRC32C.checksum(store.machine.snapshot))", store.log[index].bytes)
+        }
+        let records = try store.export().joined()
+        let backup = written { writer in records.forEach { $0.encode(into: &writer) } }
+        return text + line("snapshot", store.machine.snapshot) + line("backup", backup)
+    }
+}

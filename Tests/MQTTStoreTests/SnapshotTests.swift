@@ -1,0 +1,57 @@
+import MQTT
+import MQTTStore
+import Primitives
+import Testing
+
+@Suite struct SnapshotTests {
+    @Test(arguments: 0..<12 as Range<UInt64>)
+    func aMachineFromAnySnapshotBehavesLikeTheOriginal(seed: UInt64) throws {
+        let workload = Workload(seed: seed)
+        let store = workload.store
+        var snapshot = store.machine.snapshot
+        for _ in 0..<250 {
+            var (copy, effects) = (try StoreMachine(snapshot: snapshot), [StoreEffect]())
+            // The totals and indexes are not in a snapshot, so this compares the running counts with a recount.
+            try #require(StoreSummary(copy, listsShared: true) == store.summary)
+            try #require(copy.approximateSnapshotSize == store.machine.approximateSnapshotSize)
+            try #require(copy.queues.shared.mapValues(\.members) == store.machine.queues.shared.mapValues(\.members))
+            workload.step()
+            copy.apply(store.log[store.log.count - 1], into: &effects)
+            snapshot = store.machine.snapshot
+            try #require(effects == store.effects)
+            try #require(copy.snapshot == snapshot)
+        }
+        #expect(store.machine.faults == 0)
+        #expect(store.machine.queues.messages.messages(after: 0).allSatisfy { store.content($0)?.isValid == true })
+    }
+
+    @Test(arguments: 100..<112 as Range<UInt64>)
+    func nothingRemainsWhenAllSessionsAndRetainedMessagesAreGone(seed: UInt64) {
+        let workload = Workload(seed: seed)
+        let store = workload.store
+        for _ in 0..<300 { workload.step() }
+        for client in Workload.clients { store.send(.discard(clientID: Bytes(client), stamp: nil)) }
+        store.send(.clearRetained(filter: Bytes("#")))
+        store.send(.restore(.finish))
+        for number in 1..<(store.machine.queues.sessions[StoredSession.wills]?.queue.next ?? 1) {
+            store.send(.acknowledge(connection: StoreCommand.noConnection, number: number))
+        }
+        var empty = StoreSummary()
+        empty.losses = store.summary.losses
+        #expect(store.summary == empty)
+        #expect(store.machine.approximateSnapshotSize == StoreMachine().approximateSnapshotSize)
+        #expect(store.machine.queues.messages.liveIndices.isEmpty && store.machine.queues.index.interests.isEmpty)
+        store.wait(seconds: 1_000)
+        #expect(store.machine.nextTimeout == nil)
+    }
+
+    @Test func aTruncatedExtendedOrNewerSnapshotIsRefused() {
+        let workload = Workload(seed: 1)
+        for _ in 0..<40 { workload.step() }
+        let bytes = workload.store.machine.snapshot.toArray()
+        let newer: [UInt8] = [2] + bytes.dropFirst()
+        for damaged in bytes.indices.map({ Array(bytes[..<$0]) }) + [bytes + [0], newer] {
+            #expect(throws: DecodingFailure.self) { try StoreMachine(snapshot: Bytes(damaged)) }
+        }
+    }
+}
