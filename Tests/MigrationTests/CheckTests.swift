@@ -46,13 +46,14 @@ import Testing
     }
 
     @Test func unsupportedItemsBlockUnlessSkipped() throws {
-        let clients = ["MQTT 5.0", "AMQP 0-9-1", "STOMP 1.2"].map { name in
+        let clients = ["AMQP 1-0", "AMQP 0-9-1", "STOMP 1.2", "MQTT 5-0"].map { name in
             ClientConnection(["vhost": "/", "user": "app", "peer_host": "h", "protocol": .string(name)])
         }
         let source = ClusterSnapshot(definitions: ["users": [["name": "app"]]], connections: clients)
         let blocked = try report(source, skipped: ["shovel 's': amqp://u:s3cret@h is invalid"])
         #expect(blocked.findings.map(\.code) == ["definitions", "protocols", "listeners"])
-        #expect(blocked.findings[1].objects == ["user 'app' from h in vhost '/' (MQTT 5.0)"])
+        #expect(blocked.findings[1].objects == ["user 'app' from h in vhost '/' (AMQP 1-0)"])
+        #expect(blocked.findings[2].objects.contains { $0.contains("MQTT 5-0") })
         #expect(blocked.isBlocked && blocked.json["blocked"] == true)
         #expect(!blocked.text.contains("s3cret") && !blocked.json.description.contains("s3cret"))
         #expect(try !report(source, skips: true).isBlocked)
