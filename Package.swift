@@ -137,11 +137,12 @@ let package = Package(
         module(
             "Bench",
             [
-                "AMQP", "AMQP10", "AMQPClient", "ManagementFormat", "Primitives", "STOMP", "StreamLog",
+                "AMQP", "AMQP10", "AMQPClient", "MQTT", "ManagementFormat", "Primitives", "STOMP", "StreamLog",
                 "StreamProtocol", nioCore, nioPosix, histogram,
             ]),
         module(
-            "FaultProbes", ["AMQP", "AMQPClient", "Bench", "ManagementFormat", "Primitives", nioCore, nioPosix],
+            "FaultProbes",
+            ["AMQP", "AMQPClient", "Bench", "MQTT", "ManagementFormat", "Primitives", nioCore, nioPosix],
             offMessagePath),
         module(
             "Settings", ["Gateway", "PeerLink", "Primitives", "QuorumQueue", "Replication", "Topology"],
@@ -167,11 +168,10 @@ let package = Package(
             name: "warren",
             dependencies: [
                 "AMQPClient", "AMQPServer", "Bench", "CPlatform", "FaultProbes", "Gateway", "Links", "LogStore",
-                "Management",
-                "ManagementClient", "ManagementFormat", "PeerLink", "Primitives", "QueueHost", "QuorumQueue",
-                "Replication", "STOMPServer", "Settings", "SimulatorArguments", "StreamLog", "StreamServer", "Topology",
-                "MQTTHost", "MQTTServer", "MQTTStore", "Migration", argumentParser, nioCore, nioPosix, logging,
-                lifecycle, signals,
+                "MQTTHost", "MQTTServer", "MQTTStore", "Management", "ManagementClient", "ManagementFormat",
+                "Migration", "PeerLink", "Primitives", "QueueHost", "QuorumQueue", "Replication", "STOMPServer",
+                "Settings", "SimulatorArguments", "StreamLog", "StreamServer", "Topology", argumentParser, nioCore,
+                nioPosix, logging, lifecycle, signals,
             ], swiftSettings: settings + offMessagePath),
 
         module(

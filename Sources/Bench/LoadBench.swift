@@ -88,7 +88,10 @@ private final class LoadRun: @unchecked Sendable {
             return report
         }
         do {
-            report.server = try await queueSet.declare(on: publisherLoop)
+            report.server =
+                options.usesMQTT
+                ? try await ServerIdentity.ask(options.addresses[0], on: publisherLoop)
+                : try await queueSet.declare(on: publisherLoop)
             if options.usesStreams && options.consumers > 0 { try await prepareStreams() }
             if options.backlog == 0 { try await connectConsumers() }
             try await connectPublishers()
@@ -134,6 +137,11 @@ private final class LoadRun: @unchecked Sendable {
     }
 
     private func connectConsumer(_ number: Int) async throws -> any LoadConsumer {
+        let name = "\(queues[0])-consumer-\(number)"
+        if let client = try await options.mqttClient(number, named: name, on: consumerLoop) {
+            return MQTTLoadConsumer(
+                side: consumerSide, number: number, client: client, isShared: options.consumers > queues.count)
+        }
         if let address = options.streamAddress(of: number) {
             let client = try await StreamClient.connect(address, on: consumerLoop)
             return StreamLoadConsumer(side: consumerSide, number: number, client: client)
@@ -357,7 +365,7 @@ private final class LoadRun: @unchecked Sendable {
         acknowledging?.cancel()
         for publisher in publishers { await publisher.close() }
         for consumer in consumers { await consumer.close() }
-        await queueSet.delete(on: publisherLoop)
+        if !options.usesMQTT { await queueSet.delete(on: publisherLoop) }
     }
 
     private var queueSet: QueueSet {

@@ -8,14 +8,17 @@ package struct ComparedBroker: Sendable {
     package let stompAddresses: [ClientSettings]
     /// Its stream protocol addresses, if the load uses that protocol.
     package let streamAddresses: [ClientSettings]
+    /// Its MQTT addresses, if the load uses MQTT.
+    package let mqttAddresses: [ClientSettings]
     /// Its processes.
     package let processes: [Int32]
 
     /// A broker; without processes nothing is said of CPU and memory.
     package init(
         addresses: [ClientSettings], stompAddresses: [ClientSettings] = [], streamAddresses: [ClientSettings] = [],
-        processes: [Int32] = []
+        mqttAddresses: [ClientSettings] = [], processes: [Int32] = []
     ) {
+        self.mqttAddresses = mqttAddresses
         self.streamAddresses = streamAddresses
         self.stompAddresses = stompAddresses
         self.addresses = addresses

@@ -1,4 +1,6 @@
 package import AMQPClient
+import MQTT
+import NIOCore
 
 /// A load: how many clients, what they send, for how long.
 package struct LoadOptions: Hashable, Sendable {
@@ -13,6 +15,10 @@ package struct LoadOptions: Hashable, Sendable {
     package var stompAddresses: [ClientSettings] = []
     /// The nodes' stream protocol addresses, which are used like `stompAddresses`. `queueType` must be `stream`.
     package var streamAddresses: [ClientSettings] = []
+    /// The nodes' MQTT addresses, which are used like `stompAddresses`. Topics take the place of queues.
+    package var mqttAddresses: [ClientSettings] = []
+    /// Whether MQTT messages with confirms have QoS 2 instead of QoS 1. Without confirms they have QoS 0.
+    package var isExactlyOnce = false
     /// Queues; 1 to 10,000. They are declared for the run and deleted after it.
     package var queues = 1
     /// The queues' `x-queue-type`; empty for none.
@@ -65,23 +71,38 @@ package struct LoadOptions: Hashable, Sendable {
         streamAddresses.isEmpty ? nil : streamAddresses[client % streamAddresses.count]
     }
 
+    /// Connects a publisher or consumer if the load uses MQTT.
+    func mqttClient(_ number: Int, named name: String, on eventLoop: any EventLoop) async throws -> MQTTClient? {
+        guard usesMQTT else { return nil }
+        let address = mqttAddresses[number % mqttAddresses.count]
+        let client = MQTTClient(clientID: name, qos: qos, isPersistent: isPersistent, prefetch: prefetch, on: eventLoop)
+        try await client.perform { $0.open(address, then: $1) }
+        return client
+    }
+
+    private var qos: QoS { confirmWindow == 0 ? .atMostOnce : isExactlyOnce ? .exactlyOnce : .atLeastOnce }
+    var usesMQTT: Bool { !mqttAddresses.isEmpty }
     var usesStreams: Bool { queueType == "stream" }
 
     /// The protocol of the publishers and consumers, as the JSON report names it.
-    var protocolName: String { !streamAddresses.isEmpty ? "stream" : stompAddresses.isEmpty ? "amqp091" : "stomp" }
+    var protocolName: String {
+        usesMQTT ? "mqtt" : !streamAddresses.isEmpty ? "stream" : stompAddresses.isEmpty ? "amqp091" : "stomp"
+    }
 
     /// A description of the load.
     var summary: String {
         if declaresOnly { return "\(queues.counted("queue")) declared one by one" }
+        let queue = queueType.isEmpty ? "queue" : queueType + " queue"
         var parts = [
-            queues.counted(usesStreams ? "stream" : queueType.isEmpty ? "queue" : queueType + " queue"),
+            queues.counted(usesMQTT ? "topic" : usesStreams ? "stream" : queue),
             publishers.counted("publisher"),
             consumers.counted("consumer"), "\(bodySize.grouped)-byte messages",
             confirmWindow == 0 ? "no confirms" : "confirm window \(confirmWindow.grouped)",
         ]
         if !stompAddresses.isEmpty { parts.append("over STOMP") }
         if !streamAddresses.isEmpty { parts.append("over the stream protocol") }
-        if !isPersistent { parts.append("transient") }
+        if usesMQTT { parts.append("over MQTT with QoS \(qos.rawValue)") }
+        if !isPersistent { parts.append(usesMQTT ? "clean sessions" : "transient") }
         if noAck { parts.append("automatic acknowledgements") }
         if rate > 0 { parts.append("\(rate.grouped) messages per second") }
         if backlog > 0 { parts.append("backlog \(backlog.grouped)") }
@@ -121,6 +142,21 @@ package struct LoadOptions: Hashable, Sendable {
             throw .invalidOption("--seconds must be greater than 0 and at most 86400")
         }
         try validateStreams()
+        try validateMQTT()
+    }
+
+    private func validateMQTT() throws(BenchError) {
+        guard !isExactlyOnce || usesMQTT && confirmWindow > 0 else {
+            throw .invalidOption("--exactly-once requires --mqtt and a --window above 0")
+        }
+        guard usesMQTT else { return }
+        guard [stompAddresses, streamAddresses, publisherAddresses, consumerAddresses].allSatisfy(\.isEmpty) else {
+            throw .invalidOption("--mqtt cannot be combined with other addresses for publishers or consumers")
+        }
+        guard queueType == "quorum", backlog == 0, !declaresOnly, !noAck, acknowledgeEvery == 1 else {
+            throw .invalidOption(
+                "--mqtt cannot be combined with --queue-type, --backlog, --declare-only, --no-ack or --ack-every")
+        }
     }
 
     private func validateStreams() throws(BenchError) {

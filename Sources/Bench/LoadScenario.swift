@@ -20,6 +20,7 @@ package struct LoadScenario: Sendable {
             $0.addresses = broker.addresses
             $0.stompAddresses = broker.stompAddresses
             $0.streamAddresses = broker.streamAddresses
+            $0.mqttAddresses = broker.mqttAddresses
             $0.processes = broker.processes
         }
     }
@@ -29,6 +30,7 @@ package struct LoadScenario: Sendable {
         var options = LoadOptions(addresses: broker.addresses)
         options.stompAddresses = broker.stompAddresses
         options.streamAddresses = broker.streamAddresses
+        options.mqttAddresses = broker.mqttAddresses
         options.processes = broker.processes
         change(&options)
         options.label = name

@@ -9,6 +9,7 @@ enum PublisherConnection: @unchecked Sendable {
     case stomp(STOMPClient, routes: [Bytes])
     /// The route is the publisher ID.
     case stream(StreamClient)
+    case mqtt(MQTTClient, topics: [Bytes])
 
     /// Connects publisher `number` to its node.
     ///
@@ -16,6 +17,9 @@ enum PublisherConnection: @unchecked Sendable {
     static func open(
         number: Int, queues: [String], options: LoadOptions, on eventLoop: any EventLoop
     ) async throws -> PublisherConnection {
+        if let client = try await options.mqttClient(number, named: "\(queues[0])-publisher-\(number)", on: eventLoop) {
+            return .mqtt(client, topics: queues.map { Bytes($0) })
+        }
         if let address = options.stompAddress(of: number) {
             let routes = queues.map { STOMPClient.head(toQueue: $0, isPersistent: options.isPersistent) }
             return .stomp(try await STOMPClient.connect(address, on: eventLoop), routes: routes)
@@ -43,6 +47,7 @@ enum PublisherConnection: @unchecked Sendable {
         case .amqp(let connection, _, _): connection.eventLoop
         case .stomp(let client, _): client.eventLoop
         case .stream(let client): client.eventLoop
+        case .mqtt(let client, _): client.eventLoop
         }
     }
 
@@ -52,10 +57,11 @@ enum PublisherConnection: @unchecked Sendable {
         case .amqp(let connection, let channel, _): channel.isOpen && connection.isWritable
         case .stomp(let client, _): client.isWritable
         case .stream(let client): client.isWritable
+        case .mqtt(let client, _): client.isWritable
         }
     }
 
-    /// Sends the connection's events to a publisher. Only AMQP announces alarms and has negative confirms.
+    /// Sends the connection's events to a publisher. Only AMQP announces alarms.
     func report(to publisher: LoadPublisher) {
         switch self {
         case .amqp(let connection, let channel, _):
@@ -72,6 +78,10 @@ enum PublisherConnection: @unchecked Sendable {
             client.onClose = { publisher.fail($0) }
             client.onConfirms = { publisher.confirmed($0, positive: true) }
             client.onWritable = { publisher.publish() }
+        case .mqtt(let client, _):
+            client.onClose = { publisher.fail($0) }
+            client.onConfirm = { publisher.confirmed($0...$0, positive: $1) }
+            client.onWritable = { publisher.publish() }
         }
     }
 
@@ -81,6 +91,7 @@ enum PublisherConnection: @unchecked Sendable {
         case .amqp(_, let channel, let routes): channel.publish(routes[route], body: body)
         case .stomp(let client, let routes): client.send(routes[route], receipt: confirm, body: body)
         case .stream(let client): client.publish(body, publisher: UInt8(route), id: confirm ?? 0)
+        case .mqtt(let client, let topics): client.publish(body, to: topics[route])
         }
     }
 
@@ -89,6 +100,7 @@ enum PublisherConnection: @unchecked Sendable {
         case .amqp(let connection, _, _): connection.flush()
         case .stomp(let client, _): client.flush()
         case .stream(let client): client.flush()
+        case .mqtt(let client, _): client.flush()
         }
     }
 
@@ -102,6 +114,7 @@ enum PublisherConnection: @unchecked Sendable {
             await connection.close()
         case .stomp(let client, _): await client.close()
         case .stream(let client): await client.close()
+        case .mqtt(let client, _): try? await client.eventLoop.submit { client.close() }.get()
         }
     }
 }

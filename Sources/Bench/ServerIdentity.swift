@@ -1,4 +1,6 @@
 import AMQP
+package import AMQPClient
+package import NIOCore
 
 /// What a broker says about itself in its server properties.
 package struct ServerIdentity: Sendable {
@@ -24,4 +26,20 @@ package struct ServerIdentity: Sendable {
 
     /// The name with the kind of build, such as `Warren 0.2.0 (quick build)`.
     package var text: String { build.map { "\(name) (\($0) build)" } ?? name }
+}
+
+extension ServerIdentity {
+    /// Reads a server's identity from an AMQP connection.
+    ///
+    /// - Throws: `setupFailed`.
+    package static func ask(_ address: ClientSettings, on eventLoop: any EventLoop) async throws -> ServerIdentity {
+        do {
+            let connection = try await AMQPConnection.connect(address.named("identify"), on: eventLoop)
+            let server = await connection.onLoop { ServerIdentity($0.serverProperties) }
+            await connection.close()
+            return server
+        } catch {
+            throw BenchError.setupFailed("cannot connect to \(address): \(error)")
+        }
+    }
 }

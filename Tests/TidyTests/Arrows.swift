@@ -18,9 +18,10 @@ enum Arrows {
         "ManagementClient": ["CPlatform", "Primitives", "Topology", "ManagementFormat"],
         "Migration": ["Primitives", "Topology", "ManagementFormat", "ManagementClient"],
         "Bench": [
-            "Primitives", "ManagementFormat", "AMQP", "AMQP10", "AMQPClient", "STOMP", "StreamLog", "StreamProtocol",
+            "Primitives", "ManagementFormat", "AMQP", "AMQP10", "AMQPClient", "MQTT", "STOMP", "StreamLog",
+            "StreamProtocol",
         ],
-        "FaultProbes": ["Primitives", "ManagementFormat", "AMQP", "AMQPClient", "Bench"],
+        "FaultProbes": ["Primitives", "ManagementFormat", "AMQP", "AMQPClient", "Bench", "MQTT"],
     ]
 
     /// Imports that the order would allow, but that would tie a target to one state machine.

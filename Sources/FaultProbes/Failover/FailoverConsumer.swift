@@ -1,9 +1,11 @@
 import AMQPClient
 import Bench
+import MQTT
 import NIOCore
 import Primitives
 
-/// Consumes a queue with one manual acknowledgement for each message, or reads a stream. It lives on its event loop.
+/// Consumes a queue or a topic with one acknowledgement for each message, or reads a stream. It lives on its event
+/// loop.
 final class FailoverConsumer: @unchecked Sendable {
     private let board: TrialBoard
     let link: any ProbeLink
@@ -35,6 +37,12 @@ final class FailoverConsumer: @unchecked Sendable {
             let native = StreamLink(addresses: addresses, retryMilliseconds: retry, eventLoop: eventLoop)
             link = native
             follow(StreamReader(stream: board.queue, link: native), isReplay: isReplay)
+        case .mqtt:
+            let mqtt = MQTTLink(
+                clientID: "\(board.queue)-subscriber", addresses: addresses, prefetch: options.prefetch,
+                retryMilliseconds: retry, eventLoop: eventLoop)
+            link = mqtt
+            subscribe(on: mqtt)
         }
         link.onLoss = { self.isReady = false }
         if options.clients == .leader { link.onTick = { self.watch(timeout: Interval(inSeconds: options.patience)) } }
@@ -48,6 +56,19 @@ final class FailoverConsumer: @unchecked Sendable {
             channel.ack(delivery.deliveryTag)
         } started: {
             self.started()
+        }
+    }
+
+    /// Subscribes only once, because the session has to keep the subscription.
+    private func subscribe(on link: MQTTLink) {
+        link.onOpen = { [unowned link] in
+            guard self.connections == 0 else { return self.started() }
+            link.client.subscribe([self.board.queue], then: self.started)
+        }
+        link.client.onMessage = { message in
+            let now = Instant.now()
+            self.lastHeard = now
+            self.board.ledger.deliver(self.board.body.read(message.payload), redelivered: false, at: now)
         }
     }
 

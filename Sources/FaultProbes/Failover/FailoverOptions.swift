@@ -59,6 +59,8 @@ package struct FailoverOptions: Sendable {
     package var addresses: [ClientSettings]
     /// The nodes' stream protocol addresses, in the same order.
     package var streamAddresses: [ClientSettings] = []
+    /// The nodes' MQTT addresses, in the same order.
+    package var mqttAddresses: [ClientSettings] = []
     /// What the clients publish to and read from.
     package var target = FailoverTarget.queue
     /// What happens to the leader.
@@ -120,7 +122,9 @@ package struct FailoverOptions: Sendable {
     func flag(_ name: String) -> String { (isCompared ? "--compare-" : "--") + name }
 
     /// The addresses that the publisher and the consumer use.
-    var clientAddresses: [ClientSettings] { target == .streamProtocol ? streamAddresses : addresses }
+    var clientAddresses: [ClientSettings] {
+        target == .mqtt ? mqttAddresses : target == .streamProtocol ? streamAddresses : addresses
+    }
 
     /// The name of this series of trials in reports: the fault, and the target unless it is a queue.
     var title: String { fault.rawValue + (target == .queue ? "" : " (\(target.rawValue))") }
@@ -128,12 +132,18 @@ package struct FailoverOptions: Sendable {
     /// A description of the load, for reports.
     var loadDescription: String {
         let idle = idleQueues > 0 ? ", beside \(idleQueues.counted("idle queue"))" : ""
+        let placement = clients == .leader ? "the leader" : "surviving nodes"
+        guard target != .mqtt else {
+            return """
+                One QoS 2 message of \(bodySize.grouped) bytes every \(interval.phrase)\(idle). One publisher and one \
+                subscriber with persistent MQTT sessions, connected to \(placement).
+                """
+        }
         let destination = target == .queue ? "quorum queue" : "stream"
         let consumer = target == .streamProtocol ? "over the stream protocol" : "with manual acknowledgements"
         return """
             One persistent message of \(bodySize.grouped) bytes every \(interval.phrase) to one \(destination)\(idle). \
-            One publisher with confirms and one consumer \(consumer), connected to \
-            \(clients == .leader ? "the leader" : "surviving nodes").
+            One publisher with confirms and one consumer \(consumer), connected to \(placement).
             """
     }
 
@@ -146,9 +156,10 @@ package struct FailoverOptions: Sendable {
         }
         try require(!addresses.isEmpty, "no AMQP address was given")
         try require(clients == .leader || addresses.count >= 2, "--clients survivor needs at least two AMQP addresses")
+        try require(target != .mqtt || !isCompared, "the target 'mqtt' cannot be compared: RabbitMQ has no QoS 2")
         try require(
             clientAddresses.count == addresses.count,
-            "the target 'stream-protocol' needs the address of every node in \(flag("stream-protocol"))")
+            "the target '\(target.rawValue)' needs the address of every node in \(flag(target.rawValue))")
         try require(
             target != .streamProtocol || bodySize <= StreamClient.maximumBodySize,
             "--size must be at most \(StreamClient.maximumBodySize) bytes for the stream protocol")

@@ -31,11 +31,13 @@ final class FailoverPublisher: @unchecked Sendable {
     private enum Sender {
         case amqp(AMQPChannel)
         case stream(StreamClient)
+        case mqtt(MQTTClient, topic: Bytes)
 
         var isWritable: Bool {
             switch self {
             case .amqp(let channel): channel.isOpen && channel.connection.isWritable
             case .stream(let client): client.isWritable
+            case .mqtt(let client, _): client.isWritable
             }
         }
 
@@ -43,6 +45,7 @@ final class FailoverPublisher: @unchecked Sendable {
             switch self {
             case .amqp(let channel): channel.flush()
             case .stream(let client): client.flush()
+            case .mqtt(let client, _): client.flush()
             }
         }
     }
@@ -93,6 +96,12 @@ final class FailoverPublisher: @unchecked Sendable {
             native.onOpen = { client in
                 client.declarePublisher(0, reference: "failover", stream: board.queue) { self.opened(client) }
             }
+        } else if options.target == .mqtt {
+            let mqtt = MQTTLink(
+                clientID: "\(board.queue)-publisher", addresses: addresses, prefetch: 0,
+                retryMilliseconds: Self.retryMilliseconds, eventLoop: eventLoop)
+            link = mqtt
+            mqtt.onOpen = { [client = mqtt.client] in self.opened(client) }
         } else {
             let amqp = ClientLink(addresses: addresses, retryMilliseconds: Self.retryMilliseconds, eventLoop: eventLoop)
             link = amqp
@@ -120,6 +129,14 @@ final class FailoverPublisher: @unchecked Sendable {
         client.onConfirms = { self.confirmed($0, positive: true) }
         let oldest = board.ledger.oldestUnconfirmed
         resume(with: .stream(client), firstConfirm: oldest + 1, resending: Array(oldest..<board.ledger.count))
+    }
+
+    /// The client's session resends unfinished messages itself, and they keep their numbers.
+    private func opened(_ client: MQTTClient) {
+        client.onWritable = { self.send() }
+        client.onConfirm = { self.confirmed($0...$0, positive: $1) }
+        (sender, lastHeard, connections) = (.mqtt(client, topic: Bytes(board.queue)), .now(), connections + 1)
+        send()
     }
 
     private func resume(with sender: Sender, firstConfirm: UInt64, resending sequences: [UInt64]) {
@@ -163,7 +180,7 @@ final class FailoverPublisher: @unchecked Sendable {
     private func send() {
         guard isStarted, !link.isClosed, let sender, sender.isWritable else { return }
         let now = Instant.now()
-        while let retry = retries.first, retry.at <= now {
+        while let retry = retries.first, retry.at <= now, sender.isWritable {
             retries.popFirst()
             guard !board.ledger.isConfirmed(retry.sequence) else { continue }
             board.ledger.resend(retry.sequence, behind: retry.sequence + 1 < board.ledger.count)
@@ -186,6 +203,7 @@ final class FailoverPublisher: @unchecked Sendable {
             // A channel that has just closed assigns no number. The next connection resends the message.
             guard number == firstPending + UInt64(pending.count) else { return }
         case .stream(let client): client.publish(UnsafeRawBufferPointer(buffer), publisher: 0, id: sequence + 1)
+        case .mqtt(let client, let topic): client.publish(UnsafeRawBufferPointer(buffer), to: topic)
         }
         pending.append(Pending(sequence: sequence, sentAt: .now()))
     }

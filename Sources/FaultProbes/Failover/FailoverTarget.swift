@@ -6,8 +6,13 @@ package enum FailoverTarget: String, CaseIterable, Sendable {
     case stream
     /// A stream over the stream protocol, with a named publisher whose resends the broker deduplicates.
     case streamProtocol = "stream-protocol"
+    /// Persistent MQTT sessions with QoS 2. The fault hits the leader of the MQTT store.
+    case mqtt
 
-    var queueType: String { self == .queue ? "quorum" : "stream" }
+    var isStream: Bool { self == .stream || self == .streamProtocol }
+    /// Whether the broker recognizes a resent message, so that no fault explains a second copy.
+    var isExactlyOnce: Bool { self == .streamProtocol || self == .mqtt }
+    var queueType: String { isStream ? "stream" : "quorum" }
 
     /// The target as the subject of a sentence.
     var phrase: String {
@@ -15,6 +20,7 @@ package enum FailoverTarget: String, CaseIterable, Sendable {
         case .queue: "the queue"
         case .stream: "the stream"
         case .streamProtocol: "the stream (stream protocol)"
+        case .mqtt: "MQTT"
         }
     }
 }

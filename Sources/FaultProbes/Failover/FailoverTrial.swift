@@ -1,5 +1,6 @@
 import AMQPClient
 import Bench
+import MQTT
 import NIOCore
 import Primitives
 
@@ -22,6 +23,7 @@ final class FailoverTrial: @unchecked Sendable {
     private let eventLoop: any EventLoop
     private let progress: @Sendable (FailoverProgress) -> Void
     private let board: TrialBoard
+    /// The queue whose leader gets the fault, or the name under which the MQTT store is known.
     private let queue: String
     /// The node that has, or may have, a fault of ours.
     private(set) var downNode: Int?
@@ -36,8 +38,9 @@ final class FailoverTrial: @unchecked Sendable {
         self.number = number
         self.options = options
         self.eventLoop = eventLoop
-        queue = "failover-\(String(run, radix: 16))-\(number)"
-        board = TrialBoard(queue: queue, run: run &+ UInt32(number), bodySize: options.bodySize, target: options.target)
+        let name = "failover-\(String(run, radix: 16))-\(number)"
+        queue = options.target == .mqtt ? "amq.mqtt-store" : name
+        board = TrialBoard(queue: name, run: run &+ UInt32(number), bodySize: options.bodySize, target: options.target)
         report = FailoverTrialReport(number: number, queue: queue)
         report.fault = options.fault
         report.target = options.target
@@ -88,6 +91,7 @@ final class FailoverTrial: @unchecked Sendable {
         let deadline = Instant.now() + .seconds(30)
         while true {
             do {
+                guard options.target != .mqtt else { return try await createMQTTStore() }
                 let queues = QueueSet(names: [queue], addresses: [home], type: options.target.queueType)
                 report.server = try await queues.declare(on: eventLoop)
                 board.ledger.offsets.allowsTrackingRecords = report.server.isRabbitMQ
@@ -97,6 +101,16 @@ final class FailoverTrial: @unchecked Sendable {
                 try await pause(seconds: 0.2)
             }
         }
+    }
+
+    /// The first persistent session of a virtual host creates its store.
+    private func createMQTTStore() async throws {
+        let address = options.mqttAddresses[0]
+        let client = MQTTClient(
+            clientID: board.queue, qos: .exactlyOnce, isPersistent: true, prefetch: 0, on: eventLoop)
+        try await client.perform { $0.open(address, then: $1) }
+        try await eventLoop.submit { client.close() }.get()
+        report.server = try await ServerIdentity.ask(options.addresses[0], on: eventLoop)
     }
 
     private func findLeader() async throws -> QueueLeader {
@@ -150,7 +164,7 @@ final class FailoverTrial: @unchecked Sendable {
             consumer: FailoverConsumer(
                 board: board, addresses: settings(consumerWay, "failover consumer"), options: options,
                 eventLoop: eventLoop),
-            replay: options.target == .queue
+            replay: !options.target.isStream
                 ? nil
                 : FailoverConsumer(
                     board: board, addresses: settings(all, "failover replay"), options: options, isReplay: true,
@@ -371,6 +385,7 @@ final class FailoverTrial: @unchecked Sendable {
     }
 
     private func deleteQueue() async {
+        guard options.target != .mqtt else { return }
         await QueueSet(names: [queue], addresses: options.addresses).delete(on: eventLoop)
     }
 }

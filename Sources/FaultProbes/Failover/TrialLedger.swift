@@ -219,9 +219,8 @@ package struct TrialLedger: Sendable {
         counts.corrupt = damaged
         counts.foreign = strangers
         // The stream has no retention, so the time does not matter.
-        if target != .queue { counts.offsets = offsets.findings(now: .zero) }
-        // The broker deduplicates this publisher, so a resend does not explain a second copy.
-        if target == .streamProtocol {
+        if target.isStream { counts.offsets = offsets.findings(now: .zero) }
+        if target.isExactlyOnce {
             counts.duplicatesUnexplained = max(counts.duplicatesUnexplained, counts.duplicatesUnflagged)
         }
         return counts

@@ -45,6 +45,16 @@ struct BenchCommand: MeasuringCommand {
             valueName: "host:port[,host:port…]"))
     var streamProtocol: HostPortAddresses?
 
+    @Option(
+        help: ArgumentHelp(
+            "Publish and subscribe with MQTT 5.0 at these addresses, with topics in place of queues. Messages have QoS "
+                + "1, or QoS 0 with --window 0. Sessions are persistent unless --no-persistent is given.",
+            valueName: "host:port[,host:port…]"))
+    var mqtt: HostPortAddresses?
+
+    @Flag(help: "With --mqtt, use QoS 2.")
+    var exactlyOnce = false
+
     @Option(help: "Number of queues. They are declared for the run and deleted afterwards.")
     var queues = 1
 
@@ -139,6 +149,9 @@ struct BenchCommand: MeasuringCommand {
                 "A comparison over the stream protocol requires --stream-protocol, --compare and "
                     + "--compare-stream-protocol.")
         }
+        if (other.compareMqtt != nil) != (other.compare != nil && mqtt != nil) {
+            throw ValidationError("A comparison over MQTT requires --mqtt, --compare and --compare-mqtt.")
+        }
         if svg != nil && isSingle { throw ValidationError("--svg requires --suite, --compare or --runs.") }
         if !label.isEmpty && !isSingle { throw ValidationError("--label applies only to a single run.") }
     }
@@ -164,12 +177,12 @@ struct BenchCommand: MeasuringCommand {
         let comparison = try LoadComparison(
             ComparedBroker(
                 addresses: amqp.addresses, stompAddresses: options.stompAddresses,
-                streamAddresses: options.streamAddresses, processes: processes),
+                streamAddresses: options.streamAddresses, mqttAddresses: options.mqttAddresses, processes: processes),
             with: other.compare.map {
                 ComparedBroker(
                     addresses: $0.addresses, stompAddresses: other.compareStomp?.settings(like: $0) ?? [],
                     streamAddresses: other.compareStreamProtocol?.settings(like: $0) ?? [],
-                    processes: other.comparedProcesses)
+                    mqttAddresses: other.compareMqtt?.settings(like: $0) ?? [], processes: other.comparedProcesses)
             },
             scenarios: scenarios, runs: runs, seconds: seconds)
         MeasuringOutput.print("Starting \(comparison.runCount.counted("run")):")
@@ -198,6 +211,8 @@ struct BenchCommand: MeasuringCommand {
         options.consumerAddresses = consumeFrom?.addresses ?? []
         options.stompAddresses = stomp?.settings(like: amqp) ?? []
         options.streamAddresses = streamProtocol?.settings(like: amqp) ?? []
+        options.mqttAddresses = mqtt?.settings(like: amqp) ?? []
+        options.isExactlyOnce = exactlyOnce
         options.queues = queues
         options.queueType = streamProtocol != nil && queueType == "quorum" ? "stream" : queueType
         options.publishers = publishers
@@ -229,6 +244,9 @@ struct ComparedBrokerOptions: ParsableArguments {
 
     @Option(help: ArgumentHelp("Stream protocol addresses of the other broker.", valueName: "host:port[,host:port…]"))
     var compareStreamProtocol: HostPortAddresses?
+
+    @Option(help: ArgumentHelp("MQTT addresses of the other broker.", valueName: "host:port[,host:port…]"))
+    var compareMqtt: HostPortAddresses?
 
     @Option(
         name: .customLong("compare-pid"), parsing: .upToNextOption,

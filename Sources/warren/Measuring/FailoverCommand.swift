@@ -145,6 +145,13 @@ struct FailoverCommand: MeasuringCommand {
             valueName: "host:port[,host:port…]"))
     var streamProtocol: HostPortAddresses?
 
+    @Option(
+        help: ArgumentHelp(
+            "MQTT addresses of the nodes, in the same order, for the target mqtt.",
+            valueName: "host:port[,host:port…]")
+    )
+    var mqtt: HostPortAddresses?
+
     @Option(help: "User with a management tag, for reading the nodes' event journals.")
     var user = "guest"
 
@@ -188,8 +195,8 @@ struct FailoverCommand: MeasuringCommand {
 
     @Option(
         help: """
-            What to measure, or several separated by commas: a quorum queue, a stream over AMQP 0-9-1, or a stream \
-            over the stream protocol.
+            What to measure, or several separated by commas: a quorum queue, a stream over AMQP 0-9-1, a stream \
+            over the stream protocol, or MQTT sessions with QoS 2.
             """)
     var target = FailoverTargets()
 
@@ -275,6 +282,7 @@ struct FailoverCommand: MeasuringCommand {
         var options = FailoverOptions(
             addresses: amqp.addresses, leaderCommand: leaderCommand, restartCommand: restartCommand)
         options.streamAddresses = streamProtocol?.settings(like: amqp) ?? []
+        options.mqttAddresses = mqtt?.settings(like: amqp) ?? []
         options.clients = clients
         options.trials = trials
         options.idleQueues = queues - 1

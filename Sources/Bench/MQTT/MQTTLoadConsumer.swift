@@ -1,0 +1,32 @@
+import MQTT
+import NIOCore
+
+/// One MQTT subscriber. The names of a load's queues are its topics.
+struct MQTTLoadConsumer: LoadConsumer {
+    let side: ConsumerSide
+    let number: Int
+    let client: MQTTClient
+    /// Whether other consumers have the same topic, so that each message must reach only one of them.
+    let isShared: Bool
+
+    func consume(_ topics: [String]) async throws {
+        let filters = topics.map { isShared ? "$share/bench/\($0)" : $0 }
+        try await client.eventLoop.submit {
+            let first = side.subscriptionCount
+            side.subscriptionCount += topics.count
+            client.onClose = { side.fail(consumer: number, $0) }
+            client.onMessage = { message in
+                let position = Int(message.properties[.subscriptionID]?.integer ?? 1) - 1
+                side.take(
+                    message.payload, redelivered: message.isDuplicate,
+                    subscription: first + min(position, topics.count - 1))
+            }
+        }.get()
+        try await client.perform { $0.subscribe(filters, then: $1) }
+    }
+
+    /// The client acknowledges every message as it arrives.
+    func acknowledge() {}
+
+    func close() async { try? await client.eventLoop.submit { client.close() }.get() }
+}
