@@ -77,7 +77,9 @@ final class MQTTApplication {
             new.onPacket = { [unowned self, unowned new] packet throws(MQTTError) in try take(packet, on: new) }
             new.onClose = { [unowned self] in drop() }
             var request = Connect(version, clientID: habits.name)
-            (request.cleanStart, request.sessionExpiry) = (!habits.isPersistent, habits.isPersistent ? 80_000 : 0)
+            // The clocks jump by up to a year, which would end any session that expires.
+            request.sessionExpiry = habits.isPersistent ? Connect.neverExpires : 0
+            request.cleanStart = !habits.isPersistent
             request.receiveMaximum = random.oneIn(2) ? .max : UInt16(1 + random.next(below: 8))
             if habits.hasWill { request.will = Will(message("wills/\(habits.name)", attempt, .exactlyOnce)) }
             new.send { $0.writeConnect(request) }

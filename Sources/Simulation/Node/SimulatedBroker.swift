@@ -32,6 +32,7 @@ final class SimulatedBroker {
         configuration.backlogLimit = 2_048
         if process.simulation.retryCycle != nil { configuration.deadLetterWindow = RetryCycle.deadLetterWindow }
         if process.simulation.mqtt != nil { configuration.topicBridge = MQTTRouter.self }
+        configuration.mqtt.maxSessionExpiry = .max
         configuration.eventLoops = executors.count
         brokers = BrokerLoops(
             node: self, configuration: configuration, main: executors[0], others: Array(executors.dropFirst()),
