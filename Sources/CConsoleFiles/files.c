@@ -7,9 +7,9 @@
     X(access.js) X(address.js) X(api.js) X(bindings.js) X(chart.js) X(clients.js) X(console.css) X(console.js) \
     X(consumers.js) X(definitions.js) X(diagnosis.js) X(dom.js) X(events.js) X(exchanges.js) X(failovers.js) \
     X(format.js) X(forms.js) X(health.js) X(history.js) X(index.html) X(links.js) X(lists.js) X(live.js) \
-    X(lost.js) X(messages.js) X(nodes.js) X(outages.js) X(overview.js) X(page.js) X(pairs.js) X(policies.js) \
-    X(preview.js) X(publish.js) X(queue.js) X(queues.js) X(replay.js) X(replicas.js) X(session.js) X(settings.js) \
-    X(stream.js) X(timeline.js) X(traces.js)
+    X(lost.js) X(messages.js) X(mqtt.js) X(nodes.js) X(outages.js) X(overview.js) X(page.js) X(pairs.js) \
+    X(policies.js) X(preview.js) X(publish.js) X(queue.js) X(queues.js) X(replay.js) X(replicas.js) X(session.js) \
+    X(settings.js) X(stream.js) X(timeline.js) X(traces.js)
 
 #define TEXT(tokens) #tokens
 

@@ -255,7 +255,13 @@ package actor ManagementClient {
         try await ask(.GET, stream + ["chunks"], query: offset.map { "from=\($0)" } ?? "", .change)
     }
 
-    /// Sends a part of a backup to a queue or a stream; see `Backups` and `StreamBackupRoutes`.
+    /// Reads a page of an MQTT store; see `MQTTBackupRoutes`. The first page has an empty cursor.
+    func mqttBackupPage(of vhost: String, from cursor: String) async throws(ManagementFailure) -> [UInt8] {
+        let query = cursor.isEmpty ? Queries.current : "from=\(cursor.escaped)&\(Queries.current)"
+        return try await ask(.GET, ["warren", "mqtt", vhost, "backup"], query: query, .change)
+    }
+
+    /// Sends a part of a backup to a queue, a stream or an MQTT store.
     func restore(
         _ messages: ByteBuffer, to path: [String], query: String = ""
     ) async throws(ManagementFailure) -> JSON {
@@ -278,8 +284,11 @@ package actor ManagementClient {
     /// Deletes what a path names on a condition.
     ///
     /// - Parameter query: the condition, such as `if-unused=true`; as for `get`.
-    package func delete(_ path: [String], query: String) async throws(ManagementFailure) {
-        _ = try await ask(.DELETE, path, query: query, .change)
+    /// - Returns: the answer, null for none.
+    @discardableResult
+    package func delete(_ path: [String], query: String) async throws(ManagementFailure) -> JSON {
+        let answer = try await ask(.DELETE, path, query: query, .change)
+        return answer.isEmpty ? .null : try ManagementClient.decode(answer)
     }
 
     /// The ports on which the node that is asked should listen, ascending.

@@ -9,7 +9,8 @@ struct Warren: AsyncParsableCommand {
         version: NodeBroker.version,
         subcommands: [
             ServerCommand.self, StatusCommand.self, ClusterCommand.self, DrainCommand.self, ReviveCommand.self,
-            AwaitQuorumCommand.self, QueueCommand.self, StreamCommands.self, CheckCommand.self, FailoverCommand.self,
+            AwaitQuorumCommand.self, QueueCommand.self, StreamCommands.self, MQTTCommands.self, CheckCommand.self,
+            FailoverCommand.self,
             StormCommand.self, BenchCommand.self, SimulateCommand.self, StoreCommand.self, RecoverCommand.self,
             DefinitionsCommand.self, BackupCommand.self, RestoreCommand.self, ExchangeCommand.self, BindingCommand.self,
             UserCommand.self, VirtualHostCommand.self, PolicyCommand.self, PermissionCommand.self, LimitCommand.self,

@@ -14,6 +14,7 @@ import { watchHealth } from "./health.js"
 import { federationPage, seesLinks, shovelsPage } from "./links.js"
 import { leavePage } from "./live.js"
 import { askOpener } from "./lost.js"
+import { mqttPage, mqttSessionPage, mqttStorePage } from "./mqtt.js"
 import { nodePage, nodesPage } from "./nodes.js"
 import { overviewPage } from "./overview.js"
 import { button } from "./page.js"
@@ -25,15 +26,16 @@ import { tracesPage } from "./traces.js"
 
 /** @typedef {(...names: string[]) => import("./dom.js").Child} Page */
 /**
- * `key` leads to it after a "g"; `one` is the page of one of its things, which takes their names from the address.
- * @type {{title: string, key: string, all: Page, one?: Page, isSeen?: () => boolean}[]}
+ * `key` opens a page after a "g". The address selects one of the `details` by its number of names.
+ * @type {{title: string, key: string, all: Page, details?: Page[], isSeen?: () => boolean}[]}
  */
 const pages = [
   { title: "Overview", key: "o", all: overviewPage },
-  { title: "Queues", key: "q", all: queuesPage, one: queuePage },
-  { title: "Exchanges", key: "x", all: exchangesPage, one: exchangePage },
-  { title: "Clients", key: "c", all: clientsPage, one: connectionPage },
-  { title: "Nodes", key: "n", all: nodesPage, one: nodePage, isSeen: isMonitor },
+  { title: "Queues", key: "q", all: queuesPage, details: [queuePage] },
+  { title: "Exchanges", key: "x", all: exchangesPage, details: [exchangePage] },
+  { title: "Clients", key: "c", all: clientsPage, details: [connectionPage] },
+  { title: "MQTT", key: "m", all: mqttPage, details: [mqttStorePage, mqttSessionPage], isSeen: isMonitor },
+  { title: "Nodes", key: "n", all: nodesPage, details: [nodePage], isSeen: isMonitor },
   { title: "Events", key: "e", all: eventsPage },
   { title: "Traces", key: "t", all: tracesPage },
   { title: "Policies", key: "p", all: policiesPage },
@@ -52,7 +54,7 @@ function show() {
   if (byID("notice").className) tell("")
   const [name, ...names] = route()
   const page = seenPages().find(page => address(page) === "#/" + name) ?? pages[0]
-  const one = page.one && names.length === page.one.length && names.every(Boolean) ? page.one : null
+  const one = names.every(Boolean) && page.details?.find(detail => detail.length === names.length)
   fill(byID("pages"), seenPages().map(other =>
     h("a", { href: address(other), title: "g " + other.key, "aria-current": other === page && "page" }, other.title)))
   document.title = "Warren: " + (one ? names[names.length - 1] : page.title)

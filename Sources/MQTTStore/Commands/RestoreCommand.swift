@@ -75,17 +75,20 @@ package enum RestoreCommand: Hashable, Sendable {
         }
     }
 
+    package var message: MQTTMessage? {
+        switch self {
+        case .message(_, _, let message), .retained(_, let message): message
+        case .session, .deliveries, .finish: nil
+        }
+    }
+
     /// Reads a page of a backup, which comes from outside the cluster.
     package static func all(in page: Bytes) throws(DecodingFailure) -> [RestoreCommand] {
         try page.decode { reader throws(DecodingFailure) in
             var commands: [RestoreCommand] = []
             while !reader.isAtEnd {
                 let command = try RestoreCommand(decoding: &reader, in: page)
-                switch command {
-                case .message(_, _, let message), .retained(_, let message):
-                    guard message.isValid else { throw .invalid("MQTT message") }
-                case .session, .deliveries, .finish: break
-                }
+                guard command.message?.isValid ?? true else { throw .invalid("MQTT message") }
                 commands.append(command)
             }
             return commands

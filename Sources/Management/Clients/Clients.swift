@@ -245,6 +245,7 @@ package struct ConnectionView: ResponseCodable, Sendable {
     package var user_provided_name: String?
     /// The user once more; nil from an older release.
     package var user_who_performed_action: String?
+    package var mqtt: MQTTClientView?
 
     package init(_ snapshot: ConnectionSnapshot, node: String) {
         let client = snapshot.client
@@ -268,6 +269,7 @@ package struct ConnectionView: ResponseCodable, Sendable {
         recv_oct = snapshot.receivedBytes
         send_oct = snapshot.sentBytes
         client_properties = JSON(snapshot.clientProperties)
-        user_provided_name = client_properties["connection_name"]?.string
+        mqtt = snapshot.mqtt.map(MQTTClientView.init)
+        user_provided_name = client_properties["connection_name"]?.string ?? mqtt?.client_id
     }
 }

@@ -69,11 +69,17 @@ struct Membership {
         let vhost = try context.part("vhost")
         let name = try context.part("name")
         try await view.amend { broker in
-            let queue = try Membership.queue(name, vhost: vhost, broker)
+            let queue = try Membership.group(name, vhost: vhost, broker)
             let (nodes, leader) = try members(broker, queue)
             return Amendment(QueueSpread.Move(of: queue, to: nodes, preferredLeader: leader))
         }.check()
         return Response(status: .noContent)
+    }
+
+    /// A replicated queue, or the MQTT store, whose replicas are managed like those of a queue.
+    private static func group(_ name: String, vhost: String, _ broker: NodeBroker) throws -> QueueRecord {
+        let store = name == QueueRecord.mqttStoreName ? broker.topology.mqttStore(vhost: vhost) : nil
+        return try store ?? queue(name, vhost: vhost, broker)
     }
 
     static func queue(_ name: String, vhost: String, _ broker: NodeBroker) throws -> QueueRecord {
@@ -108,7 +114,7 @@ struct Membership {
         let principal = context.principal
         let (group, members) = try await view.look { broker in
             _ = try VirtualHosts.find(vhost, principal, broker)
-            let queue = try Membership.queue(name, vhost: vhost, broker)
+            let queue = try Membership.group(name, vhost: vhost, broker)
             return (queue.group, queue.copies.map { Nodes.name(of: $0.node, in: broker.topology) })
         }
         let states = try await view.askAll(MembersQuestion(group: group.rawValue)).compactMap { $0 }

@@ -1,5 +1,6 @@
 import Hummingbird
 import HummingbirdCore
+import ManagementFormat
 
 extension Request {
     /// What stands behind the path's `?`. A `+` is a blank, as forms and the libraries of most languages write it.
@@ -7,4 +8,7 @@ extension Request {
         guard let text = uri.query, text.utf8.contains(UInt8(ascii: "+")) else { return uri.queryParameters }
         return URI("/?" + text.replacing("+", with: "%20")).queryParameters
     }
+
+    /// The query's parameters as the string members of an object.
+    var queryObject: JSON { .object(Dictionary(query.map { (String($0.key), .string(String($0.value))) }) { $1 }) }
 }

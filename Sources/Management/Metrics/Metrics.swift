@@ -57,6 +57,7 @@ struct Metrics {
         let links = try await LinkMetrics(view)
         links.addCounts(to: &metrics)
         links.addTotals(to: &metrics)
+        try await MQTTMetrics(view).add(to: &metrics, perVirtualHost: false)
         let replicated = queues.filter { !$0.isTransient }
         metrics.totals(QueueMetric.raft, of: replicated)
         let slowest = replicated.filter(\.isLeader).map { QueueMetric.commitLatency.value($0) }.max() ?? 0
@@ -79,6 +80,7 @@ struct Metrics {
         let links = try await LinkMetrics(view)
         links.addCounts(to: &metrics)
         links.addEach(to: &metrics)
+        try await MQTTMetrics(view).add(to: &metrics, perVirtualHost: true)
         return Metrics.answer(metrics)
     }
 

@@ -124,6 +124,10 @@ extension Exposition {
                     }
                 })
         }
+        family(
+            .counter, "warren_mqtt_client_dropped_messages_total",
+            "Messages that were dropped because an MQTT client with a clean session did not keep up",
+            Double(node.protocols.reduce(0) { $0 + $1.traffic.overflowed }))
         let clients: [(String, String, (ClientTotals) -> Int)] = [
             ("rabbitmq_global_publishers", "Publishers currently connected", \.publishers),
             ("rabbitmq_global_consumers", "Consumers currently connected", \.consumers),

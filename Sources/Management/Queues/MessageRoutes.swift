@@ -218,3 +218,13 @@ package struct ShownMessage: ResponseEncodable, Sendable {
         return (Data(shown).base64EncodedString(), "base64")
     }
 }
+
+extension MessageRequest {
+    /// Takes only `encoding` and `truncate`, for messages that are read without being consumed.
+    init(showing query: JSON) throws {
+        try self.init([
+            "ackmode": "ack_requeue_true", "count": .integer(1), "encoding": query["encoding"] ?? "auto",
+            "truncate": query["truncate"] ?? .null,
+        ])
+    }
+}

@@ -71,8 +71,7 @@ struct Streams {
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         let stream = group.group("warren/streams/:vhost/:name")
         stream.get("messages") { request, context in
-            let members = request.query.map { (String($0.key), JSON.string(String($0.value))) }
-            return try await messages(of: try StreamPath(view, context), .object(Dictionary(members) { $1 }))
+            try await messages(of: try StreamPath(view, context), request.queryObject)
         }
         stream.get("offsets") { _, context in try await offsets(of: try StreamPath(view, context)) }
         stream.put("offsets/:consumer") { request, context in
@@ -104,10 +103,7 @@ struct Streams {
 
     private func messages(of stream: StreamPath, _ query: JSON) async throws -> Page {
         let count = Int(min(try query.wholeNumber("count") ?? 20, Streams.pageLimit))
-        let options = try MessageRequest([
-            "ackmode": "ack_requeue_true", "count": .integer(Int64(count)), "encoding": query["encoding"] ?? "auto",
-            "truncate": query["truncate"] ?? .null,
-        ])
+        let options = try MessageRequest(showing: query)
         let read = try await stream.read(from: try query.streamPosition() ?? .first, limit: count)
         return Page(
             messages: read.records.map { Message($0, options) },

@@ -10,6 +10,8 @@ package enum BackupSection: Sendable {
     case messages(Bytes)
     /// A `StreamBackupPart` of the stream that the last `queue` section names.
     case chunks(Bytes)
+    /// A page of records of a virtual host's MQTT store.
+    case mqtt(vhost: String, page: Bytes)
     /// Nothing is missing: so many messages were written.
     case end(messages: UInt64)
 
@@ -21,6 +23,7 @@ package enum BackupSection: Sendable {
         case .messages: 3
         case .end: 4
         case .chunks: 5
+        case .mqtt: 6
         }
     }
 }
@@ -35,7 +38,7 @@ package struct BackupFailure: Error, CustomStringConvertible {
 /// u32 length, the CRC32C of its content and the content. A backup ends with a section that says how much there is.
 package struct BackupFile {
     private static let magic = Bytes("WARRENBK")
-    /// Only a backup with streams has the later version, so that earlier releases can restore all others.
+    /// Only a backup with streams or MQTT stores has version 2, so that earlier releases can restore all others.
     private static let versions: ClosedRange<UInt32> = 1...2
     /// Definitions may be longer than messages.
     private static let sectionLimit = 1 << 30
@@ -86,8 +89,8 @@ package struct BackupFile {
         }
     }
 
-    /// Marks the file as one that has `chunks` sections.
-    func allowStreams() throws(BackupFailure) {
+    /// Marks the file as one that has `chunks` or `mqtt` sections.
+    func requireVersion2() throws(BackupFailure) {
         var version = BackupFile.versions.upperBound.littleEndian
         guard pwrite(handle.fileDescriptor, &version, 4, off_t(BackupFile.magic.count)) == 4 else {
             throw BackupFailure(path, "cannot be written: \(String(cString: strerror(errno)))")
@@ -101,6 +104,9 @@ package struct BackupFile {
         case .queue(let vhost, let name):
             content.writeLengthPrefixed(vhost)
             content.writeLengthPrefixed(name)
+        case .mqtt(let vhost, let page):
+            content.writeLengthPrefixed(vhost)
+            content.write(page)
         case .end(let messages): content.write(messages)
         }
         let bytes = content.take()
@@ -132,6 +138,9 @@ package struct BackupFile {
             case 3: return .messages(content)
             case 4: return .end(messages: try reader.read())
             case 5: return .chunks(content)
+            case 6:
+                let vhost = try reader.readString(limit: BackupFile.nameLimit)
+                return .mqtt(vhost: vhost, page: content[reader.offset..<content.count])
             default: throw DecodingFailure.invalid("section")
             }
         }

@@ -13,6 +13,8 @@ package struct BackupSummary: Hashable, Sendable {
     package var refused: [String: Int] = [:]
     /// The shovels and federation upstreams of the backup that are paused after a restore.
     package var pausedLinks = 0
+    /// The virtual hosts whose MQTT sessions and retained messages are included.
+    package var mqttStores: Set<String> = []
 }
 
 /// Writes a cluster's definitions and the messages of its durable queues into a file while clients go on, and brings
@@ -63,6 +65,12 @@ package struct ClusterBackup: Sendable {
             guard let count else { continue }
             summary.queues += 1
             summary.messages += count
+        }
+        // A release without MQTT does not have the route.
+        let defined = Set((definitions["vhosts"]?.array ?? []).compactMap { $0["name"]?.string })
+        let stores = try await patiently { try await client.getIfThere(["warren", "mqtt"])?.array ?? [] }
+        for vhost in stores.compactMap({ $0["vhost"]?.string }) where defined.contains(vhost) {
+            if try await write(mqttStoreOf: vhost, to: &file) { summary.mqttStores.insert(vhost) }
         }
         try file.append(.end(messages: summary.messages))
         try file.finish()
@@ -143,7 +151,7 @@ package struct ClusterBackup: Sendable {
         let start = file.offset
         do {
             let last = try await part(from: nil)
-            try file.allowStreams()
+            try file.requireVersion2()
             try file.append(.queue(vhost: stream.vhost, name: stream.name))
             let firstPart = file.offset
             var written: Range<UInt64> = 0..<0
@@ -165,6 +173,27 @@ package struct ClusterBackup: Sendable {
         } catch ManagementFailure.refused(status: 404, _) {
             try file.truncate(to: start)
             return nil
+        }
+    }
+
+    /// - Returns: false if the store was deleted.
+    private func write(mqttStoreOf vhost: String, to file: inout BackupFile) async throws -> Bool {
+        let start = file.offset
+        var cursor = ""
+        do {
+            repeat {
+                let answer = try await patiently { try await client.mqttBackupPage(of: vhost, from: cursor) }
+                guard let end = answer.firstIndex(of: UInt8(ascii: "\n")) else {
+                    throw ManagementFailure.malformed("a page of an MQTT store has no cursor")
+                }
+                cursor = String(decoding: answer[..<end], as: UTF8.self)
+                try file.requireVersion2()
+                try file.append(.mqtt(vhost: vhost, page: Bytes(Array(answer[(end + 1)...]))))
+            } while !cursor.isEmpty
+            return true
+        } catch ManagementFailure.refused(status: 404, _) {
+            try file.truncate(to: start)
+            return false
         }
     }
 
@@ -249,6 +278,13 @@ package struct ClusterBackup: Sendable {
             case .chunks(let bytes):
                 let part = bytes.withUnsafeBytes { ByteBuffer(bytes: $0) }
                 _ = try await patiently { try await client.restore(part, to: queue.path + ["chunks"]) }
+            case .mqtt(let vhost, let page):
+                let body = page.withUnsafeBytes { ByteBuffer(bytes: $0) }
+                let path = ["warren", "mqtt", vhost, "backup"]
+                let answer = try await patiently { try await client.restore(body, to: path) }
+                let refused = Int(clamping: answer["refused"]?.integer ?? 0)
+                if refused > 0 { summary.refused["the MQTT store of virtual host '\(vhost)'", default: 0] += refused }
+                summary.mqttStores.insert(vhost)
             case .end(let messages): summary.messages = messages
             }
         }
@@ -283,7 +319,7 @@ package struct ClusterBackup: Sendable {
             case .queue(let vhost, let name):
                 let place = QueuePlace(vhost: vhost, name: name)
                 queues[place] = arguments[place] ?? [:]
-            case .messages, .chunks: break
+            case .messages, .chunks, .mqtt: break
             case .end: isComplete = true
             }
         }

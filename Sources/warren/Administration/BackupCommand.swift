@@ -8,7 +8,7 @@ struct BackupCommand: NodeCommand {
         discussion: """
             The file holds a point-in-time snapshot of each queue: every message that was confirmed and not yet \
             acknowledged at that time. A stream is saved with its offsets, but the history of a queue is not \
-            saved. Only the file's owner can read it.
+            saved. Persistent MQTT sessions and retained messages are saved too. Only the file's owner can read it.
             """)
 
     @Argument(help: "The file to write.")
@@ -56,6 +56,9 @@ extension NodeCommand {
         do {
             let summary = try await work()
             print("\(summary.queues) queues, \(summary.messages) messages")
+            for vhost in summary.mqttStores.sorted() {
+                print("MQTT sessions and retained messages of virtual host '\(vhost.printable)'")
+            }
             for (queue, count) in summary.refused.sorted(by: { $0.key < $1.key }) {
                 complain("\(queue) is full and refused \(count) messages")
             }

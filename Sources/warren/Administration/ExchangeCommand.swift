@@ -80,7 +80,7 @@ struct ExchangeCommand: AsyncParsableCommand {
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
             try await finding(exchange.description) { () throws(ManagementFailure) in
-                try await client.delete(exchange.path, query: ifUnused ? "if-unused=true" : "")
+                _ = try await client.delete(exchange.path, query: ifUnused ? "if-unused=true" : "")
             }
             return true
         }

@@ -258,8 +258,9 @@ struct LossReport {
     /// Queues of which there is no copy left.
     private var orphans: [String] {
         topology.queues.filter { !$0.isTransient && lost.isSuperset(of: $0.copies.map(\.node)) }.map {
-            "\(topology.name(of: $0.group)): all replicas were on lost nodes; delete the queue when the "
-                + "cluster is running"
+            "\(topology.name(of: $0.group)): all replicas were on lost nodes; "
+                + ($0.isMQTTStore ? "run 'warren mqtt delete-store'" : "delete the queue")
+                + " when the cluster is running"
         }
     }
 
@@ -271,6 +272,7 @@ extension Topology {
     func name(of group: GroupID) -> String {
         guard group != .topology else { return "the cluster's metadata" }
         guard let queue = queue(group: group) else { return "group \(group.rawValue)" }
+        guard !queue.isMQTTStore else { return "the MQTT store of virtual host '\(queue.vhost)'" }
         return "queue '\(queue.name)' in virtual host '\(queue.vhost)'"
     }
 }

@@ -1,6 +1,8 @@
 import LogStore
+import MQTTStore
 import Primitives
 import QuorumQueue
+import Replication
 import StreamLog
 import Topology
 
@@ -31,17 +33,19 @@ enum StoreListing {
             lines.append("  \(found.damaged.count) entries damaged, \(found.missing.count) missing")
         }
         if !found.mayVote { lines.append("  records may be missing: the group does not vote") }
-        if let snapshot = found.snapshot { lines.append(line(snapshot, isTopology: found.group == .topology)) }
+        let isMQTT = found.created.flatMap { try? GroupDescriptor(decoding: $0) }?.kind == .mqttStore
+        let describe = found.group == .topology ? topology : isMQTT ? mqttStore : summary
+        if let snapshot = found.snapshot { lines.append(line(snapshot, describe)) }
         return lines
     }
 
-    private static func line(_ snapshot: RecoveredSnapshot, isTopology: Bool) -> String {
+    private static func line(_ snapshot: RecoveredSnapshot, _ describe: (Bytes) -> String) -> String {
         let head =
             "  snapshot at index \(snapshot.index.rawValue), term \(snapshot.term.rawValue): "
             + "\(snapshot.bytes.count) bytes compressed, "
         do throws(LZ4Failure) {
             let state = try LZ4Frame.decompress(snapshot.bytes, limit: 1 << 30)
-            return head + "\(state.count) uncompressed; " + (isTopology ? topology(state) : summary(state))
+            return head + "\(state.count) uncompressed; " + describe(state)
         } catch {
             return head + "cannot be decompressed: \(error)"
         }
@@ -55,6 +59,15 @@ enum StoreListing {
                 + "machine version \(summary.version)"
         } catch {
             return "not a valid queue state: \(error)"
+        }
+    }
+
+    private static func mqttStore(_ state: Bytes) -> String {
+        do throws(DecodingFailure) {
+            let store = StoreSummary(try StoreMachine(snapshot: state), listsShared: false)
+            return "\(store.sessions) MQTT sessions, \(store.queued) queued messages, \(store.retained) retained"
+        } catch {
+            return "not a valid MQTT store: \(error)"
         }
     }
 

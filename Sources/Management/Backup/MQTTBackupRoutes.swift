@@ -1,0 +1,65 @@
+import Gateway
+import Hummingbird
+import MQTT
+import MQTTStore
+import ManagementFormat
+import NIOCore
+import Primitives
+
+/// The routes through which `warren backup` and `warren restore` copy MQTT stores. Any node answers an administrator.
+///
+/// `GET /api/warren/mqtt/VHOST/backup?from=CURSOR` returns the next cursor, a line feed and a page of records. The
+/// first request has no cursor, and the last answer has an empty one. A `POST` of a page to the same path restores its
+/// records, and can be repeated.
+struct MQTTBackupRoutes {
+    let view: NodeView
+
+    private struct Restored: ResponseEncodable {
+        /// The records that did not fit within the store's limits.
+        var refused: Int
+    }
+
+    func addRoutes(to group: RouterGroup<ManagementContext>) {
+        group.get("warren/mqtt/:vhost/backup") { request, context in
+            try context.principal.checkAdministrator()
+            guard let cursor = request.query["from"].map({ ExportCursor(token: String($0)) }) ?? ExportCursor() else {
+                throw HTTPError(.badRequest, message: "the 'from' parameter must be the cursor of an earlier page")
+            }
+            guard case .export(let page, let next) = try await MQTTStorePath(view, context).ask(.export(cursor)) else {
+                throw HTTPError(.notFound)
+            }
+            var body = ByteBuffer(string: (next?.token ?? "") + "\n")
+            page.withUnsafeBytes { _ = body.writeBytes($0) }
+            return body
+        }
+        group.post("warren/mqtt/:vhost/backup") { request, context in
+            try context.principal.checkAdministrator()
+            let store = try await MQTTStorePath(view, context)
+            let body = try await request.bytes(context, upTo: BackupMessages.partLimit)
+            return try await restore(body.withUnsafeReadableBytes { Bytes(copying: $0) }, into: store)
+        }
+    }
+
+    private func restore(_ page: Bytes, into store: MQTTStorePath) async throws -> Restored {
+        let records: [RestoreCommand]
+        do {
+            records = try RestoreCommand.all(in: page)
+        } catch {
+            throw HTTPError(.badRequest, message: "the body is not a valid page of an MQTT backup: \(error)")
+        }
+        try await view.look { broker in
+            guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
+            guard loop.alarmedNodes.isEmpty else {
+                throw HTTPError(.serviceUnavailable, message: "publishers are blocked by a memory or disk alarm")
+            }
+            let limit = loop.configuration.maxMessageSize
+            guard records.allSatisfy({ $0.message?.payload.count ?? 0 <= limit }) else {
+                throw HTTPError(
+                    .badRequest, message: "an MQTT message is larger than max_message_size (\(limit) bytes)")
+            }
+        }
+        let outcomes = try await store.submit(records.map(StoreCommand.restore))
+        guard !outcomes.contains(.gone) else { throw HTTPError(.notFound, message: "the MQTT store was deleted") }
+        return Restored(refused: outcomes.count { $0 == .quotaExceeded })
+    }
+}

@@ -1,0 +1,204 @@
+import Gateway
+import Hummingbird
+import MQTT
+import MQTTStore
+import ManagementFormat
+import NIOCore
+import Primitives
+import Replication
+import Topology
+
+/// `/api/warren/mqtt/…`: the MQTT stores with their sessions and retained messages.
+///
+/// Monitoring users see stores and sessions. Only administrators change them or read retained messages, because these
+/// routes do not apply topic permissions.
+struct MQTTRoutes {
+    let view: NodeView
+
+    /// A store without a leader must not hold up the list for long.
+    private static let summaryLimit = TimeAmount.seconds(2)
+    private static let retainedLimit = 1_000
+    /// An answer takes no further retained messages after this many bytes.
+    private static let retainedByteLimit = 4 << 20
+
+    private struct Page<Item: Encodable>: ResponseEncodable {
+        var items: [Item]
+        /// How many match the request, on this page or another.
+        var matching: Int
+    }
+
+    private struct Removed: ResponseEncodable {
+        var removed: Int
+    }
+
+    func addRoutes(to group: RouterGroup<ManagementContext>) {
+        group.get("warren/mqtt") { _, context in
+            try context.principal.checkMonitor()
+            return try await stores()
+        }
+        let host = group.group("warren/mqtt/:vhost")
+        host.get { _, context in try await describe(try await monitored(context)) }
+        host.delete { _, context in
+            guard let store = try await administered(context).record() else { throw HTTPError(.notFound) }
+            try await view.propose { _ in .deleteQueue(vhost: store.vhost, name: store.name, expected: store.id) }
+                .check()
+            return Response(status: .noContent)
+        }
+        host.get("sessions") { request, context in
+            try await sessions(in: try await monitored(context), try MQTTRoutes.selection(request.queryObject))
+        }
+        host.get("sessions/:client") { _, context in
+            var selection = SessionSelection()
+            (selection.prefix, selection.isExact) = (try MQTTRoutes.name(try context.part("client")), true)
+            let page = try await sessions(in: try await monitored(context), selection)
+            guard let session = page.items.first else { throw HTTPError(.notFound) }
+            return session
+        }
+        host.delete("sessions/:client") { _, context in
+            let command = StoreCommand.discard(clientID: try MQTTRoutes.name(try context.part("client")), stamp: nil)
+            guard try await change(try await administered(context), command) == .done else {
+                throw HTTPError(.notFound)
+            }
+            return Response(status: .noContent)
+        }
+        host.get("retained") { request, context in
+            try await retained(in: try await administered(context), request.queryObject)
+        }
+        host.delete("retained") { request, context in
+            let store = try await administered(context)
+            guard let filter = request.queryObject["filter"]?.string else {
+                throw HTTPError(.badRequest, message: "the 'filter' parameter is required")
+            }
+            let outcome = try await change(store, .clearRetained(filter: try MQTTRoutes.filter(filter)))
+            guard case .removed(let count) = outcome else { return Removed(removed: 0) }
+            return Removed(removed: count)
+        }
+    }
+
+    private func monitored(_ context: ManagementContext) async throws -> MQTTStorePath {
+        try context.principal.checkMonitor()
+        return try await MQTTStorePath(view, context)
+    }
+
+    private func administered(_ context: ManagementContext) async throws -> MQTTStorePath {
+        try context.principal.checkAdministrator()
+        return try await MQTTStorePath(view, context)
+    }
+
+    /// Returns nil instead of creating a store.
+    private func change(_ store: MQTTStorePath, _ command: StoreCommand) async throws -> StoreOutcome? {
+        try await store.record() == nil ? nil : try await store.submit([command]).first
+    }
+
+    // MARK: Stores
+
+    private func stores() async throws -> [MQTTStoreView] {
+        let hosts = try await view.look { broker in
+            broker.topology.virtualHosts.map(\.name).filter { broker.topology.mqttStore(vhost: $0) != nil }
+        }
+        var stores = try await withThrowingTaskGroup(of: MQTTStoreView.self) { group in
+            for vhost in hosts { group.addTask { try await describe(MQTTStorePath(view, vhost: vhost)) } }
+            return try await group.reduce(into: [MQTTStoreView]()) { $0.append($1) }
+        }
+        for index in stores.indices { stores[index].shared = nil }
+        return stores.sorted { $0.vhost < $1.vhost }
+    }
+
+    private func describe(_ store: MQTTStorePath) async throws -> MQTTStoreView {
+        let answer = try? await store.ask(.summary, within: MQTTRoutes.summaryLimit)
+        var (described, group) = try await view.look { broker -> (MQTTStoreView, GroupID?) in
+            var described = MQTTStoreView(vhost: store.vhost)
+            guard let record = broker.topology.mqttStore(vhost: store.vhost) else { return (described, nil) }
+            func name(_ node: NodeID) -> String { Nodes.name(of: node, in: broker.topology) }
+            described.members = record.members.map(name)
+            described.online = record.members.filter { broker.isOnline($0, for: record) }.map(name)
+            described.leader = broker.leader(of: record.group).node.map(name)
+            return (described, record.group)
+        }
+        guard let group else {
+            described.add(StoreSummary())
+            return described
+        }
+        guard case .summary(let summary) = answer else {
+            (described.state, described.leader) = ("unavailable", nil)
+            return described
+        }
+        described.state = "running"
+        described.add(summary)
+        let replicas = try await view.askAll(MembersQuestion(group: group.rawValue)).compactMap { $0 }
+        if let leader = replicas.filter({ $0.state == "leader" }).max(by: { $0.term ?? 0 < $1.term ?? 0 }) {
+            (described.leader, described.term, described.last_index) = (leader.node, leader.term, leader.last)
+        }
+        return described
+    }
+
+    // MARK: Sessions
+
+    private static func selection(_ query: JSON) throws -> SessionSelection {
+        var selection = SessionSelection()
+        selection.prefix = try name(query["prefix"]?.string ?? "")
+        selection.after = try name(query["after"]?.string ?? "")
+        selection.limit = Int(min(try query.wholeNumber("count") ?? 100, UInt64(SessionSelection.maxLimit)))
+        switch query["sort"]?.string ?? "client_id" {
+        case "client_id": break
+        case "queued_messages": selection.ordersByBacklog = true
+        default: throw HTTPError(.badRequest, message: "'sort' must be client_id or queued_messages")
+        }
+        return selection
+    }
+
+    private func sessions(in store: MQTTStorePath, _ selection: SessionSelection) async throws -> Page<MQTTSessionView>
+    {
+        guard case .sessions(let sessions, let matching) = try await store.ask(.sessions(selection)) else {
+            return Page(items: [], matching: 0)
+        }
+        let topology = try await view.look { $0.topology }
+        let items = sessions.map { session in
+            MQTTSessionView(
+                session, node: session.node.map { Nodes.name(of: $0, in: topology) }, isDetailed: selection.isExact)
+        }
+        return Page(items: items, matching: matching)
+    }
+
+    // MARK: Retained messages
+
+    /// Lists the messages oldest first.
+    private func retained(in store: MQTTStorePath, _ query: JSON) async throws -> Page<RetainedMessageView> {
+        let filter = try MQTTRoutes.filter(query["filter"]?.string ?? "#")
+        let count = Int(min(try query.wholeNumber("count") ?? 100, UInt64(MQTTRoutes.retainedLimit)))
+        let options = try MessageRequest(showing: query)
+        guard case .retained(let matches, var page) = try await store.ask(.retained([filter])) else {
+            return Page(items: [], matching: 0)
+        }
+        var (wanted, size) = (matches.prefix(count).map(\.message)[...], 0)
+        var items: [RetainedMessageView] = []
+        while true {
+            for case let message? in page.messages.prefix(wanted.count) {
+                items.append(RetainedMessageView(message, now: .now, options))
+                size += items[items.count - 1].payload.utf8.count
+            }
+            wanted = wanted.dropFirst(page.messages.count)
+            guard !wanted.isEmpty, size < MQTTRoutes.retainedByteLimit,
+                case .messages(let next) = try await store.ask(.messages(Array(wanted)))
+            else { return Page(items: items, matching: matches.count) }
+            page = next
+        }
+    }
+
+    /// - Throws: 400 for text that MQTT cannot carry.
+    private static func name(_ text: String) throws -> Bytes {
+        let bytes = Bytes(text)
+        guard bytes.count <= UInt16.max, bytes.withUnsafeBytes({ MQTTText.isValid($0, isName: true) }) else {
+            throw HTTPError(.badRequest, message: "an MQTT name has at most 65,535 bytes and no control characters")
+        }
+        return bytes
+    }
+
+    private static func filter(_ text: String) throws -> Bytes {
+        let filter = try name(text)
+        if let problem = filter.withUnsafeBytes(Topic.problem(inFilter:)) {
+            throw HTTPError(.badRequest, message: "invalid topic filter: \(problem)")
+        }
+        return filter
+    }
+}

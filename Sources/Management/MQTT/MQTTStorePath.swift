@@ -1,0 +1,52 @@
+import Gateway
+import Hummingbird
+import MQTTServer
+import MQTTStore
+import NIOCore
+import Topology
+
+/// Reads and changes the MQTT store of one virtual host. Any node can do so, because its gateway asks the leader.
+struct MQTTStorePath: Sendable {
+    let view: NodeView
+    let vhost: String
+
+    init(_ view: NodeView, vhost: String) { (self.view, self.vhost) = (view, vhost) }
+
+    /// - Throws: 404 if the virtual host of the request's path does not exist.
+    init(_ view: NodeView, _ context: ManagementContext) async throws {
+        self.init(view, vhost: try await view.virtualHost(context).name)
+    }
+
+    func ask(_ query: StoreQuery, within limit: TimeAmount = NodeView.changeLimit) async throws -> StoreAnswer {
+        try await use(within: limit) { router, done in router.ask(query, in: vhost, done) }
+    }
+
+    /// Creates the store if there is none.
+    func submit(_ commands: [StoreCommand]) async throws -> [StoreOutcome] {
+        try await use(within: NodeView.changeLimit) { router, done in router.submit(commands, in: vhost, done) }
+    }
+
+    /// The store's record in the cluster's current metadata; nil if the virtual host has no store.
+    func record() async throws -> QueueRecord? {
+        if let known = try await view.look({ $0.topology.mqttStore(vhost: vhost) }) { return known }
+        try await view.refresh()
+        return try await view.look { $0.topology.mqttStore(vhost: vhost) }
+    }
+
+    /// - Parameter start: returns false if the store is congested.
+    private func use<Value: Sendable>(
+        within limit: TimeAmount, _ start: @escaping @Sendable (MQTTRouter, @escaping (Value) -> Void) -> Bool
+    ) async throws -> Value {
+        let unavailable = HTTPError(
+            .serviceUnavailable, message: "the MQTT store of virtual host '\(vhost)' is overloaded or has no leader")
+        do {
+            return try await view.ask(within: limit) { broker, done in
+                guard let router = broker.loop?.bridge as? MQTTRouter, start(router, { done(.success($0)) }) else {
+                    throw unavailable
+                }
+            }
+        } catch is NodeView.Timeout {
+            throw unavailable
+        }
+    }
+}

@@ -1,0 +1,129 @@
+import Gateway
+import Hummingbird
+import MQTT
+import MQTTStore
+import ManagementFormat
+import Messages
+import Primitives
+
+/// The MQTT store of a virtual host, in JSON. The counts are absent while it has no leader.
+struct MQTTStoreView: ResponseEncodable, Sendable {
+    struct Shared: Encodable {
+        var filter: String
+        var members: Int
+        var waiting_messages: Int
+    }
+
+    var vhost: String
+    /// `running`, `unavailable`, or `unused` if no client has needed the store yet.
+    var state = "unused"
+    var leader: String?
+    var members: [String] = []
+    var online: [String] = []
+    var term: UInt64?
+    var last_index: UInt64?
+    var sessions: Int?
+    var connected_sessions: Int?
+    var subscriptions: Int?
+    var shared_subscriptions: Int?
+    var queued_messages: Int?
+    var retained_messages: Int?
+    var retained_bytes: Int?
+    var message_bytes: Int?
+    var dropped_messages: StoreLosses?
+    var shared: [Shared]?
+
+    init(vhost: String) { self.vhost = vhost }
+
+    mutating func add(_ summary: StoreSummary) {
+        (sessions, connected_sessions, subscriptions) = (summary.sessions, summary.connected, summary.subscriptions)
+        (shared_subscriptions, queued_messages) = (summary.sharedSubscriptions, summary.queued)
+        (retained_messages, retained_bytes) = (summary.retained, summary.retainedBytes)
+        (message_bytes, dropped_messages) = (summary.messageBytes, summary.losses)
+        shared = summary.shared.map {
+            Shared(filter: String(decoding: $0.filter), members: $0.members, waiting_messages: $0.waiting)
+        }
+    }
+}
+
+/// A session in the MQTT store, in JSON.
+struct MQTTSessionView: ResponseEncodable, Sendable {
+    struct Subscription: Encodable {
+        var filter: String
+        var qos: UInt8
+        var no_local: Bool
+        var retain_as_published: Bool
+        var identifier: UInt32?
+    }
+
+    var client_id: String
+    var user: String
+    var connected: Bool
+    var node: String?
+    /// When the client last connected or disconnected, in milliseconds since 1970.
+    var since: UInt64
+    /// In seconds.
+    var expiry_interval: UInt32
+    /// Absent while the client is connected, and for a session that never expires.
+    var expires_at: UInt64?
+    var queued_messages: Int
+    var will_topic: String?
+    var subscription_count: Int
+    /// Only in the answer about one session.
+    var subscriptions: [Subscription]?
+
+    init(_ session: SessionSummary, node: String?, isDetailed: Bool) {
+        (client_id, user) = (String(decoding: session.clientID), String(decoding: session.user))
+        (connected, self.node, since) = (node != nil, node, session.since.milliseconds)
+        (expiry_interval, queued_messages) = (session.expiry, session.queued)
+        expires_at = connected || session.expiry == .max ? nil : since + UInt64(session.expiry) * 1_000
+        will_topic = session.willTopic.isEmpty ? nil : String(decoding: session.willTopic)
+        subscription_count = session.subscriptionCount
+        guard isDetailed else { return }
+        subscriptions = session.subscriptions.map {
+            Subscription(
+                filter: String(decoding: $0.filter), qos: $0.options.qos.rawValue, no_local: $0.options.noLocal,
+                retain_as_published: $0.options.retainAsPublished, identifier: $0.identifier == 0 ? nil : $0.identifier)
+        }
+    }
+}
+
+/// A retained message, in JSON.
+struct RetainedMessageView: Encodable, Sendable {
+    var topic: String
+    var qos: UInt8
+    /// In milliseconds since 1970.
+    var stored_at: UInt64
+    var expires_at: UInt64?
+    /// The message's properties as an AMQP 0-9-1 consumer would see them.
+    var properties: JSON
+    var payload: String
+    var payload_encoding: String
+    var payload_bytes: Int
+
+    init(_ message: MessagePage.Message, now: WallTime, _ options: MessageRequest) {
+        let content = message.content
+        let storedAt = now.milliseconds - min(message.age, now.milliseconds)
+        (topic, qos, stored_at) = (String(decoding: content.topic), content.qos.rawValue, storedAt)
+        expires_at = content.expiry.map { storedAt + UInt64($0) * 1_000 }
+        properties = JSON(MQTTConversion.properties(of: content))
+        (payload, payload_encoding) = ShownMessage.show(content.payload.toArray(), options)
+        payload_bytes = content.payload.count
+    }
+}
+
+/// What only an MQTT connection has, as the member `mqtt` of a connection in JSON.
+package struct MQTTClientView: Codable, Sendable {
+    package var client_id: String
+    package var persistent: Bool
+    package var subscriptions: Int
+    package var unacknowledged_messages: Int
+    package var waiting_messages: Int
+    package var dropped_messages: UInt64
+
+    init(_ client: MQTTClientSnapshot) {
+        (client_id, persistent, subscriptions) = (client.clientID, client.isPersistent, client.subscriptions)
+        (unacknowledged_messages, waiting_messages) = (client.unacknowledged, client.waiting)
+        dropped_messages = client.dropped
+    }
+}

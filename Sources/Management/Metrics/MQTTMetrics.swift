@@ -1,0 +1,48 @@
+import Gateway
+import MQTTHost
+import MQTTStore
+import Replication
+import Topology
+
+/// The metrics of MQTT stores. Only a store's leader reports it, so that a sum over the nodes counts it once.
+struct MQTTMetrics: Sendable {
+    private let stores: [(vhost: String, summary: StoreSummary)]
+
+    init(_ view: NodeView) async throws {
+        stores = try await view.look { broker in
+            let shard = broker.replication.shard
+            return broker.topology.virtualHosts.compactMap { host in
+                guard let group = broker.topology.mqttStore(vhost: host.name)?.group,
+                    shard.leader(of: group).node == shard.node, let machine = shard.mqttStores?.machine(of: group)
+                else { return nil }
+                return (host.name, StoreSummary(machine, listsShared: false))
+            }
+        }
+    }
+
+    func add(to metrics: inout Exposition, perVirtualHost: Bool) {
+        func series(_ labels: Exposition.Labels = [], _ value: (StoreSummary) -> Double)
+            -> [(labels: Exposition.Labels, value: Double)]
+        {
+            guard perVirtualHost else { return [(labels, stores.reduce(0) { $0 + value($1.summary) })] }
+            return stores.map { ([("vhost", $0.vhost)] + labels, value($0.summary)) }
+        }
+        let gauges: [(String, String, KeyPath<StoreSummary, Int>)] = [
+            ("sessions", "MQTT sessions in the replicated store, connected or not", \.sessions),
+            ("connected_sessions", "Stored MQTT sessions whose client is connected", \.connected),
+            ("subscriptions", "Subscriptions of stored MQTT sessions", \.subscriptions),
+            ("queued_messages", "Unfinished deliveries of stored MQTT sessions and shared subscriptions", \.queued),
+            ("retained_messages", "Retained MQTT messages", \.retained),
+            ("retained_bytes", "Size of retained MQTT messages", \.retainedBytes),
+        ]
+        for (name, help, count) in gauges {
+            metrics.family(.gauge, "warren_mqtt_" + name, help, series { Double($0[keyPath: count]) })
+        }
+        let losses: [(String, KeyPath<StoreLosses, UInt64>)] = [
+            ("expired", \.expired), ("limit", \.overflowed), ("session_ended", \.abandoned),
+        ]
+        metrics.family(
+            .counter, "warren_mqtt_store_dropped_messages_total", "Messages that an MQTT store did not deliver",
+            losses.flatMap { reason, count in series([("reason", reason)]) { Double($0.losses[keyPath: count]) } })
+    }
+}

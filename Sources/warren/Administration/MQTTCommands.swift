@@ -1,0 +1,228 @@
+import ArgumentParser
+import ManagementClient
+import ManagementFormat
+
+struct MQTTCommands: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "mqtt", abstract: "Shows MQTT clients, and lists or deletes sessions and retained messages.",
+        discussion: """
+            Each virtual host keeps its persistent sessions, wills, shared subscriptions and retained messages in one \
+            replicated store. A clean session without a will or a shared subscription is listed only as a client.
+            """,
+        subcommands: [
+            Status.self, Clients.self, Sessions.self, Session.self, DeleteSession.self, Retained.self,
+            ClearRetained.self, DeleteStore.self,
+        ])
+
+    struct Status: NodeCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "status",
+            abstract: "Shows the store of each virtual host. Exits with 1 if a store has no leader.")
+
+        @OptionGroup var connection: NodeOptions
+
+        @Option(help: "Show only this virtual host. By default, all that have a store are shown.")
+        var vhost: String?
+
+        @OptionGroup var format: FormatOption
+
+        func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
+            let answer = try await finding("virtual host '\(vhost ?? "")'") { () throws(ManagementFailure) in
+                try await client.get(["warren", "mqtt"] + (vhost.map { [$0] } ?? []))
+            }
+            let stores = answer.array ?? [answer]
+            print(format.isJSON ? JSON.array(stores).description : MQTTListing.stores(stores))
+            return !stores.contains { $0["state"] == "unavailable" }
+        }
+    }
+
+    struct Clients: NodeCommand {
+        static let configuration = CommandConfiguration(commandName: "clients", abstract: "Lists connected clients.")
+
+        @OptionGroup var connection: NodeOptions
+
+        @Option(help: "List only this virtual host. By default, all virtual hosts are listed.")
+        var vhost: String?
+
+        @OptionGroup var format: FormatOption
+
+        func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
+            let path = vhost.map { ["vhosts", $0, "connections"] } ?? ["connections"]
+            let all = try await finding("virtual host '\(vhost ?? "")'") { () throws(ManagementFailure) in
+                try await client.get(path).array ?? []
+            }
+            let clients = all.compactMap { one in one["mqtt"]?["client_id"]?.string.map { ($0, one) } }
+                .sorted { $0.0 < $1.0 }.map(\.1)
+            print(format.isJSON ? JSON.array(clients).description : MQTTListing.clients(clients))
+            return true
+        }
+    }
+
+    struct Sessions: NodeCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "sessions", abstract: "Lists stored sessions with their backlogs.")
+
+        @OptionGroup var vhost: VirtualHostOption
+        @OptionGroup var connection: NodeOptions
+
+        @Option(help: "List only client identifiers that begin with this text.")
+        var prefix = ""
+
+        @Flag(help: "List the longest backlogs first, up to 10,000 sessions.")
+        var byBacklog = false
+
+        @Option(help: "The maximum number of sessions.")
+        var count = 100
+
+        @OptionGroup var format: FormatOption
+
+        func validate() throws {
+            guard count > 0 else { throw ValidationError("--count must be at least 1.") }
+        }
+
+        func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
+            var (sessions, matching) = ([JSON](), 0)
+            repeat {
+                let after = sessions.last?["client_id"]?.string ?? ""
+                let query =
+                    "prefix=\(prefix.escaped)&after=\(after.escaped)&count=\(count - sessions.count)"
+                    + (byBacklog ? "&sort=queued_messages" : "")
+                let page = try await read(vhost, "sessions", query: query, by: client)
+                guard !page.items.isEmpty else { break }
+                (sessions, matching) = (sessions + page.items, page.matching)
+            } while !byBacklog && sessions.count < min(count, matching)
+            print(format.isJSON ? JSON.array(sessions).description : MQTTListing.sessions(sessions, LocalClock()))
+            if sessions.count < matching { complain("\(sessions.count) of \(matching) sessions; see --count") }
+            return true
+        }
+    }
+
+    struct SessionName: ParsableArguments {
+        @Argument(help: "The client identifier.")
+        var clientID: String
+
+        @OptionGroup var vhost: VirtualHostOption
+
+        var path: [String] { vhost.mqttPath + ["sessions", clientID] }
+        var description: String { "stored session of client '\(clientID)' in virtual host '\(vhost.name)'" }
+    }
+
+    struct Session: NodeCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "session", abstract: "Shows a session and its subscriptions. Exits with 1 if there is none.")
+
+        @OptionGroup var session: SessionName
+        @OptionGroup var connection: NodeOptions
+        @OptionGroup var format: FormatOption
+
+        func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
+            let found = try await finding(session.description) { () throws(ManagementFailure) in
+                try await client.get(session.path, query: Queries.current)
+            }
+            print(format.isJSON ? found.description : MQTTListing.session(found, LocalClock()))
+            return true
+        }
+    }
+
+    struct DeleteSession: NodeCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "delete-session",
+            abstract: "Deletes a session with its subscriptions and messages, and disconnects its client.")
+
+        @OptionGroup var session: SessionName
+        @OptionGroup var connection: NodeOptions
+
+        func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
+            try await delete(session.description, at: session.path, by: client)
+        }
+    }
+
+    struct Retained: NodeCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "retained", abstract: "Lists retained messages, oldest first.")
+
+        @Argument(help: "A topic filter. Quote it, because shells treat # specially.")
+        var filter = "#"
+
+        @OptionGroup var vhost: VirtualHostOption
+        @OptionGroup var connection: NodeOptions
+
+        @Option(help: "The maximum number of messages, up to 1,000.")
+        var count = 100
+
+        @Option(
+            help: ArgumentHelp(
+                "Show at most this many bytes of each payload. A table shows 80 by default.", valueName: "bytes"))
+        var truncate: Int?
+
+        @OptionGroup var format: FormatOption
+
+        func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
+            let limit = truncate ?? (format.isJSON ? nil : 80)
+            let query = "filter=\(filter.escaped)&count=\(count)" + (limit.map { "&truncate=\($0)" } ?? "")
+            let (messages, matching) = try await read(vhost, "retained", query: query, by: client)
+            print(format.isJSON ? JSON.array(messages).description : MQTTListing.retained(messages, LocalClock()))
+            if messages.count < matching {
+                complain("\(messages.count) of \(matching) messages; use a narrower filter or --count")
+            }
+            return true
+        }
+    }
+
+    struct ClearRetained: NodeCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "clear-retained", abstract: "Deletes the retained messages that match a topic filter.")
+
+        @Argument(help: "A topic filter. Quote it, because shells treat # specially.")
+        var filter: String
+
+        @OptionGroup var vhost: VirtualHostOption
+        @OptionGroup var connection: NodeOptions
+
+        func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
+            let answer = try await finding("virtual host '\(vhost.name)'") { () throws(ManagementFailure) in
+                try await client.delete(vhost.mqttPath + ["retained"], query: "filter=\(filter.escaped)")
+            }
+            let count = answer["removed"]?.integer ?? 0
+            print("Deleted \(count) retained message\(count == 1 ? "" : "s").")
+            return true
+        }
+    }
+
+    struct DeleteStore: NodeCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "delete-store",
+            abstract: "Deletes all sessions, wills and retained messages of a virtual host.",
+            discussion: """
+                This also works when the store has permanently lost its majority. The next client that needs a store \
+                creates an empty one.
+                """)
+
+        @Argument(help: "The virtual host.")
+        var vhost: String
+
+        @OptionGroup var connection: NodeOptions
+
+        func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
+            try await delete("MQTT store in virtual host '\(vhost)'", at: ["warren", "mqtt", vhost], by: client)
+        }
+    }
+}
+
+extension VirtualHostOption {
+    fileprivate var mqttPath: [String] { ["warren", "mqtt", name] }
+}
+
+extension NodeCommand {
+    fileprivate func read(
+        _ vhost: VirtualHostOption, _ list: String, query: String, by client: ManagementClient
+    ) async throws(ManagementFailure) -> (items: [JSON], matching: Int) {
+        let page = try await finding("virtual host '\(vhost.name)'") { () throws(ManagementFailure) in
+            try await client.get(vhost.mqttPath + [list], query: query + "&" + Queries.current)
+        }
+        guard let items = page["items"]?.array, let matching = page["matching"]?.integer else {
+            throw .malformed("the answer has no items")
+        }
+        return (items, Int(clamping: matching))
+    }
+}
