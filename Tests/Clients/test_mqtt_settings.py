@@ -1,0 +1,282 @@
+"""MQTT's logins, permissions and limits, and the `mqtt.*` settings. test_contract.py has what all protocols share."""
+import re
+import ssl
+
+import pytest
+from authority import Authority
+from mqtt_clients import Paho, metric
+from mqtt_wire import MQTT, PUBACK, PUBREC, V5, V31, V311, Will, connect_packet
+from peers import quote, wait_for
+from single import free_port
+
+pytest_plugins = ["mqtt_clients"]
+
+
+def login_of(site, client_id):
+    """Returns the user and the virtual host of a client."""
+    return wait_for(lambda: [
+        (each["user"], each["vhost"]) for each in site.cluster[0].get("connections")
+        if each.get("client_properties", {}).get("client_id") == client_id and each["state"] == "running"])[0]
+
+
+# Logins
+
+def test_nothing_listens_unless_it_is_configured(node):
+    assert not [each for each in node().get("overview")[1]["listeners"] if "mqtt" in each["protocol"]]
+
+
+@pytest.mark.parametrize("options, code", [
+    ({"user": "nowhere:guest"}, 0x86), ({"user": "nowhere:guest", "version": V311}, 4),
+    ({"authentication_method": "SCRAM-SHA-256"}, 0x8C), ({"version": V311, "clean": False}, 2), ({"version": V31}, 2),
+    ({"version": 6}, 1)],
+    ids=["vhost", "vhost in 3.1.1", "enhanced authentication", "session without id", "no id in 3.1", "version"])
+def test_a_refused_connection_gets_its_code(site, options, code):
+    client = site.open()
+    assert client.try_connect(**options).code == code and client.ending() is None
+
+
+def test_a_wrong_password_is_refused(site):
+    clients = {code: site.open() for code in (0x86, 4)}
+    # The answers are delayed, so both requests are sent first.
+    for client, version in zip(clients.values(), (V5, V311), strict=True):
+        client.version = version
+        client.write(connect_packet("c", version, password="wrong"))
+    assert [client.read().code for client in clients.values()] == list(clients)
+
+
+def test_the_virtual_host_comes_from_the_user_name_the_port_or_the_setting(own_site):
+    site = own_site("mqtt.vhost=configured")
+    for vhost in ("configured", "mapped", "named"):
+        site.put(f"vhosts/{vhost}")
+        site.add_user("alice", vhost)
+    first = site.connect(0, "a", user="alice").subscribe("t")
+    site.put("global-parameters/mqtt_port_to_vhost_mapping", {"value": {str(site.cluster[0].mqtt): "mapped"}})
+    site.connect(0, "b", user="alice")
+    site.connect(0, "c", user="named:alice")
+    assert [login_of(site, each)[1] for each in "abc"] == ["configured", "mapped", "named"]
+    assert site.open().try_connect(user="/:alice").code == 0x87
+    # Neither client identifiers nor topics are shared between virtual hosts.
+    assert site.connect(0, "a", user="named:alice").publish("t") == 0x10
+    first.ping()
+
+
+@pytest.mark.parametrize("settings, user", [
+    ((), "guest"), (("anonymous_login_user=device", "anonymous_login_pass=guest"), "device"),
+    (("mqtt.allow_anonymous=false",), None), (("anonymous_login_user=none",), None)],
+    ids=["default", "other user", "off", "no user"])
+def test_an_anonymous_login(own_site, settings, user):
+    site = own_site(*settings)
+    site.add_user("device")
+    assert site.open().try_connect("c", user=None).code == (0 if user else 0x86)
+    assert not user or login_of(site, "c") == (user, "/")
+
+
+def test_a_remote_client_is_not_logged_in_as_guest(node):
+    """The PROXY header names an address that is reserved for documentation, and nothing connects to it."""
+    port = free_port()
+    node(f"mqtt.listeners.tcp.1=127.0.0.1:{port}", "mqtt.proxy_protocol=true")
+    for source, code in [("127.0.0.1", 0), ("192.0.2.1", 0x86)]:
+        client = MQTT.open(port)
+        client.write(f"PROXY TCP4 {source} 127.0.0.1 40000 1883\r\n".encode())
+        assert client.try_connect(user=None).code == code
+        client.close()
+
+
+def test_paho_logs_in_with_a_certificate(own_site, tmp_path):
+    authority, port = Authority(tmp_path), free_port()
+    certificate, key = authority.sign("server", "/CN=localhost")
+    site = own_site(
+        f"mqtt.listeners.ssl.1=127.0.0.1:{port}", f"ssl_options.cacertfile={tmp_path / 'ca.pem'}",
+        f"ssl_options.certfile={certificate}", f"ssl_options.keyfile={key}", "ssl_options.verify=verify_peer",
+        "ssl_options.fail_if_no_peer_cert=true", "ssl_cert_login_from=common_name", "mqtt.ssl_cert_login=true",
+        "mqtt.ssl_cert_client_id_from=distinguished_name")
+    site.put("vhosts/fleet")
+    site.add_user("device", "fleet")
+    site.put("global-parameters/mqtt_default_vhosts", {"value": {"CN=device": "fleet"}})
+    context = ssl.create_default_context(cafile=tmp_path / "ca.pem")
+    context.load_cert_chain(*authority.sign("device", "/CN=device"))
+    client = site.keep(Paho("CN=device", user=None, tls=context)).connect(port).subscribe("t", 2)
+    client.publish("t", b"x", 2)
+    assert client.message().payload == b"x" and login_of(site, "CN=device") == ("device", "fleet")
+    other = site.keep(MQTT(context.wrap_socket(MQTT.open(port).stream, server_hostname="localhost")))
+    assert other.try_connect("CN=other", user=None).code == 0x85
+
+
+# Permissions
+
+def confine(site):
+    """Creates a user whose clients may use only their own topics, and returns its MQTT user name."""
+    name, own = f"device-{site.vhost.strip('/')}", r"^devices\.{client_id}\."
+    site.add_user(name)
+    site.put(f"topic-permissions/{quote(site.vhost)}/{name}", {"exchange": "amq.topic", "write": own, "read": own})
+    return f"{site.vhost}:{name}"
+
+
+def test_topic_permissions_can_name_the_client_id(site):
+    user = confine(site)
+    for client_id in ("one", "two"):
+        client = site.connect(0, client_id, user=user).subscribe(f"devices/{client_id}/#")
+        assert client.publish(f"devices/{client_id}/state") == 0
+    client.send("devices/one/state")
+    assert client.ending() == 0x87
+    for pattern in ("devices/one/#", "devices/+/state", "$share/group/devices/one/#"):
+        client = site.connect(1, "two", user=user)
+        assert client.try_subscribe(pattern) == [0x87] and client.ending() == 0x87
+    assert site.open().try_connect("two", user=user, will=Will("devices/one/state")).code == 0x87
+    # A client identifier is text, not a pattern.
+    assert site.connect(2, ".*", user=user).try_subscribe("devices/one/#") == [0x87]
+
+
+def test_a_refusal_can_leave_the_connection_open(own_site):
+    site = own_site("mqtt.disconnect_on_unauthorized=false")
+    user = confine(site)
+    client, watcher = site.connect(0, "one", user=user), site.connect().subscribe("#")
+    assert client.try_subscribe("devices/two/#", "devices/one/#") == [0x87, 1]
+    assert site.connect(0, "old", user=user, version=V311).try_subscribe("#") == [0x80]
+    assert [client.publish(f"devices/{name}/state") for name in ("two", "one")] == [0x87, 0]
+    assert watcher.take().topic == "devices/one/state"
+
+
+def test_the_permissions_for_rabbitmqs_queue_names_are_enough(site):
+    queues = "^mqtt-subscription-oneqos[01]$"
+    site.add_user("narrow", configure=queues, write=queues, read=rf"{queues}|^amq\.topic$")
+    for qos in range(3):
+        site.connect(0, "one", user=f"{site.vhost}:narrow").subscribe("t", options=qos)
+    assert site.connect(0, "two", user=f"{site.vhost}:narrow").try_subscribe("t") == [0x87]
+
+
+def test_a_resumed_session_needs_the_permissions_for_its_subscriptions(site):
+    user = confine(site)
+    site.resume(0, "c").subscribe("secret").disconnect()
+    site.connect().publish("secret")
+    client = site.open(1)
+    client.write(connect_packet("c", user=user, clean=False, session_expiry=3600))
+    client.ending()
+    assert [each.code for each in client.kept][-1:] == [0x87] and not any(each.topic for each in client.kept)
+
+
+# Limits
+
+def test_connack_announces_the_limits(own_site):
+    site = own_site(
+        "mqtt.max_session_expiry_interval_seconds=60", "mqtt.max_keepalive=600", "mqtt.receive_maximum=5",
+        "mqtt.topic_alias_maximum=3", "mqtt.max_packet_size_authenticated=2000",
+        "mqtt.retained_message_store=rabbit_mqtt_retained_msg_store_noop")
+    announced = site.connect(session_expiry=61).connack.properties
+    assert announced.pop("assigned_client_id") and announced == {
+        "session_expiry": 60, "server_keep_alive": 600, "receive_maximum": 5, "topic_alias_maximum": 3,
+        "maximum_packet_size": 2000, "retain_available": 0}
+
+
+def test_a_client_that_exceeds_an_announced_limit_is_disconnected(own_site):
+    site = own_site(
+        "mqtt.receive_maximum=2", "mqtt.topic_alias_maximum=3", "mqtt.max_packet_size_authenticated=2000",
+        "mqtt.max_packet_size_unauthenticated=200")
+    large, aliased, eager, early = site.connect(), site.connect(), site.connect(), site.open()
+    large.publish("t", b"x" * 1990)
+    large.send("t", b"x" * 2000)
+    aliased.publish("t", topic_alias=3)
+    aliased.send("t", topic_alias=4)
+    for _ in range(2):
+        eager.send("t", qos=2)
+        eager.expect(PUBREC)
+    eager.send("t", qos=2)
+    assert [each.ending() for each in (large, aliased, eager)] == [0x95, 0x94, 0x93]
+    early.write(connect_packet("c" * 200))
+    early.ending()
+    assert all(each.code for each in early.kept) and re.search(r"the limit of 200\b", site.cluster.log())
+
+
+def test_a_silent_client_is_disconnected_with_its_will(site):
+    watcher, client = site.connect(0).subscribe("will"), site.connect(1, keep_alive=1, will=Will("will"))
+    assert client.ending() == 0x8D and watcher.take().payload == b"gone"
+
+
+@pytest.mark.parametrize("packet, code", [
+    (b"\x36\x06\0\1t\0\1\0", 0x81), (b"\x30\x04\0\1\xff\0", 0x81), (connect_packet("c"), 0x82)],
+    ids=["QoS 3", "ill-formed UTF-8", "second CONNECT"])
+def test_a_bad_packet_closes_only_its_connection(site, packet, code):
+    other, client = site.connect(), site.connect()
+    client.write(packet)
+    assert client.ending() == code
+    other.ping()
+
+
+def test_the_subscription_limit(own_site):
+    site = own_site("mqtt.max_subscriptions=2")
+    client = site.connect()
+    assert client.try_subscribe("a", "b", "c", "a") == [1, 1, 0x97, 1]
+    client.unsubscribe("a")
+    client.subscribe("c")
+    assert site.resume(0, "old", version=V311).try_subscribe("a", "b", "c") == [1, 1, 0x80]
+
+
+@pytest.mark.parametrize("setting", ["max_messages=2", "max_size_bytes=2500"])
+def test_the_retained_message_limits(own_site, setting):
+    client = own_site(f"mqtt.retained_message_store.{setting}").connect()
+
+    def is_refused(topic, size=1000):
+        return client.publish(topic, b"x" * size, retain=True) == 0x97
+
+    assert [is_refused(topic) for topic in "abca"] == [False, False, True, False]
+    assert not is_refused("a", 0) and not is_refused("c")
+
+
+@pytest.mark.parametrize("setting", ["max_queued_messages", "max_total_queued_messages"])
+def test_a_full_session_refuses_messages(own_site, setting):
+    site = own_site(f"mqtt.{setting}=2")
+    site.resume(0, "c").subscribe("t").disconnect()
+    publisher, old = site.connect(), site.connect(version=V311)
+    assert [publisher.publish("t", b"%d" % qos, qos) for qos in (1, 2, 1, 2)] == [0, 0, 0x97, 0x97]
+    # MQTT 3.1.1 has no refusal, so the message stays unacknowledged.
+    old.send("t")
+    assert old.send("other") == old.expect(PUBACK).id
+    subscriber = site.resume(0, "c")
+    assert subscriber.payloads(2) == [b"1", b"2"]
+    wait_for(lambda: publisher.publish("t", b"room") == 0)
+    assert subscriber.take().payload == b"room"
+
+
+def test_a_full_session_can_drop_messages_instead(own_site):
+    site = own_site("mqtt.max_queued_messages=2", "mqtt.session_overflow=drop-publish")
+    site.resume(0, "full").subscribe("t").disconnect()
+    publisher = site.connect()
+    assert [publisher.publish("t", payload) for payload in (b"1", b"2")] == [0, 0]
+    other = site.resume(0, "other").subscribe("t")
+    assert publisher.publish("t", b"3") == 0 and other.take().payload == b"3"
+    subscriber = site.resume(0, "full")
+    assert subscriber.payloads(2) == [b"1", b"2"] and subscriber.is_silent()
+
+
+def test_a_clean_session_that_falls_too_far_behind_is_disconnected(own_site):
+    site = own_site("mqtt.max_queued_messages=2")
+    subscriber, publisher = site.connect(receive_maximum=1).subscribe("t"), site.connect()
+    for _ in range(4):
+        publisher.publish("t")
+    assert subscriber.ending() == 0x97
+
+
+# Cost
+
+@pytest.mark.parametrize("has_store", [False, True], ids=["without a store", "with a store"])
+def test_clean_sessions_write_nothing_to_any_log(own_site, has_store):
+    """The metadata is in the same log files as the store."""
+    site = own_site(size=3)
+
+    def written():
+        return [metric(node, "warren_log_written_bytes_total") for node in site.cluster.nodes]
+
+    def use_clean_sessions():
+        before = written()
+        clients = [site.connect(number % 3, f"c{number}").subscribe(f"t/{number}/#", options=2) for number in range(30)]
+        for number, client in enumerate(clients):
+            clients[number - 1].publish(f"t/{number}", qos=1 + number % 2)
+            client.take()
+        for client in clients:
+            client.disconnect()
+        return written() == before
+
+    if has_store:
+        site.resume(0, "persistent").subscribe("other").disconnect()
+    # Writes from the start of the cluster may still be under way, and gateways attach to the store when first used.
+    wait_for(use_clean_sessions)
