@@ -148,7 +148,7 @@ def test_the_optional_listeners_can_be_reached(tmp_path):
     assert (done.returncode, done.stderr) == (0, "")
     ports = {int(port) for port in re.findall(r"(?m)\.tcp\.\w+ = (\d+)$", text)}
     service, policy = (document["spec"] for document in MANIFEST[2:4])
-    assert len(ports) == 4
+    assert len(ports) == 6
     assert ports <= {each["port"] for each in service["ports"]}
     assert ports <= {each["port"] for each in policy["ingress"][0]["ports"]}
     assert ports <= {each["containerPort"] for each in CONTAINER["ports"]}
