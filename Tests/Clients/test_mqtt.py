@@ -304,7 +304,7 @@ def test_a_will_is_published_unless_the_client_disconnects(site, version):
     site.connect(1, "lost", version=version, will=Will("will/lost", qos=2, retain=True)).close()
     will = watcher.take()
     assert (will.topic, will.payload, will.qos) == ("will/lost", b"gone", 2)
-    assert retained(site, 2, "will/#") == {"will/lost": b"gone"}
+    assert wait_for(lambda: retained(site, 2, "will/#")) == {"will/lost": b"gone"}
 
 
 def test_a_client_can_ask_for_its_will_when_it_disconnects(site):

@@ -1,6 +1,7 @@
 """MQTT's logins, permissions and limits, and the `mqtt.*` settings. test_contract.py has what all protocols share."""
 import re
 import ssl
+import uuid
 
 import pytest
 from authority import Authority
@@ -267,10 +268,10 @@ def test_clean_sessions_write_nothing_to_any_log(own_site, has_store):
         return [metric(node, "warren_log_written_bytes_total") for node in site.cluster.nodes]
 
     def use_clean_sessions():
-        before = written()
-        clients = [site.connect(number % 3, f"c{number}").subscribe(f"t/{number}/#", options=2) for number in range(30)]
-        for number, client in enumerate(clients):
-            clients[number - 1].publish(f"t/{number}", qos=1 + number % 2)
+        before, names = written(), [uuid.uuid4().hex for _ in range(30)]
+        clients = [site.connect(index % 3, name).subscribe(f"{name}/#", options=2) for index, name in enumerate(names)]
+        for index, client in enumerate(clients):
+            clients[index - 1].publish(names[index], qos=1 + index % 2)
             client.take()
         for client in clients:
             client.disconnect()
