@@ -9,6 +9,7 @@ import pytest
 from conftest import NODES, ROOT, ask, exchange, run, wait_for
 from test_chaos import leader
 from test_disks import alarmed
+from test_mqtt_clients import store_leader
 
 sys.path.append(str(ROOT / "Tests/Clients"))
 from protocols import Ended, is_silent, publish  # noqa: E402
@@ -18,15 +19,22 @@ pytest_plugins = ["protocols"]
 
 @pytest.fixture(scope="module")
 def running():
+    """Other tests do not expect the MQTT store that these leave behind."""
     run("Cluster/up")
+    yield
+    run("Cluster/up", "--fresh")
 
 
 @pytest.fixture
-def queue(running, protocol):
+def queue(running, protocol, log_in):
     """Like the shared fixture, but it starts the cluster only once for each test."""
     wait_for(lambda: run("Cluster/status", check=False).returncode == 0, what="a healthy cluster")
     name = f"contract-{uuid.uuid4().hex[:8]}"
     assert exchange(1, f"queues/%2F/{name}", json.dumps(protocol.queue).encode(), "PUT")[0] == 201
+    if protocol.is_mqtt:
+        # The queue gets a copy of each message that MQTT clients publish, and nobody consumes it.
+        assert exchange(1, f"bindings/%2F/e/amq.topic/q/{name}", json.dumps({"routing_key": name}).encode())[0] == 201
+        log_in(1).declare(name)
     yield name
     run("Cluster/up")
     exchange(1, f"queues/%2F/{name}", method="DELETE")
@@ -38,7 +46,7 @@ def log_in(dial, protocol):
 
 
 def test_clients_of_other_nodes_lose_nothing_when_the_leader_is_killed(queue, log_in, protocol):
-    victim = leader(queue)
+    victim = store_leader() if protocol.is_mqtt else leader(queue)
     publisher, consumer = (log_in(node) for node in NODES if node != victim)
     consumer.subscribe(queue, prefetch=50)
     bodies = [b"%d" % number for number in range(600)]
@@ -58,7 +66,7 @@ def test_clients_of_other_nodes_lose_nothing_when_the_leader_is_killed(queue, lo
         consumer.acknowledge(delivery)
         received.append(delivery.body)
     assert received == bodies
-    survivor, left = leader(queue), len(bodies) if protocol.is_stream else 0
+    survivor, left = leader(queue), len(bodies) if protocol.is_stream or protocol.is_mqtt else 0
     wait_for(lambda: ask(f"queues/%2F/{queue}", survivor).get("messages") == left, what="the queue's length")
 
 
@@ -98,7 +106,7 @@ def test_a_drained_node_sends_its_clients_away_until_it_is_revived(queue, log_in
         # The request is answered when the clients have left.
         with ThreadPoolExecutor() as background:
             drained = background.submit(exchange, 3, "maintenance/drain", b"{}")
-            with pytest.raises(Ended, match=protocol.reason("CONNECTION_FORCED", "closed")):
+            with pytest.raises(Ended, match=protocol.reason("CONNECTION_FORCED", "closed", "code 0x(8B|98|9C)")):
                 client.receive()
             client.stream.close()
         assert drained.result()[0] < 300
@@ -106,7 +114,7 @@ def test_a_drained_node_sends_its_clients_away_until_it_is_revived(queue, log_in
             log_in(3)
         successor = log_in(1)
         successor.subscribe(queue)
-        assert successor.receive()[:2] == (b"unacknowledged", not protocol.is_stream)
+        assert successor.receive()[:2] == (b"unacknowledged", protocol.marks_redeliveries)
     finally:
         assert exchange(3, "maintenance/revive", b"{}")[0] < 300
 

@@ -3,12 +3,15 @@
 To add a protocol, write a client class with the methods of `AMQPClient`, and add a line to `PROTOCOLS`.
 """
 import collections
+import contextlib
 import dataclasses
+import functools
 import os
 import socket
 import ssl
 import struct
 
+import mqtt_wire
 import pytest
 import rstream
 import stream_wire
@@ -250,6 +253,79 @@ class StreamClient:
                 self.deliveries.append(Delivery(body, False, None))
 
 
+class MQTTClient:
+    """MQTT 5.0 at QoS 1. A queue is a shared subscription to the topic of that name. `Ended` names the reason code."""
+
+    def __init__(self, stream, open_stream):
+        self.wire, self.open_stream = mqtt_wire.MQTT(stream), open_stream
+        self.deliveries, self.awaited = collections.deque(), set()
+
+    @property
+    def stream(self):
+        return self.wire.stream
+
+    def log_in(self, user="guest", password="guest", vhost="/", heartbeat=0):
+        self.login = {"user": user and f"{vhost}:{user}", "password": password, "keep_alive": heartbeat}
+        self._connect(self.wire)
+        return self
+
+    def declare(self, queue):
+        """Leaves an offline session in the shared subscription, which then keeps messages without a consumer."""
+        with contextlib.closing(mqtt_wire.MQTT(self.open_stream())) as wire:
+            self._connect(wire, f"keeper-{queue}", session_expiry=3600)
+            self._check(*wire.try_subscribe(f"$share/contract/{queue}"))
+            wire.disconnect()
+
+    def send(self, queue, body):
+        self.awaited.add(self.wire.send(queue, body))
+
+    def await_confirms(self):
+        while self.awaited:
+            self._read_packet()
+
+    def subscribe(self, queue, prefetch=0, acknowledges=True):
+        """Only a CONNECT packet can set a prefetch limit, so the client connects again for one."""
+        if prefetch:
+            self.wire.disconnect()
+            self.wire = mqtt_wire.MQTT(self.open_stream())
+            self._connect(self.wire, receive_maximum=prefetch)
+        self.acknowledges = acknowledges
+        self._check(*self.wire.try_subscribe(f"$share/contract/{queue}"))
+
+    def receive(self):
+        while not self.deliveries:
+            self._read_packet()
+        if not self.acknowledges:
+            self.acknowledge(self.deliveries[0])
+            self.wire.ping()
+        return self.deliveries.popleft()
+
+    def acknowledge(self, delivery):
+        self.wire.answer(mqtt_wire.PUBACK, delivery.handle)
+
+    def _connect(self, wire, client_id="", **properties):
+        try:
+            self._check(wire.try_connect(client_id, **self.login, **properties).code)
+        except EOFError:
+            raise Ended("closed") from None
+
+    @staticmethod
+    def _check(code):
+        if code >= 0x80:
+            raise Ended(f"refused with code 0x{code:02X}")
+
+    def _read_packet(self):
+        try:
+            received = self.wire.kept.popleft() if self.wire.kept else self.wire.read()
+        except EOFError:
+            raise Ended("closed") from None
+        self._check(received.code)
+        if received.kind == mqtt_wire.PUBACK:
+            self.awaited.remove(received.id)
+        if received.kind == mqtt_wire.PUBLISH:
+            self.deliveries.append(Delivery(received.payload, received.is_duplicate, received.id))
+
+
 @dataclasses.dataclass(frozen=True)
 class Protocol:
     name: str
@@ -270,13 +346,22 @@ class Protocol:
         return self.client is StreamClient
 
     @property
+    def is_mqtt(self):
+        return self.client is MQTTClient
+
+    @property
+    def marks_redeliveries(self):
+        """Whether a message says that another consumer had it. MQTT's DUP flag refers only to the same session."""
+        return not self.is_stream and not self.is_mqtt
+
+    @property
     def queue(self):
         """The HTTP API's declaration of a queue that the protocol can use."""
         return {"durable": True, "arguments": {"x-queue-type": "stream"} if self.is_stream else {}}
 
-    def reason(self, text, of_streams):
+    def reason(self, text, of_streams, of_mqtt):
         """Returns the pattern of a refusal's text."""
-        return of_streams if self.is_stream else text
+        return of_streams if self.is_stream else of_mqtt if self.is_mqtt else text
 
     def listener(self, port, tls=False):
         """Returns the settings for a listener on the loopback address."""
@@ -285,8 +370,13 @@ class Protocol:
             return [f"{self.prefix}{kind}.ip=127.0.0.1", f"{self.prefix}{kind}.port={port}"]
         return [f"{self.prefix}listeners.{kind}.1=127.0.0.1:{port}"]
 
-    def open(self, port, tls=None, preamble=b"", path="/ws", **websocket_options):
-        """Returns a client that has not logged in. `tls` is an SSL context, and `preamble` is sent before all else."""
+    def open(self, port, **options):
+        """Returns a client that has not logged in. The options are those of `open_stream`."""
+        open_stream = functools.partial(self.open_stream, port, **options)
+        return MQTTClient(open_stream(), open_stream) if self.is_mqtt else self.client(open_stream())
+
+    def open_stream(self, port, tls=None, preamble=b"", path="/ws", **websocket_options):
+        """`tls` is an SSL context, and `preamble` is sent before all else."""
         stream = socket.create_connection(("127.0.0.1", port), timeout=TIMEOUT)
         try:
             stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -294,13 +384,13 @@ class Protocol:
             if tls:
                 stream = tls.wrap_socket(stream, server_hostname="localhost")
             if self.subprotocol:
-                return self.client(WebSocketStream(
+                return WebSocketStream(
                     f"ws://127.0.0.1:{port}{path}", socket=stream, subprotocols=[self.subprotocol],
-                    skip_utf8_validation=True, **websocket_options))
+                    skip_utf8_validation=True, **websocket_options)
         except BaseException:
             stream.close()
             raise
-        return self.client(stream)
+        return stream
 
     def local_port(self, node):
         return local_port(self.base_port, node, OFFSET)
@@ -308,12 +398,15 @@ class Protocol:
 
 AMQP_LOGIN = ("auth_mechanisms.2=EXTERNAL", "handshake_timeout=1000")
 STOMP_LOGIN = ("stomp.ssl_cert_login=true", "stomp.login_timeout=1000")
+MQTT_LOGIN = ("mqtt.ssl_cert_login=true", "mqtt.login_timeout=1000")
 PROTOCOLS = [
     Protocol("amqp", AMQPClient, "AMQP 0-9-1", 5671, "", *AMQP_LOGIN),
     Protocol("web-amqp", AMQPClient, "Web AMQP 0-9-1", 15720, "web_amqp.", *AMQP_LOGIN, "amqp"),
     Protocol("stomp", STOMPClient, "STOMP 1.2", 61612, "stomp.", *STOMP_LOGIN),
     Protocol("web-stomp", STOMPClient, "Web STOMP 1.2", 15710, "web_stomp.", *STOMP_LOGIN, "v12.stomp"),
     Protocol("stream", StreamClient, "stream", 5551, "stream.", "stream.ssl_cert_login=true", "handshake_timeout=1000"),
+    Protocol("mqtt", MQTTClient, "MQTT 5-0", 1882, "mqtt.", *MQTT_LOGIN),
+    Protocol("web-mqtt", MQTTClient, "Web MQTT 5-0", 15700, "web_mqtt.", *MQTT_LOGIN, "mqtt"),
 ]
 
 

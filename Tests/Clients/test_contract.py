@@ -1,9 +1,11 @@
 """What a single node does for the clients of every protocol. Tests/Chaos/test_contract_in_a_cluster.py has the rest."""
+import contextlib
 import socket
 import ssl
 import struct
 import time
 
+import pika
 import pytest
 from authority import Authority
 from conftest import Management
@@ -17,17 +19,27 @@ websockets = pytest.mark.parametrize(
     "protocol", [each for each in PROTOCOLS if each.subprotocol], ids=lambda each: each.name)
 acknowledging = pytest.mark.parametrize(
     "protocol", [each for each in PROTOCOLS if not each.is_stream], ids=lambda each: each.name)
+declaring = pytest.mark.parametrize(
+    "protocol", [each for each in PROTOCOLS if not each.is_mqtt], ids=lambda each: each.name)
 ALICE = {"user": "alice", "password": "secret"}
 
 
 @pytest.fixture
-def serve(node, protocol):
-    """Starts a node with the queue `q`, which serves the test's protocol at `port`."""
-    def start(*settings, tls=False):
+def serve(node, protocol, dial):
+    """Starts a node with the queue `q`, which serves the test's protocol at `port`.
+
+    MQTT clients publish to `q` through `amq.topic`, but cannot consume from it. With `backlog`, their shared
+    subscription keeps its own copy of the messages that are published before they subscribe.
+    """
+    def start(*settings, tls=False, backlog=False):
         port = free_port()
         server = node(*protocol.listener(port, tls), *settings)
         server.port = port
         assert server.put("queues/%2F/q", protocol.queue)[0] == 201
+        assert server.ask("POST", "bindings/%2F/e/amq.topic/q/q", {"routing_key": "q"})[0] == 201
+        if backlog and protocol.is_mqtt:
+            with contextlib.closing((client := dial(port).log_in()).stream):
+                client.declare("q")
         return server
 
     return start
@@ -50,7 +62,7 @@ def connections(server):
 
 @acknowledging
 def test_messages_arrive_in_order_within_the_prefetch_limit(serve, dial, protocol):
-    server = serve()
+    server = serve(backlog=True)
     client = dial(server.port).log_in()
     publish(client, "q", b"", bytes(range(256)), b"x" * 300_000)
     client.subscribe("q", prefetch=2)
@@ -62,7 +74,7 @@ def test_messages_arrive_in_order_within_the_prefetch_limit(serve, dial, protoco
     client.stream.close()
     successor = dial(server.port).log_in()
     successor.subscribe("q")
-    assert successor.receive()[:2] == (second.body, True)
+    assert successor.receive()[:2] == (second.body, protocol.marks_redeliveries)
 
 
 @pytest.mark.parametrize("missing, operation", [
@@ -72,22 +84,22 @@ def test_an_operation_needs_its_permission(serve, dial, protocol, missing, opera
     server = serve()
     grant(server, **{missing: "^$"})
     client = dial(server.port).log_in(**ALICE)
-    with pytest.raises(Ended, match=protocol.reason(f"ACCESS_REFUSED - {missing} access", "code 16")):
+    with pytest.raises(Ended, match=protocol.reason(f"ACCESS_REFUSED - {missing} access", "code 16", "code 0x87")):
         operation(client)
     assert server.get("queues/%2F/new")[0] == 404 and not ready(server)
 
 
 def test_revoked_permissions_stop_a_publisher_and_a_consumer(serve, dial, protocol):
-    server = serve()
+    server = serve(backlog=True)
     grant(server)
     publisher, consumer = dial(server.port).log_in(**ALICE), dial(server.port).log_in(**ALICE)
     consumer.subscribe("q", acknowledges=False)
     publish(publisher, "q", b"allowed")
     assert consumer.receive().body == b"allowed"
     grant(server, write="^$", read="^$")
-    with pytest.raises(Ended, match="cancelled|ACCESS_REFUSED"):
+    with pytest.raises(Ended, match="cancelled|ACCESS_REFUSED|code 0x87"):
         consumer.receive()
-    with pytest.raises(Ended, match=protocol.reason("ACCESS_REFUSED", "cancelled")):
+    with pytest.raises(Ended, match=protocol.reason("ACCESS_REFUSED", "cancelled", "code 0x87")):
         publish(publisher, "q", b"refused")
     owner = dial(server.port).log_in()
     publish(owner, "q", b"secret")
@@ -102,7 +114,7 @@ def test_a_deleted_user_is_disconnected(serve, dial, protocol):
     grant(server)
     client = dial(server.port).log_in(**ALICE)
     assert server.ask("DELETE", "users/alice")[0] == 204
-    with pytest.raises(Ended, match=protocol.reason("CONNECTION_FORCED", "closed")):
+    with pytest.raises(Ended, match=protocol.reason("CONNECTION_FORCED", "closed", "code 0x98")):
         client.receive()
 
 
@@ -113,19 +125,20 @@ def test_a_connection_limit_counts_open_connections(serve, dial, protocol, limit
     wait(lambda: not connections(server))
     assert server.put(f"{limit}/max-connections", {"value": 1})[0] < 300
     first = dial(server.port).log_in(**ALICE)
-    with pytest.raises(Ended, match=protocol.reason("limit", "code 12")):
+    with pytest.raises(Ended, match=protocol.reason("limit", "code 12", "code 0x97")):
         dial(server.port).log_in(**ALICE)
     first.stream.close()
     wait(lambda: all(each["state"] != "running" for each in connections(server)))
     publish(dial(server.port).log_in(**ALICE), "q", b"x")
 
 
+@declaring
 def test_the_queue_limit_applies(serve, dial, protocol):
     server = serve()
     assert server.put("vhost-limits/%2F/max-queues", {"value": 2})[0] < 300
     client = dial(server.port).log_in()
     client.declare("second")
-    with pytest.raises(Ended, match=protocol.reason("limit", "code 17")):
+    with pytest.raises(Ended, match=protocol.reason("limit", "code 17", None)):
         client.declare("third")
     assert sorted(queue["name"] for queue in server.get("queues")[1]) == ["q", "second"]
 
@@ -133,19 +146,23 @@ def test_the_queue_limit_applies(serve, dial, protocol):
 def test_the_message_size_limit_applies(serve, dial, protocol):
     server = serve("max_message_size=5000")
     client = dial(server.port).log_in()
-    publish(client, "q", b"x" * 5000)
-    with pytest.raises(Ended, match=protocol.reason("5000", "code 17")):
-        publish(client, "q", b"x" * 5001)
+    # MQTT announces its limit for the whole packet, and this one has nine bytes before its payload.
+    largest = 5000 - 9 * protocol.is_mqtt
+    publish(client, "q", b"x" * largest)
+    with pytest.raises(Ended, match=protocol.reason("5000", "code 17", "code 0x95")):
+        publish(client, "q", b"x" * (largest + 1))
     wait(lambda: ready(server) == 1)
 
 
-def test_a_slow_reader_holds_little_memory_and_delays_nobody(serve, dial):
-    server, count = serve(), 96
+def test_a_slow_reader_holds_little_memory_and_delays_nobody(serve, dial, protocol):
+    server, count = serve(backlog=True), 96
+    # A transient message would reach an MQTT client at QoS 0.
+    properties = pika.BasicProperties(delivery_mode=2 if protocol.is_mqtt else None)
     with server.connect() as connection:
         channel = connection.channel()
         channel.confirm_delivery()
         for number in range(count):
-            channel.basic_publish("", "q", b"%02d" % number + b"x" * (1 << 20))
+            channel.basic_publish("amq.topic", "q", b"%02d" % number + b"x" * (1 << 20), properties)
 
     def resident_bytes():
         with open(f"/proc/{server.process.pid}/status") as status:
