@@ -3,7 +3,7 @@
 import { parameter, setParameters } from "./address.js"
 import { find, get, path, remove } from "./api.js"
 import { h } from "./dom.js"
-import { bytes, counted, moment, number, yesOrNo } from "./format.js"
+import { bytes, moment, number, yesOrNo } from "./format.js"
 import { action } from "./forms.js"
 import { list } from "./lists.js"
 import { live, livePart, whileThere } from "./live.js"
@@ -15,40 +15,34 @@ import { isAdministrator } from "./session.js"
 /** @param {string[]} parts */
 const route = (...parts) => "warren/mqtt/" + path(...parts)
 
-/** @param {string} state */
-const storeState = state => h("b", { class: { running: "good", unavailable: "bad" }[state] }, state)
-
 /** @param {string} title @param {string} member @returns {Column} */
 const name = (title, member) => ({ ...column(title, member), kind: "name" })
 
 const stores = () => live(() => get("warren/mqtt"), rows => table("Stores", [
   { title: "Virtual host", kind: "name", value: one => link(one.vhost, "mqtt", one.vhost) },
-  column("State", "state", storeState), figure("Sessions", "sessions", number),
-  figure("Connected", "connected_sessions", number), figure("Queued", "queued_messages", number),
-  figure("Retained", "retained_messages", number), column("Leader", "leader", nodeLink),
+  figure("Sessions", "sessions", number), figure("Queued", "queued_messages", number),
+  figure("Retained", "retained_messages", number),
+  column("Leader", "leader", node => nodeLink(node) ?? h("b", { class: "bad" }, "none")),
   { title: "Replicas online", value: one => `${one.online.length} of ${one.members.length}` },
-], rows, { key: one => one.vhost, empty: "None. The first persistent session, will or retained message creates one." }))
+], rows, { key: one => one.vhost, empty: "No client has needed one yet." }))
 
-async function clients() {
-  /** @type {Item[]} */
-  const all = await get("connections?columns=name,node,user,vhost,protocol,mqtt")
-  return all.filter(one => one.mqtt)
-}
+const clients = async () =>
+  /** @type {Item[]} */ (await get("connections?columns=name,node,user,vhost,mqtt")).filter(one => one.mqtt)
 
 export const mqttPage = () => [
   h("h1", null, "MQTT"),
-  h("h2", null, "Sessions and retained messages"), stores(),
+  h("h2", null, "Stores"), stores(),
   h("h2", null, "Clients"),
   list({
     label: "Clients", source: clients, sort: "mqtt.client_id", hasHosts: true, interval: 5000, size: 25,
-    key: one => [one.node, one.name], texts: one => [one.mqtt.client_id, one.name, one.user, one.node],
+    key: one => [one.node, one.name], texts: one => [one.mqtt.client_id, one.user],
     columns: [
       { title: "Client", kind: "name", sort: "mqtt.client_id",
         value: one => connectionLink(one.name, one.mqtt.client_id) },
       figure("Waiting", "mqtt.waiting_messages", number), figure("Unacked", "mqtt.unacknowledged_messages", number),
       figure("Dropped", "mqtt.dropped_messages", number), figure("Subscriptions", "mqtt.subscriptions", number),
-      column("Persistent", "mqtt.persistent", yesOrNo), column("Protocol", "protocol"), column("User", "user"),
-      column("Node", "node"), column("Virtual host", "vhost"),
+      column("Persistent", "mqtt.persistent", yesOrNo), column("User", "user"), column("Node", "node"),
+      column("Virtual host", "vhost"),
     ],
   }),
 ]
@@ -82,7 +76,7 @@ const sessions = vhost => search("Sessions", "prefix", "Client identifier begins
   [
     { title: "Client", kind: "name", value: one => link(one.client_id, "mqtt", vhost, one.client_id) },
     figure("Queued", "queued_messages", number), column("Node", "node", node => nodeLink(node) ?? "offline"),
-    figure("Subscriptions", "subscription_count", number), column("Since", "since", moment), column("User", "user"),
+    column("Since", "since", moment), column("User", "user"),
     { title: "", value: one => deleteSession(vhost, one.client_id) },
   ], "client_id")
 
@@ -106,13 +100,12 @@ export const mqttStorePage = vhost => [
   heading(vhost, "MQTT sessions and retained messages"),
   whileThere(() => find(route(vhost)), one => [
     cards(
-      ["State", storeState(one.state), one.leader && ["led by ", nodeLink(one.leader)]],
       ["Sessions", number(one.sessions), number(one.connected_sessions) + " connected"],
-      ["Queued", number(one.queued_messages), counted(one.subscriptions ?? 0, "subscription")],
+      ["Queued", number(one.queued_messages)],
       ["Retained", number(one.retained_messages), bytes(one.retained_bytes)]),
     one.shared?.length > 0 && [h("h2", null, "Shared subscriptions"), table("Shared subscriptions", [
       name("Filter", "filter"), figure("Waiting", "waiting_messages", number), figure("Members", "members", number),
-    ], one.shared, { key: shared => shared.filter })],
+    ], one.shared)],
   ], () => ["This virtual host does not exist. ", link("All stores", "mqtt")],
   h("h2", null, "Sessions, longest backlog first"), sessions(vhost),
   isAdministrator() && [h("h2", null, "Retained messages, oldest first"), retained(vhost)]),
@@ -122,17 +115,12 @@ export const mqttStorePage = vhost => [
 export const mqttSessionPage = (vhost, client) => [
   heading(client, "MQTT session in ", link(vhost, "mqtt", vhost)),
   whileThere(() => find(route(vhost, "sessions", client)), one => [
-    cards(
-      ["State", one.connected ? "connected" : "offline", "since " + moment(one.since)],
-      ["Queued", number(one.queued_messages)]),
     facts(
+      [one.node ? "Connected" : "Offline", "since " + moment(one.since)], ["Queued", number(one.queued_messages)],
       ["User", one.user], ["Node", nodeLink(one.node)], ["Will topic", one.will_topic],
       ["Expires", !one.connected && (one.expires_at ? moment(one.expires_at) : "never")]),
     h("h2", null, "Subscriptions"),
-    table("Subscriptions", [
-      name("Filter", "filter"), figure("QoS", "qos", number), column("No local", "no_local", yesOrNo),
-      column("Retain as published", "retain_as_published", yesOrNo),
-    ], one.subscriptions, { key: subscription => subscription.filter }),
+    table("Subscriptions", [name("Filter", "filter"), figure("QoS", "qos", number)], one.subscriptions),
   ], () => ["This session has ended. ", link("All sessions", "mqtt", vhost)],
   h("p", { class: "actions" }, deleteSession(vhost, client))),
 ]

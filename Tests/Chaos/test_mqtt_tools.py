@@ -1,0 +1,56 @@
+"""MQTT in the manual, in the console and in `Chaos/failover`."""
+import subprocess
+import sys
+
+import pytest
+from conftest import OFFSET, ROOT, ask, exchange, wait_for
+from test_console import AUDIT
+from test_stream_probes import measure
+
+sys.path.append(str(ROOT / "Tests/Clients"))
+import manual  # noqa: E402
+from mqtt_wire import MQTT  # noqa: E402
+
+pytest_plugins = ["browsing"]
+
+
+@pytest.fixture(autouse=True)
+def without_store(cluster):
+    """Other tests count the cluster's Raft groups."""
+    yield
+    exchange(1, "warren/mqtt/%2F", method="DELETE")
+
+
+def test_the_example_of_the_manual_runs():
+    [program] = manual.blocks(manual.page("mqtt"), "python")
+    for port in (1883, 1884, 1885):
+        program = program.replace(f"port={port}", f"port=({port + OFFSET})")
+    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=60, check=True)
+    assert done.stdout.splitlines() == ["b'online'", "b'21.5'"]
+
+
+def test_the_probe_gets_each_message_once_through_a_killed_leader(tmp_path):
+    [trial] = measure(tmp_path, "Chaos/failover", "--target", "mqtt", "--clients", "leader")["trials"]
+    assert trial["publisher_reconnects"] >= 1 and trial["consumer_reconnects"] >= 1
+    assert trial["integrity"]["deliveries"] == trial["integrity"]["confirmed"] > 0
+
+
+def test_the_console_shows_and_deletes_sessions_and_retained_messages(page):
+    client = MQTT.open(1883 + OFFSET).connect("<i>a/b", clean=False, session_expiry=60).subscribe("$share/g/<u>")
+    assert client.publish("<b>/x", b"<script>", retain=True) < 0x80
+    page.log_in(2, "mqtt")
+    page.until(lambda: page.column("Clients", "Client") == ["<i>a/b"])
+    assert page.column("Stores", "Sessions") == ["1"] and page.script(AUDIT) == []
+
+    page.go("mqtt/%2F")
+    page.until(lambda: page.column("Retained messages", "Payload") == ["<script>"])
+    assert page.column("Shared subscriptions", "Filter") == ["$share/g/<u>"] and page.script(AUDIT) == []
+    page.press("Delete retained message <b>/x", confirms=True)
+    wait_for(lambda: ask("warren/mqtt/%2F")["retained_messages"] == 0, what="no retained message")
+
+    page.click_link("<i>a/b")
+    page.until(lambda: page.column("Subscriptions", "Filter") == ["$share/g/<u>"])
+    assert page.script(AUDIT) == [] and page.errors() == []
+    page.press("Delete session <i>a/b", confirms=True)
+    assert client.ending() == 0x98
+    page.until(lambda: "This session has ended." in page.text())

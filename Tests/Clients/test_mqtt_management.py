@@ -1,0 +1,185 @@
+"""MQTT in the API, the command line, the metrics, backups and `warren bench`."""
+import base64
+import json
+import subprocess
+import urllib.error
+import urllib.request
+
+import pytest
+from mqtt_clients import metric
+from mqtt_wire import PUBACK, Will
+from peers import quote, wait_for
+from single import BINARY
+
+pytest_plugins = ["mqtt_clients"]
+
+
+def warren(site, *arguments, node=0, user="guest"):
+    address = ["--node", f"http://127.0.0.1:{site.cluster[node].http}", "--user", user]
+    done = subprocess.run([BINARY, *map(str, arguments), *address], capture_output=True, text=True, check=False)
+    return done.returncode, done.stdout, done.stderr
+
+
+def mqtt(site, *arguments, **options):
+    """Returns the output of a `warren mqtt` command for the site's virtual host, which must succeed."""
+    code, output, complaint = warren(site, "mqtt", *arguments, "--vhost", site.vhost, **options)
+    assert code == 0, complaint
+    return output
+
+
+def listed(site, *arguments, **options):
+    return json.loads(mqtt(site, *arguments, "--format", "json", **options))
+
+
+def status_of(site, method, path, user="guest", body=None):
+    request = urllib.request.Request(f"http://127.0.0.1:{site.cluster[0].http}/api/{path}", body, method=method)
+    request.add_header("Authorization", "Basic " + base64.b64encode(f"{user}:guest".encode()).decode())
+    try:
+        with urllib.request.urlopen(request, timeout=30) as answer:
+            return answer.status
+    except urllib.error.HTTPError as refusal:
+        return refusal.code
+
+
+def leave_backlog(site, client_id, count):
+    site.resume(0, client_id).subscribe(f"for/{client_id}", options=2).disconnect()
+    publisher = site.connect(1)
+    for number in range(count):
+        assert publisher.publish(f"for/{client_id}", b"%d" % number) == 0
+    publisher.disconnect()
+
+
+def test_reading_does_not_create_a_store(site):
+    assert (listed(site, "sessions"), listed(site, "retained")) == ([], [])
+    assert mqtt(site, "clear-retained", "#") == "Deleted 0 retained messages.\n"
+    assert warren(site, "mqtt", "delete-session", "nobody", "--vhost", site.vhost)[0] == 1
+    assert [(store["state"], store["sessions"]) for store in listed(site, "status")] == [("unused", 0)]
+
+
+def test_sessions_are_listed_with_their_backlogs_on_every_node(site):
+    for client_id, count in [("a/1 ü", 1), ("a/2", 3), ("b", 2)]:
+        leave_backlog(site, client_id, count)
+    site.resume(2, "online", will=Will("last/words"))
+    for node in range(3):
+        rows = listed(site, "sessions", "--by-backlog", node=node)
+        assert [(row["client_id"], row["queued_messages"]) for row in rows] == [
+            ("a/2", 3), ("b", 2), ("a/1 ü", 1), ("online", 0)]
+    assert (rows[3]["node"], rows[3]["will_topic"]) == (site.cluster[2].name, "last/words")
+    assert rows[0]["expires_at"] == rows[0]["since"] + 3_600_000
+    assert [row["client_id"] for row in listed(site, "sessions", "--prefix", "a/")] == ["a/1 ü", "a/2"]
+    assert "1 of 4 sessions" in warren(site, "mqtt", "sessions", "--count", 1, "--vhost", site.vhost)[2]
+    page = site.cluster[0].get(f"warren/mqtt/{site.vhost}/sessions?after={quote('a/2')}&count=1")
+    assert ([row["client_id"] for row in page["items"]], page["matching"]) == (["b"], 4)
+    [subscription] = listed(site, "session", "a/1 ü")["subscriptions"]
+    assert (subscription["filter"], subscription["qos"]) == ("for/a/1 ü", 2)
+    [store] = listed(site, "status")
+    assert (store["sessions"], store["connected_sessions"], store["queued_messages"]) == (4, 1, 6)
+    assert store["leader"] in store["online"] and "offline" in mqtt(site, "session", "b")
+    assert [(each["mqtt"]["client_id"], each["mqtt"]["persistent"]) for each in listed(site, "clients")] == [
+        ("online", True)]
+    assert site.cluster[0].get(f"queues/{site.vhost}") == []
+
+
+def test_a_deleted_session_loses_its_connection_and_its_messages(site):
+    leave_backlog(site, "device", 2)
+    client = site.resume(1, "device")
+    mqtt(site, "delete-session", "device")
+    assert client.ending() == 0x98
+    assert not site.resume(2, "device").connack.is_session_present
+
+
+def test_retained_messages_are_listed_and_cleared_by_filter(site):
+    client = site.connect()
+    large = bytes(range(256)) * 1024
+    for topic, payload in [("a/1", b"one"), ("a/2", large), ("a/3", large), ("b", b"<b>")]:
+        assert client.publish(topic, payload, retain=True, content_type="text/plain") < 0x80
+    rows = listed(site, "retained", "a/+", "--truncate", 3, node=1)
+    assert [(row["topic"], row["payload_bytes"]) for row in rows] == [("a/1", 3), ("a/2", 1 << 18), ("a/3", 1 << 18)]
+    assert (rows[0]["payload"], rows[0]["properties"]["content_type"]) == ("one", "text/plain")
+    assert mqtt(site, "clear-retained", "a/#", node=2) == "Deleted 3 retained messages.\n"
+    assert [row["topic"] for row in listed(site, "retained")] == ["b"]
+    for query in ("filter=a%2F%23%2Fb", "filter=", "filter=%00", "count=-1"):
+        assert status_of(site, "GET", f"warren/mqtt/{site.vhost}/retained?{query}") == 400, query
+
+
+def test_a_deleted_store_is_replaced_by_an_empty_one(site):
+    leave_backlog(site, "device", 1)
+    client = site.resume(1, "other")
+    assert warren(site, "mqtt", "delete-store", site.vhost)[0] == 0
+    assert client.ending() == 0x98
+    site.await_metadata()
+    assert not site.resume(2, "device").connack.is_session_present
+
+
+def test_the_leader_of_a_store_can_be_moved_without_disturbing_clients(site):
+    subscriber, publisher = site.resume(0, "subscriber").subscribe("t"), site.connect(1)
+    for node in site.cluster.nodes:
+        assert warren(site, "queue", "transfer", "amq.mqtt-store", node.name, "--vhost", site.vhost)[0] == 0
+        wait_for(lambda node=node: site.cluster[0].get(f"warren/mqtt/{site.vhost}").get("leader") == node.name)
+        assert publisher.publish("t", node.name.encode()) == 0
+        assert subscriber.take().payload == node.name.encode()
+
+
+@pytest.mark.parametrize("tag, reads", [("management", 401), ("monitoring", 200)])
+def test_only_administrators_read_payloads_or_change_anything(site, tag, reads):
+    leave_backlog(site, "device", 1)
+    user, store = site.vhost + tag, f"warren/mqtt/{site.vhost}"
+    site.add_user(user)
+    site.put(f"users/{user}", {"password": "guest", "tags": tag})
+    for path in ("warren/mqtt", store, f"{store}/sessions", f"{store}/sessions/device"):
+        assert status_of(site, "GET", path, user) == reads, path
+    for method, path in [
+            ("GET", "/retained"), ("GET", "/backup"), ("POST", "/backup"), ("DELETE", "/retained?filter=a"),
+            ("DELETE", "/sessions/device"), ("DELETE", "")]:
+        assert status_of(site, method, store + path, user) == 401, (method, path)
+
+
+def test_a_store_is_counted_once_in_the_metrics(own_site):
+    site = own_site(size=3)
+    leave_backlog(site, "device", 3)
+    assert site.connect().publish("state", b"12345", retain=True) < 0x80
+    assert [
+        sum(metric(node, f"warren_mqtt_{name}") for node in site.cluster.nodes)
+        for name in ("sessions", "connected_sessions", "queued_messages", "retained_messages")] == [1, 0, 3, 1]
+
+
+def test_sessions_and_retained_messages_survive_a_backup(own_site, tmp_path):
+    site, file, count = own_site(), tmp_path / "backup", 600
+    for client_id in ("first", "second"):
+        site.resume(0, client_id).subscribe("data/#").disconnect()
+    site.resume(0, "worker").subscribe("$share/g/data/#").disconnect()
+    # The messages fill several pages.
+    payloads = [b"%d" % number + bytes(2000) for number in range(count)]
+    publisher = site.connect()
+    for payload in payloads:
+        publisher.send("data/x", payload)
+    assert {publisher.expect(PUBACK).code for _ in payloads} == {0}
+    assert publisher.publish("state", b"on", retain=True) < 0x80
+    code, output, _ = warren(site, "backup", file)
+    assert code == 0 and "MQTT sessions and retained messages of virtual host '/'" in output
+
+    assert warren(site, "mqtt", "delete-store", "/")[0] == 0
+    for _ in range(2):
+        assert warren(site, "restore", file)[0] == 0
+    assert listed(site, "status")[0]["queued_messages"] == 3 * count
+    for client_id in ("first", "second", "worker"):
+        client = site.resume(0, client_id)
+        assert client.connack.is_session_present and client.payloads(count) == payloads
+    assert site.connect().subscribe("state").message().payload == b"on"
+    assert status_of(site, "POST", "warren/mqtt/%2F/backup", body=b"\x01\xff") == 400
+
+
+@pytest.mark.parametrize("load, phrase", [
+    ("", "QoS 1"), ("--exactly-once --queues 2 --consumers 3", "QoS 2"),
+    ("--no-persistent --queues 3 --publishers 2", "clean sessions"), ("--window 0 --rate 500", "QoS 0")])
+def test_the_benchmark_accounts_for_every_message(site, tmp_path, load, phrase):
+    addresses = ",".join(f"127.0.0.1:{node.mqtt}" for node in site.cluster.nodes)
+    done = subprocess.run(
+        [BINARY, "bench", "--amqp", f"amqp://127.0.0.1:{site.cluster[0].amqp}/{site.vhost}", "--mqtt", addresses,
+         "--seconds", "0.5", "--warmup", "0", "--json", tmp_path / "report.json", *load.split()],
+        capture_output=True, text=True, timeout=120, check=False)
+    assert done.returncode == 0 and phrase in " ".join(done.stdout.split()), done.stdout + done.stderr
+    report = json.loads((tmp_path / "report.json").read_text())
+    assert (report["ok"], report["scenario"]["protocol"]) == (True, "mqtt")
+    assert report["end_to_end_latency"]["count"] > 0
+    wait_for(lambda: listed(site, "sessions") == [])
