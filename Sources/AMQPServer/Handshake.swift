@@ -96,8 +96,8 @@ package struct Handshake: Sendable {
             "copyright": "",
             "information": "",
             "platform": "Swift",
-            "product": .string(configuration.product),
-            "version": .string(configuration.version),
+            "product": .string(BrokerConfiguration.product),
+            "version": .string(BrokerConfiguration.version),
         ]
         // Only a real server has a build. A simulated one sends the same bytes in every release.
         if let build = configuration.build {

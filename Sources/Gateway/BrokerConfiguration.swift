@@ -7,11 +7,11 @@ package struct BrokerConfiguration: Sendable {
     package static let unlimitedFrameMax: UInt32 = 1 << 30
     /// The value of `channelMax` that stands for no limit.
     package static let unlimitedChannelMax = UInt16.max
-
     /// `product` of the server properties.
-    package var product = "Warren"
+    package static let product = "Warren"
     /// `version` of the server properties: `x.y.z`, since clients parse it to tell what a RabbitMQ server can do.
-    package var version = "4.3.0"
+    package static let version = "4.3.0"
+
     /// `cluster_name` of the server properties.
     package var clusterName = Topology.defaultClusterName
     /// Largest frame offered to clients, in bytes, all of it counted; at least 8,192.

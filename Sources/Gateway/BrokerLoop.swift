@@ -24,8 +24,6 @@ package final class BrokerLoop {
     private var last: (serial: UInt64, generation: UInt32, sweep: Instant) = (0, 0, .zero)
     /// Grows whenever the topology has changed: cached routes hold for one value.
     package internal(set) var topologyGeneration: UInt64 = 1
-    /// All nodes take messages whose key and properties are any bytes; see `checkText`.
-    var takesAnyBytes = false
     /// How far the copy of the topology is known to be current.
     var certainty = MetadataCertainty()
 

@@ -53,7 +53,7 @@ final class StreamHandshake {
     /// Client libraries compare `product` and `version` with RabbitMQ's before they use newer features.
     private var serverProperties: [StreamProperty] {
         [
-            StreamProperty("product", "RabbitMQ"), StreamProperty("version", configuration.version),
+            StreamProperty("product", "RabbitMQ"), StreamProperty("version", BrokerConfiguration.version),
             StreamProperty("platform", "Swift"), StreamProperty("cluster_name", configuration.clusterName),
             StreamProperty("information", configuration.serverName),
         ]

@@ -13,6 +13,8 @@ struct MetadataCertainty {
     private var confirmed: UInt64 = 0
     /// Grows whenever messages may find a way that they had not before.
     private(set) var openedWays: UInt64 = 0
+    /// Whether all nodes are known to accept keys and properties that are not text; see `TextCheck`.
+    var takesAnyBytes = false
 
     mutating func note(_ changes: [TopologyChange], in topology: Topology) {
         var checked: Binding?

@@ -52,7 +52,7 @@ extension Operations {
             let isServerNamed = request.name.isEmpty
             if isServerNamed { request.name = broker.uniqueName("amq.gen-") }
             try access.check(.configure, queue: request.name)
-            try broker.checkText(request.arguments)
+            if broker.needsTextCheck { try TextCheck.check(request.arguments) }
             let implied = broker.type(impliedBy: request.arguments, in: vhost)
             let arguments = try QueueArguments(
                 request, vhost: vhost, defaultType: isServerNamed && implied == .stream ? nil : implied)

@@ -120,7 +120,7 @@ package final class Publisher {
     package func begin(
         exchange: UnsafeRawBufferPointer, routingKey: UnsafeRawBufferPointer, mandatory: Bool
     ) throws(Refusal) {
-        if !broker.takesAnyBytes { try broker.checkText(routingKey: routingKey) }
+        if broker.needsTextCheck { try TextCheck.check(routingKey: routingKey) }
         publish.mandatory = mandatory
         head.begin(exchange: exchange, routingKey: routingKey)
     }
@@ -137,7 +137,7 @@ package final class Publisher {
 
     /// Takes the properties. A large body may have to wait for room: the connection is not read then.
     package func describe(_ scan: PropertyScan, _ properties: UnsafeRawBufferPointer, bodySize: Int) throws(Refusal) {
-        if !broker.takesAnyBytes { try broker.checkText(properties: properties) }
+        if broker.needsTextCheck { try TextCheck.check(properties: properties) }
         publish.bodySize = bodySize
         broker.statistics.messageSizes[connection.clientProtocol].note(UInt64(bodySize))
         publish.options = PublishOptions()
