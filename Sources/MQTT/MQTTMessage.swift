@@ -86,6 +86,9 @@ package struct MQTTMessage: Hashable, Sendable {
         bytes.withUnsafeBytes { body(UnsafeRawBufferPointer(rebasing: $0[topicRange])) }
     }
 
+    /// A checksum of the topic and the payload. A client may change the properties when it repeats a message.
+    package var checksum: UInt32 { CRC32C.checksum(topic) &* 31 &+ CRC32C.checksum(payload) }
+
     package var withoutRetain: MQTTMessage {
         var copy = bytes.toArray()
         copy[0] &= ~4

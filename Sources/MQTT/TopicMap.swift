@@ -46,8 +46,14 @@ package struct TopicMap<Value> {
 
     /// Returns the slots of the keys that a filter matches. The keys must be topic names.
     package func names(matching filter: Bytes) -> [Int] {
+        var work = 0
+        return names(matching: filter, work: &work)
+    }
+
+    /// The same, but it also adds the number of visited nodes to `work`.
+    package func names(matching filter: Bytes, work: inout Int) -> [Int] {
         var slots: [Int] = []
-        filter.withUnsafeBytes { tree.names(matching: $0, into: &slots) }
+        work += filter.withUnsafeBytes { tree.names(matching: $0, into: &slots) }
         return slots
     }
 }

@@ -99,26 +99,30 @@ package struct TopicTree: Sendable {
     }
 
     /// Appends the slots of the topic names that a filter matches.
-    @usableFromInline package func names(matching filter: UnsafeRawBufferPointer, into found: inout [Int]) {
+    ///
+    /// - Returns: the number of nodes visited, which depends only on the members and the filter.
+    @usableFromInline package func names(matching filter: UnsafeRawBufferPointer, into found: inout [Int]) -> Int {
         names(below: 0, filter, from: 0, &found)
     }
 
-    private func names(below node: Int, _ filter: UnsafeRawBufferPointer, from start: Int, _ found: inout [Int]) {
+    private func names(below node: Int, _ filter: UnsafeRawBufferPointer, from start: Int, _ found: inout [Int]) -> Int
+    {
         var next = start
         let level = TopicTree.level(of: filter, at: &next)
         let wildcard = level.flatMap(TopicTree.wildcard)
         if nodes[node].isMember && (level == nil || wildcard == Topic.multiLevel) { found.append(node) }
-        guard let level else { return }
+        guard let level else { return 1 }
         guard let wildcard else {
-            if let exact = namedChild(of: node, level) { names(below: exact, filter, from: next, &found) }
-            return
+            return 1 + (namedChild(of: node, level).map { names(below: $0, filter, from: next, &found) } ?? 0)
         }
-        var child = Int(nodes[node].firstChild)
+        if wildcard == Topic.multiLevel { next = start }
+        var (child, visited) = (Int(nodes[node].firstChild), 1)
         while child >= 0 {
             let isHidden = node == 0 && !nodes[child].level.isEmpty && nodes[child].level[0] == UInt8(ascii: "$")
-            if !isHidden { names(below: child, filter, from: wildcard == Topic.multiLevel ? start : next, &found) }
+            visited += isHidden ? 1 : names(below: child, filter, from: next, &found)
             child = Int(nodes[child].next)
         }
+        return visited
     }
 
     // MARK: Edges

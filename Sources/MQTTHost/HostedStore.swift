@@ -11,6 +11,8 @@ final class HostedStore: HostedMachine {
     /// Exists while the replica leads.
     private(set) var leader: StoreLeader?
     private var effects: [StoreEffect] = []
+    /// The work of the entries that have been applied since the last pause.
+    private var work = 0
 
     init(_ replica: ReplicaHandle, service: MQTTStoreService) {
         self.replica = replica
@@ -29,6 +31,17 @@ final class HostedStore: HostedMachine {
         machine.apply(entry, into: &effects)
         leader?.perform(effects)
         effects.removeAll(keepingCapacity: effects.capacity <= 4_096)
+        work += machine.work
+        guard work >= service.workLimit else { return }
+        // A replica that catches up has many entries at once, and must leave the event loop to others between them.
+        replica.pauseApplying(true)
+        service.timers.insert(replica.group, at: now + .microseconds(200))
+    }
+
+    func timerFired() {
+        work = 0
+        replica.pauseApplying(false)
+        leader?.timerFired()
     }
 
     func restore(_ state: any GroupState, at index: LogIndex) {

@@ -11,6 +11,8 @@ package final class MQTTStoreService: MachineService {
     let host: MachineHost
     var stores: [GroupID: HostedStore] = [:]
     var timers = DeadlineQueue<GroupID>()
+    /// The work at which proposals are cut and replicas pause. The simulator lowers it.
+    package var workLimit = StoreMachine.workLimit
     /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
     package var planted = BugSwitch<MQTTBug>()
 
@@ -60,7 +62,7 @@ package final class MQTTStoreService: MachineService {
     package var nextDeadline: Instant { timers.next }
 
     package func runTimers() {
-        while let group = timers.pop(due: host.now) { stores[group]?.leader?.timerFired() }
+        while let group = timers.pop(due: host.now) { stores[group]?.timerFired() }
     }
 }
 

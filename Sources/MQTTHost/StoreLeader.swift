@@ -22,6 +22,9 @@ final class StoreLeader {
     private let host: MachineHost
     private let entries: StoreEntryCache
     private var compactor = LogCompactor()
+    private var pacer = ProposalPacer()
+    /// The work of the queries that have been answered in this tick.
+    private var queryWork = 0
     /// Ascending by gateway.
     private var attachments: [GatewayAttachment] = []
     /// By session.
@@ -64,11 +67,18 @@ final class StoreLeader {
             switch request {
             case .attach: return detach(current)
             case .commands(let first, let answered, let commands):
-                propose(StoreBatch(from: header.gateway, firstSequence: first, answeredThrough: answered, commands))
+                pacer.append(
+                    StoreBatch(from: header.gateway, firstSequence: first, answeredThrough: answered, commands))
             case .query(let id, let query): newQueries.append((current, id, query))
             }
         }
+        proposeWaiting()
         replica.setNeedsFlush()
+    }
+
+    private func proposeWaiting() {
+        if !replica.hasUnapplied { pacer.noteApplied(work: 0, isIdle: true) }
+        while let batch = pacer.next(for: store.machine, limit: store.service.workLimit) { propose(batch) }
     }
 
     private func propose(_ batch: StoreBatch) {
@@ -116,6 +126,7 @@ final class StoreLeader {
 
     private func close(_ attachment: GatewayAttachment) {
         for (session, cursor) in cursors where cursor.attachment === attachment { unfollow(session) }
+        pacer.removeBatches(of: attachment.gateway)
         (attachment.isBroken, attachment.ready, attachment.queries) = (true, Ring(), Ring())
     }
 
@@ -126,6 +137,8 @@ final class StoreLeader {
     // MARK: Effects
 
     func perform(_ effects: [StoreEffect]) {
+        pacer.noteApplied(work: store.machine.work, isIdle: !replica.hasUnapplied)
+        if !pacer.isEmpty { replica.setNeedsFlush() }
         guard isServing, !effects.isEmpty else { return }
         var haveFiltersChanged = false
         var answered: [GatewayID] = []
@@ -266,6 +279,7 @@ final class StoreLeader {
     private func answer(_ id: UInt64, _ query: StoreQuery, _ attachment: GatewayAttachment) {
         guard attachment.isOpen else { return }
         var reader = StoreReader(store.machine, time: replica.time, content: content)
+        defer { queryWork += reader.work }
         guard let answer = reader.answer(query) else {
             return entries.read(reader.missing) { [unowned self] in answer(id, query, attachment) }
         }
@@ -276,6 +290,8 @@ final class StoreLeader {
 
     /// Returns whether work is left for the next tick.
     func flush() -> Bool {
+        proposeWaiting()
+        queryWork = 0
         if !newQueries.isEmpty {
             let id = host.nextRequestID()
             (reads[id], newQueries) = (newQueries, [])
@@ -286,7 +302,8 @@ final class StoreLeader {
             let node = attachment.gateway.node
             var hasRoom: Bool { attachment.sentBytes < host.configuration.tickBytesLimit }
             if node == host.node || !host.isBackedUp(node) {
-                for _ in 0..<StoreLeader.queriesPerTick {
+                // Each gateway gets one answer, however much work the others' have been.
+                for count in 0..<StoreLeader.queriesPerTick where count == 0 || queryWork < StoreMachine.workLimit {
                     guard hasRoom, let (id, query) = attachment.queries.popFirst() else { break }
                     answer(id, query, attachment)
                 }

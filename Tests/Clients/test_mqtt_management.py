@@ -159,8 +159,9 @@ def test_sessions_and_retained_messages_survive_a_backup(own_site, tmp_path):
     assert code == 0 and "MQTT sessions and retained messages of virtual host '/'" in output
 
     assert warren(site, "mqtt", "delete-store", "/")[0] == 0
-    for _ in range(2):
-        assert warren(site, "restore", file)[0] == 0
+    assert warren(site, "restore", file)[0] == 0
+    code, _, complaint = warren(site, "restore", file)
+    assert code == 0 and "already existed, and were not restored: 3" in complaint
     assert listed(site, "status")[0]["queued_messages"] == 3 * count
     for client_id in ("first", "second", "worker"):
         client = site.resume(0, client_id)

@@ -20,7 +20,7 @@ package final class ConnectionOutput {
     package internal(set) var hasLostSocket = false
     /// The client has so much unread output that its deliveries must wait in their queues.
     private(set) var isBackedUp = false
-    private(set) var sentBytes: UInt64 = 0
+    package private(set) var sentBytes: UInt64 = 0
     private(set) var lastSent: Instant
     /// Subscriptions with auto-acknowledged deliveries that are settled once the socket has accepted them.
     var autoAcks: [Subscription] = []

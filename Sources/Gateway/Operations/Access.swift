@@ -90,6 +90,11 @@ package struct Access {
         try check(.read, key: key, of: topology.exchange(exchange, vhost: vhost))
     }
 
+    /// Whether a topic permission limits the keys with which the user may use an exchange.
+    package func hasTopicPermissions(for exchange: String) -> Bool {
+        principal.topicPermissions(exchange: exchange, in: vhost, topology) != nil
+    }
+
     private func refused(_ kind: PermissionKind, _ resource: TopologyResource) -> Refusal {
         .forbidden("\(kind) access to \(resource) refused for user '\(user)'")
     }

@@ -11,7 +11,7 @@ struct Routing {
     let queues: [GroupID]
     /// The queues that keep the message for recent-history exchanges. They do not make the message routable.
     let histories: [GroupID]
-    /// Whether the bridge has subscribers for the message.
+    /// Whether the bridge may have subscribers for the message.
     let reachesBridge: Bool
     /// Whether every message with the same exchange and routing key has these targets until the topology changes.
     let isCacheable: Bool
@@ -68,7 +68,8 @@ extension BrokerLoop {
         }
         route()
         let asksBridge = isBridged == nil && buffer.reachedBridgedExchange
-        if asksBridge && bridge?.hasSubscribers(for: key, headers: headers, in: vhost) == true {
+        let subscribers = (asksBridge ? bridge?.subscribers(for: key, headers: headers, in: vhost) : nil) ?? .absent
+        if subscribers == .present {
             buffer.isBridged = true
             if buffer.dependsOnBridge { route() }
         }
@@ -78,7 +79,7 @@ extension BrokerLoop {
         }
         return Routing(
             exchange: exchange, exchangeName: name, queues: queues, histories: buffer.histories,
-            reachesBridge: asksBridge && buffer.isBridged,
+            reachesBridge: subscribers != .absent,
             isCacheable: !buffer.dependsOnHeaders && otherKeys.isEmpty && !asksBridge && !buffer.dependsOnBridge,
             work: TurnBudget.routing + buffer.work)
     }

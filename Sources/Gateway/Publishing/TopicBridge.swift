@@ -4,6 +4,13 @@ import Primitives
 package import QueueHost
 package import Topology
 
+/// Whether a routing key has subscribers behind the bridge.
+package enum BridgeSubscribers {
+    case absent, present
+    /// The message goes to the bridge, and also to the alternate exchange, so that it is lost in neither case.
+    case unknown
+}
+
 /// Connects one exchange of each virtual host to subscribers that have no queue and no binding: MQTT's.
 ///
 /// Each event loop has one bridge. The gateway asks it about every message that is routed through
@@ -13,7 +20,8 @@ package protocol TopicBridge: AnyObject, SendableMetatype {
 
     /// Whether a virtual host may have subscribers. The bridge calls `BrokerLoop.invalidateRoutes` when that begins.
     func isActive(in vhost: String) -> Bool
-    func hasSubscribers(for key: UnsafeRawBufferPointer, headers: (String) -> FieldValue?, in vhost: String) -> Bool
+    func subscribers(for key: UnsafeRawBufferPointer, headers: (String) -> FieldValue?, in vhost: String)
+        -> BridgeSubscribers
     /// Gives a message to the subscribers of its routing key.
     ///
     /// - Parameters:

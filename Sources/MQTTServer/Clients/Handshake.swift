@@ -106,16 +106,48 @@ final class Handshake {
             guard !will.withTopic(Topic.isReserved) else {
                 throw MQTTError(.notAuthorized, "the will topic is reserved")
             }
-            do { _ = try host.route(will, MessageTargets(), for: gateway) } catch { throw MQTTError(error) }
             if will.retain && !options.retainsMessages { request.will?.message = will.withoutRetain }
         }
         guard !host.store.isCongested || host.store.isAttached else {
             throw MQTTError(.serverUnavailable, "the MQTT store has no leader")
         }
         let session = MQTTSession(request, connection, in: host)
+        do { try session.checkWill() } catch { throw MQTTError(error) }
+        guard !isIDAssigned && !mayReadEverything(session) else { return claim(session) }
+        var selection = SessionSelection()
+        (selection.prefix, selection.isExact) = (session.clientID, true)
+        host.store.ask(.sessions(selection)) { [self] answer in
+            guard !connection.isClosed else { return }
+            if case .sessions(let found, _) = answer, let stored = found.first {
+                do throws(Refusal) {
+                    try checkTaking(stored, for: session)
+                } catch {
+                    return connection.fail(MQTTError(error))
+                }
+            }
+            claim(session)
+        }
+    }
+
+    private func mayReadEverything(_ session: MQTTSession) -> Bool {
+        let everything = MQTTSubscription(Bytes("#"), SubscriptionOptions(qos: .atLeastOnce))
+        return !gateway.access.hasTopicPermissions(for: options.exchange)
+            && (try? session.checkPermissions(for: everything)) != nil
+    }
+
+    /// Checks, before anything changes, that a user may discard or resume the session of another user.
+    private func checkTaking(_ stored: SessionSummary, for session: MQTTSession) throws(Refusal) {
+        guard stored.user != Bytes(gateway.user), stored.queued > 0 || !stored.subscriptions.isEmpty else { return }
+        try gateway.access.check(request.cleanStart ? .configure : .read, queue: session.queueName(for: .atLeastOnce))
+        for subscription in request.cleanStart ? [] : stored.subscriptions {
+            try session.checkPermissions(for: subscription)
+        }
+    }
+
+    private func claim(_ session: MQTTSession) {
         connection.session = session
-        host.claim(session)
-        router.mesh.whenKnown { [self] in findSession(session) }
+        session.host.claim(session)
+        session.host.router.mesh.whenKnown { [self] in findSession(session) }
     }
 
     // MARK: The session

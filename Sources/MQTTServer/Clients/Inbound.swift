@@ -11,7 +11,12 @@ final class Inbound {
         let packetID: UInt16
         /// Nil until the outcome is known.
         var reason: ReasonCode?
+        /// It answers a repeated PUBLISH packet, and shares the fate of the original.
+        var isRepetition = false
     }
+
+    /// How long a client before MQTT 5.0 stays connected after a message that could not be acknowledged.
+    private static let resendDelay = Interval.seconds(10)
 
     private let session: MQTTSession
     private let connection: MQTTConnection
@@ -30,6 +35,8 @@ final class Inbound {
     /// The result of the metadata check that the present message has waited for.
     private var isMetadataCurrent: Bool?
     private var hasLoggedRefusal = false
+    private var hasRepetitions = false
+    private var isClosingSoon = false
 
     init(_ session: MQTTSession) {
         (self.session, connection, host) = (session, session.connection, session.host)
@@ -43,7 +50,9 @@ final class Inbound {
     func publish(_ packet: Publish) throws(MQTTError) -> Bool {
         guard hasRoomOrWaits() else { return false }
         if packet.qos == .exactlyOnce && unreleased.contains(packet.packetID) {
-            complete(expect(.pubrec, packet.packetID), .success)
+            let serial = expect(.pubrec, packet.packetID)
+            (answers[serial - answered].isRepetition, hasRepetitions) = (true, true)
+            complete(serial, .success)
             return true
         }
         guard session.version != .v5 || packet.qos == .atMostOnce || unacknowledged + unreleased.count < receiveMaximum
@@ -63,16 +72,15 @@ final class Inbound {
             guard !host.broker.configuration.mqtt.disconnectsUnauthorized else { throw MQTTError(error) }
             return refuse(packet, .notAuthorized, error.text)
         }
-        if targets.isEmpty && route.queueCount == 0 {
-            guard packet.qos == .atMostOnce || isMetadataCurrent != nil || isMetadataCurrentOrWaits() else {
-                return false
-            }
+        let isUnroutable = targets.isEmpty && route.queueCount == 0
+        if packet.qos != .atMostOnce && (isUnroutable || (host.store.group == nil && host.router.mayLackStores)) {
+            guard isMetadataCurrent != nil || isMetadataCurrentOrWaits() else { return false }
             guard isMetadataCurrent != false else {
                 isMetadataCurrent = nil
                 return refuse(packet, .unspecifiedError, Refusal.noMetadata.text)
             }
-            host.count { $0.dropped += 1 }
         }
+        if isUnroutable { host.count { $0.dropped += 1 } }
         isMetadataCurrent = nil
         count(packet, route, targets)
         send(message, packet.packetID, targets, route)
@@ -107,7 +115,7 @@ final class Inbound {
 
     private func count(_ packet: Publish, _ route: PooledPublisher.Route, _ targets: MessageTargets) {
         connection.gateway.notePublish(bodySize: packet.payload.count)
-        host.router.queues.count(route, hasSubscribers: !targets.isEmpty)
+        host.router.queues.count(route, hasSubscribers: targets.hasSubscribers)
         host.count {
             $0.received += 1
             if packet.qos != .atMostOnce { $0.receivedToConfirm += 1 }
@@ -119,18 +127,25 @@ final class Inbound {
     ) {
         guard message.qos != .atMostOnce else { return host.publish(message, to: targets, route, from: session, nil) }
         let serial = expectAnswer(to: message.qos, packetID)
-        let confirmation = Confirmation { [self] in complete(serial, $0) }
         guard message.qos == .exactlyOnce && session.isPersistent else {
+            let confirmation = Confirmation { [self] in complete(serial, $0) }
             return host.publish(message, to: targets, route, from: session, confirmation)
         }
         // The store says whether the message is a repetition, and gives it the identity by which all others can tell.
         let command = StoreCommand.publish(
-            connection: session.id, packetID: packetID, targets.needsStore ? message : nil)
+            connection: session.id, packetID: packetID, checksum: message.checksum, targets.needsStore ? message : nil)
         host.store.submit(command, holding: message.bytes.count) { [self] outcome in
-            guard case .recorded(let number, let serial) = outcome, let store = host.store.group else {
-                return confirmation.answer(PublishOutcome(outcome))
+            guard case .recorded(let number, let identity) = outcome, let store = host.store.group else {
+                return complete(serial, PublishOutcome(outcome))
             }
-            let origin = MessageOrigin(store: store, session: number, number: serial)
+            let confirmation = Confirmation { [self] outcome in
+                guard !outcome.isAck && session.version == .v5 else { return complete(serial, outcome) }
+                // A refusal frees the packet identifier without a PUBREL packet.
+                host.store.submit(.release(connection: session.id, packetID: packetID)) { [self] _ in
+                    complete(serial, outcome)
+                }
+            }
+            let origin = MessageOrigin(store: store, session: number, number: identity)
             host.forward(message, to: host.targets(of: message), route, from: session, origin: origin, confirmation)
             confirmation.seal(hasClients: true)
         }
@@ -234,13 +249,31 @@ final class Inbound {
             answers.popFirst()
             answered += 1
             if first.type == .puback { unacknowledged -= 1 }
-            if first.type == .pubrec && reason.isError { unreleased.remove(first.packetID) }
+            if first.type == .pubrec && reason.isError { forget(first.packetID, reason) }
             // An earlier version cannot refuse a message. Without an acknowledgement, the client keeps it.
             guard session.version == .v5 || !reason.isError || reason == .notAuthorized else {
-                if reason != .quotaExceeded { connection.fail(MQTTError(reason, "a message could not be stored")) }
+                closeForResending(MQTTError(reason, "a message could not be stored"))
                 continue
             }
             connection.reply { $0.writeAcknowledgement(first.type, first.packetID, reason, session.version) }
         }
+        if answers.isEmpty { hasRepetitions = false }
+    }
+
+    /// Forgets a QoS 2 message that has been refused, and refuses its repetitions too.
+    private func forget(_ packetID: UInt16, _ reason: ReasonCode) {
+        unreleased.remove(packetID)
+        for index in 0..<(hasRepetitions ? answers.count : 0)
+        where answers[index].isRepetition && answers[index].packetID == packetID {
+            answers[index].reason = reason
+        }
+    }
+
+    /// Most clients resend only when they reconnect. A full subscriber gets some time to make room first.
+    private func closeForResending(_ error: MQTTError) {
+        guard error.code == .quotaExceeded else { return connection.fail(error) }
+        guard !isClosingSoon else { return }
+        isClosingSoon = true
+        host.broker.node.schedule(after: Inbound.resendDelay) { [weak connection] in connection?.fail(error) }
     }
 }

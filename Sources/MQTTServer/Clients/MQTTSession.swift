@@ -29,6 +29,10 @@ final class MQTTSession {
     /// Whether the store has confirmed that this connection has the session.
     private(set) var isOpenInStore = false
     private(set) var subscriptions: [Bytes: MQTTSubscription] = [:]
+    /// The estimated memory of the filters, on each gateway of the cluster.
+    private(set) var filterMemory = 0
+    /// The topic of its will, in a message without a payload.
+    private let will: MQTTMessage?
     /// Whether the CONNECT packet had a session expiry interval.
     private let mayOutliveConnection: Bool
     /// The session expiry interval of the DISCONNECT packet.
@@ -47,6 +51,9 @@ final class MQTTSession {
             receiveMaximum: request.receiveMaximum == .max ? options.prefetch : request.receiveMaximum,
             topicAliasMaximum: min(request.topicAliasMaximum, options.topicAliasMaximum),
             maximumPacketSize: request.maximumPacketSize ?? .max)
+        will = request.will?.message.withTopic {
+            MQTTMessage(topic: $0, qos: .atMostOnce, payload: UnsafeRawBufferPointer(start: nil, count: 0))
+        }
         (isPersistent, mayOutliveConnection) = (request.sessionExpiry > 0, request.sessionExpiry > 0)
     }
 
@@ -129,20 +136,38 @@ final class MQTTSession {
 
     /// Adds, replaces or, if `subscription` is nil, removes a subscription on this gateway.
     func set(_ subscription: MQTTSubscription?, for filter: Bytes) {
+        let change = (subscription == nil ? 0 : 1) - (subscriptions[filter] == nil ? 0 : 1)
+        filterMemory += change * MQTTSession.memory(of: filter)
         subscriptions[filter] = subscription
         if !Topic.isShared(filter) { host.set(subscription, for: filter, of: self) }
+    }
+
+    /// Each level of a filter is a node of a tree.
+    static func memory(of filter: Bytes) -> Int {
+        filter.count + 128 * (1 + filter.withUnsafeBytes { $0.count { $0 == UInt8(ascii: "/") } })
+    }
+
+    /// The name of the queue that RabbitMQ would give the client, to which permissions refer.
+    func queueName(for qos: QoS) -> String {
+        "mqtt-subscription-\(String(decoding: clientID))qos\(min(qos.rawValue, 1))"
+    }
+
+    /// Checks that the user may publish its will.
+    func checkWill() throws(Refusal) {
+        if let will { _ = try host.route(will, MessageTargets(), for: connection.gateway) }
     }
 
     /// Checks the permissions that RabbitMQ requires for a subscription, including those for its queue.
     func checkPermissions(for subscription: MQTTSubscription) throws(Refusal) {
         let key = Topic.pattern(of: subscription.filter).withUnsafeBytes(Topic.routingKey)
-        let queue = "mqtt-subscription-\(String(decoding: clientID))qos\(min(subscription.options.qos.rawValue, 1))"
+        let queue = queueName(for: subscription.options.qos)
         try connection.gateway.access.checkSubscribing(
             to: host.broker.configuration.mqtt.exchange, key: String(decoding: key, as: UTF8.self), through: queue)
     }
 
-    /// Closes the connection if its user may not have one of its subscriptions. MQTT cannot cancel a single one.
+    /// Closes the connection if its user may not have its will or a subscription. MQTT cannot cancel just that.
     func checkPermissions() {
+        do { try checkWill() } catch { return connection.fail(MQTTError(error)) }
         for subscription in subscriptions.values.sorted(by: { $0.filter.precedes($1.filter) }) {
             do { try checkPermissions(for: subscription) } catch { return connection.fail(MQTTError(error)) }
         }
@@ -205,7 +230,7 @@ final class MQTTSession {
         if isInStore {
             host.store.submit(
                 .disconnect(
-                    connection: id, expiry: finalExpiry, publishesWill: publishesWill,
+                    connection: id, expiry: finalExpiry, publishesWill: publishesWill && (try? checkWill()) != nil,
                     sentThrough: deliveries?.sentThrough ?? 0))
         }
         for filter in subscriptions.keys.sorted(by: { $0.precedes($1) }) { set(nil, for: filter) }

@@ -56,6 +56,8 @@ final class Outbox {
     private var unfetched = Ring<(message: UInt64, qos: QoS, subscriptionID: UInt32)>()
     private var isFetching = false
     private var awaitsTurn = false
+    /// The bytes that the socket had been given when it last had room.
+    private var hadRoomAt: UInt64?
     private var lastProgress: Instant
     private var dropped: UInt64 = 0
 
@@ -204,8 +206,11 @@ final class Outbox {
             }
             return false
         }
-        // The buffer is emptied whenever it is handed to the socket, which is when the socket can become full.
-        return !output.bytes.isEmpty || output.hasRoomOrWaits()
+        // The socket can become full only when it is handed more bytes.
+        guard hadRoomAt != output.sentBytes else { return true }
+        guard output.hasRoomOrWaits() else { return false }
+        hadRoomAt = output.sentBytes
+        return true
     }
 
     private func send(_ delivery: Delivery) {

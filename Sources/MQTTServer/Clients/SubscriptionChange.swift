@@ -6,7 +6,8 @@ import Primitives
 
 /// Executes one SUBSCRIBE or UNSUBSCRIBE packet.
 ///
-/// A SUBACK packet means that a message which is published afterwards, on any reachable node, reaches the client.
+/// A SUBACK packet means that a message which is published afterwards, on any node, reaches the client. For a
+/// clean session, that holds only for the nodes that are reachable.
 final class SubscriptionChange {
     private struct Accepted {
         /// The position of its filter in the packet.
@@ -14,6 +15,11 @@ final class SubscriptionChange {
         let subscription: MQTTSubscription
         let replaced: MQTTSubscription?
     }
+
+    /// The memory that a session's filters may take for each subscription that it may have.
+    private static let memoryPerSubscription = 2 << 10
+    /// The memory that they may take while the node is short of it.
+    private static let frugalMemory = 16 << 10
 
     private let packet: Subscribe
     private let session: MQTTSession
@@ -36,7 +42,7 @@ final class SubscriptionChange {
 
     func subscribe() {
         let options = host.broker.configuration.mqtt
-        var refusal: Refusal?
+        var (refusal, hasLogged): (Refusal?, Bool) = (nil, false)
         for (position, subscription) in packet.subscriptions.enumerated() {
             do {
                 try session.checkPermissions(for: subscription)
@@ -46,8 +52,9 @@ final class SubscriptionChange {
                 continue
             }
             let replaced = session.subscriptions[subscription.filter]
-            guard replaced != nil || session.subscriptions.count < options.maxSubscriptions else {
-                if !codes.contains(.quotaExceeded) { log("the client has \(options.maxSubscriptions) subscriptions") }
+            if replaced == nil, let reason = lackOfRoom(for: subscription.filter) {
+                if !hasLogged { log(reason) }
+                hasLogged = true
                 codes.append(.quotaExceeded)
                 continue
             }
@@ -68,6 +75,17 @@ final class SubscriptionChange {
         host.router.mesh.whenKnown { [self] in updateStore() }
     }
 
+    private func lackOfRoom(for filter: Bytes) -> String? {
+        let limit = host.broker.configuration.mqtt.maxSubscriptions
+        guard session.subscriptions.count < limit else { return "the client has \(limit) subscriptions" }
+        let memory = session.filterMemory + MQTTSession.memory(of: filter)
+        if memory > max(limit, 64) * SubscriptionChange.memoryPerSubscription {
+            return "the client's filters are too long or have too many levels"
+        }
+        return memory > SubscriptionChange.frugalMemory && host.broker.isShortOfMemory
+            ? "the node is short of memory" : nil
+    }
+
     private func log(_ reason: String) {
         connection.gateway.log("subscription refused: \(reason)", level: .warning)
     }
@@ -85,9 +103,11 @@ final class SubscriptionChange {
             case .subscribed(let filterVersion, let retainedThrough):
                 if retainedThrough > 0 { session.outbox.expectRetained(through: retainedThrough) }
                 host.announceStoreFilters(version: filterVersion)
-                host.router.mesh.whenKnown { [self] in readRetained() }
+                let isRepeated = stored.allSatisfy { $0.replaced == $0.subscription }
+                let wait = isRepeated ? host.router.mesh.whenKnown : host.router.mesh.whenKnownOrNoticed
+                wait { [self] in readRetained() }
             case .quotaExceeded:
-                refuse(stored, "the MQTT store has no room for it or for its retained messages")
+                refuse(stored, "the MQTT store has no room for it, or cannot search or queue its retained messages")
                 readRetained()
             default: session.closedByStore(.takenOver)
             }
@@ -107,7 +127,7 @@ final class SubscriptionChange {
             case .retained(let matches, _) where matches.isEmpty: break
             case .retained(let matches, let page) where session.outbox.hasRoom(forRetained: matches.count):
                 session.outbox.replay(matches, page, for: wanting.map(\.subscription))
-            case .retained, .tooManyRetained: refuse(wanting, "the client would wait for too many retained messages")
+            case .retained, .tooManyRetained: refuse(wanting, "its filters match or search too many retained messages")
             default: break
             }
             finish()

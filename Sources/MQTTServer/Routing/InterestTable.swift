@@ -20,6 +20,8 @@ struct MessageTargets {
     /// Whether a client of this gateway, or of one that is reachable, gets the message without the store.
     var hasClients = false
     var needsStore = false
+    /// Whether a subscription is known to match. The store may be needed for other reasons.
+    var hasSubscribers = false
 
     var isEmpty: Bool { !hasClients && !needsStore && peers.isEmpty }
 }
@@ -73,6 +75,7 @@ struct InterestTable {
                 if !targets.peers.contains(where: { $0 === remote.peer }) { targets.peers.append(remote.peer) }
             }
         }
+        targets.hasSubscribers = !targets.isEmpty
         return targets
     }
 

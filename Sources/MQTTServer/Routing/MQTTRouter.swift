@@ -37,10 +37,14 @@ package final class MQTTRouter: TopicBridge {
     /// Nil while this node reaches a majority.
     private var minoritySince: Instant?
     private var hasFollowedStores = false
+    /// The wall clock at the last tick. It is the only clock that is read afresh for each message.
+    private var lastAwake: WallTime
+    /// When this gateway was last paused or in a minority.
+    private var lastIsolation: MetadataAge?
 
     package init(_ broker: BrokerLoop) {
         self.broker = broker
-        turns = Turns(broker)
+        (turns, lastAwake) = (Turns(broker), broker.node.wallTime)
         queues = PooledPublisher(broker)
     }
 
@@ -63,6 +67,15 @@ package final class MQTTRouter: TopicBridge {
         let members = broker.node.members
         return 2 * members.count { broker.node.isUp($0) } > members.count
     }
+
+    /// Whether the last tick is so long ago that other gateways may have gone on without this one.
+    var hasPaused: Bool {
+        let (now, before) = (broker.node.wallTime.milliseconds, lastAwake.milliseconds)
+        return max(now, before) - min(now, before) > FilterFreshness.pauseLimit
+    }
+
+    /// Whether a store may have been created that this node has not heard of.
+    var mayLackStores: Bool { hasPaused || lastIsolation.map { !broker.isMetadataCurrent(for: $0) } ?? false }
 
     // MARK: Virtual hosts
 
@@ -133,12 +146,13 @@ package final class MQTTRouter: TopicBridge {
 
     package func isActive(in vhost: String) -> Bool { existingHost(vhost) != nil }
 
-    package func hasSubscribers(
+    package func subscribers(
         for key: UnsafeRawBufferPointer, headers: (String) -> FieldValue?, in vhost: String
-    ) -> Bool {
+    ) -> BridgeSubscribers {
         guard let host = existingHost(vhost), let topic = MQTTConversion.topic(forRoutingKey: key, headers: headers)
-        else { return false }
-        return !topic.withUnsafeBytes { host.targets(of: $0, isKept: true) }.isEmpty
+        else { return .absent }
+        let targets = topic.withUnsafeBytes { host.targets(of: $0, isKept: true) }
+        return targets.hasSubscribers ? .present : targets.isEmpty ? .absent : .unknown
     }
 
     package func publish(
@@ -240,7 +254,9 @@ package final class MQTTRouter: TopicBridge {
     private func tick(now: Instant) {
         // A process that was paused has not heard its peers, and must first get the chance to.
         if now - lastTick > .seconds(1) { minoritySince = nil }
-        lastTick = now
+        let isIsolated = hasPaused || (!hosts.isEmpty && !hasMajority)
+        (lastTick, lastAwake) = (now, broker.node.wallTime)
+        if isIsolated { lastIsolation = broker.metadataAge }
         if !hasFollowedStores { followAllStores() }
         mesh.tick()
         guard !hosts.isEmpty else { return }
@@ -248,6 +264,7 @@ package final class MQTTRouter: TopicBridge {
         minoritySince = hasMajority ? nil : minoritySince ?? now
         let isCutOff = minoritySince.map { now - $0 >= MQTTRouter.minorityLimit } ?? false
         for host in hostsInOrder {
+            if isIsolated { host.store.doubtFilters() }
             host.store.tick()
             for session in isCutOff ? host.sessionsInOrder : [] {
                 session.connection.fail(

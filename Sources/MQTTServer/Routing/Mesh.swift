@@ -31,6 +31,8 @@ final class Mesh {
     private var isBarrierOpen = false
     private var waiters = Ring<(barrier: UInt64, done: () -> Void)>()
     private var isDirty = false
+    /// When a gateway last became unreachable.
+    private var lastLoss: Instant?
 
     init(_ router: MQTTRouter, _ broker: BrokerLoop) { (self.router, self.broker) = (router, broker) }
 
@@ -65,6 +67,14 @@ final class Mesh {
         if !isBarrierOpen { (lastBarrier, isBarrierOpen) = (lastBarrier + 1, true) }
         waiters.append((lastBarrier, done))
         markDirty()
+    }
+
+    /// Like `whenKnown`, but it also waits until the gateways that were skipped must have noticed their isolation.
+    func whenKnownOrNoticed(_ done: @escaping () -> Void) {
+        whenKnown { [self] in
+            guard let due = lastLoss.map({ $0 + FilterFreshness.noticeTime }), due > broker.now else { return done() }
+            broker.node.schedule(after: due - broker.now) { [self] in whenKnown(done) }
+        }
     }
 
     /// A store has applied commands, which acknowledgements may have waited for.
@@ -207,7 +217,8 @@ final class Mesh {
             host.claimed(clientID, stamp: stamp, by: peer.gateway)
             // The new connection must find what the old one has acknowledged, and whether it has cancelled its will.
             hold(for: host.store, host.store.lastDisconnect)
-        case .storeFilters(let vhost, let store, let version): router.host(vhost).store.require(version, of: store)
+        case .storeFilters(let vhost, let store, let version):
+            router.host(vhost).store.freshness.require(.init(store: store, number: version))
         case .message(let vhost, let origin, let message):
             router.host(vhost).receive(message.compacted(), origin: origin)
         }
@@ -262,6 +273,7 @@ final class Mesh {
         let isReachable = broker.node.isUp(peer.gateway.node) && !isStalled && !peer.isSuspended
         guard isReachable != peer.isReachable else { return }
         peer.isReachable = isReachable
+        if !isReachable { lastLoss = broker.now }
         markDirty()
     }
 

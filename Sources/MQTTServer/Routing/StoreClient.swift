@@ -53,7 +53,7 @@ final class StoreClient {
     private var batches = Ring<(sequences: ClosedRange<UInt64>, commands: Bytes, weight: Int)>()
     private var transmitted = 0
     private var sequence = (last: UInt64(0), closed: UInt64(0), answered: UInt64(0))
-    private var weight = (open: 0, closed: 0)
+    private var weight = (open: 0, closed: 0, queries: 0)
     private var completions = Ring<(sequence: UInt64, done: (StoreOutcome) -> Void)>()
     private var queries: [UInt64: Query] = [:]
     private var unsentQueries = Ring<UInt64>()
@@ -61,34 +61,36 @@ final class StoreClient {
     private(set) var lastRetained: UInt64 = 0
     private(set) var lastDisconnect: UInt64 = 0
 
-    /// The version of the store's filters that this gateway has; 0 while they are being replaced.
-    private var filterVersion: UInt64 = 0
-    /// The newest version that some client has been told of.
-    private(set) var required: (store: GroupID, version: UInt64)?
+    var freshness = FilterFreshness()
 
     init(_ host: VirtualHostRouter, _ broker: BrokerLoop) { (self.host, self.broker) = (host, broker) }
 
     /// Whether the store exists or is being created.
     var isInUse: Bool { group != nil || sequence.last > 0 }
     var isAttached: Bool { if case .attached = link { true } else { false } }
-    var isCongested: Bool { weight.open + weight.closed + StoreClient.overhead * queries.count > StoreClient.window }
+    var isCongested: Bool { weight.open + weight.closed + weight.queries > StoreClient.window }
 
     /// Whether the store may have subscriptions that this gateway does not know.
     var mayHaveOtherFilters: Bool {
-        guard let group else { return false }
-        guard isAttached else { return true }
-        return required.map { $0.store == group && $0.version > filterVersion } ?? false
+        !freshness.isCurrent(for: group) || (group != nil && (!isAttached || host.router.hasPaused))
+    }
+
+    /// Distrusts the filters until the leader has answered a read, which follows all earlier changes of them.
+    func doubtFilters() {
+        guard group != nil else { return }
+        freshness.doubt()
+        if freshness.doubts == freshness.resolvedDoubts + 1 { resolveDoubts() }
+    }
+
+    private func resolveDoubts() {
+        let doubts = freshness.doubts
+        ask(.hasSession(clientID: Bytes())) { [self] _ in
+            freshness.resolvedDoubts = doubts
+            if freshness.doubts > doubts { resolveDoubts() }
+        }
     }
 
     func hasApplied(_ command: UInt64) -> Bool { command <= sequence.answered || command > sequence.last }
-
-    /// Returns whether the version is news.
-    @discardableResult
-    func require(_ version: UInt64, of store: GroupID) -> Bool {
-        if let required, (required.store, required.version) >= (store, version) { return false }
-        required = (store, version)
-        return true
-    }
 
     // MARK: Commands and queries
 
@@ -100,7 +102,7 @@ final class StoreClient {
         append(command, weight: done == nil ? 0 : StoreClient.overhead + holding)
         if let done { completions.append((sequence.last, done)) }
         switch command {
-        case .publish(_, _, let message?) where message.retain: lastRetained = sequence.last
+        case .publish(_, _, _, let message?) where message.retain: lastRetained = sequence.last
         case .disconnect: lastDisconnect = sequence.last
         default: break
         }
@@ -118,7 +120,7 @@ final class StoreClient {
     private func closeBatch() {
         guard sequence.closed < sequence.last else { return }
         batches.append((sequence.closed + 1...sequence.last, open.take(), weight.open))
-        (sequence.closed, weight) = (sequence.last, (0, weight.closed + weight.open))
+        (sequence.closed, weight) = (sequence.last, (0, weight.closed + weight.open, weight.queries))
     }
 
     /// Reads the store after this gateway's earlier commands. `done` is called at once if there is no store.
@@ -127,6 +129,7 @@ final class StoreClient {
         let id = host.router.nextEpoch()
         queries[id] = Query(query: query, after: sequence.last, done: done)
         unsentQueries.append(id)
+        weight.queries += StoreClient.overhead + query.size
         host.markDirty()
     }
 
@@ -134,10 +137,15 @@ final class StoreClient {
         guard group != nil else { return create() }
         guard case .attached(let leader) = link else { return }
         closeBatch()
-        var requests: [StoreRequest] = []
+        var (requests, size) = ([StoreRequest](), 0)
         while let id = unsentQueries.first, queries[id]?.after ?? 0 <= sequence.answered {
             unsentQueries.popFirst()
-            if let query = queries[id]?.query { requests.append(.query(id: id, query)) }
+            guard let query = queries[id]?.query else { continue }
+            requests.append(.query(id: id, query))
+            size += StoreClient.overhead + query.size
+            guard size >= StoreClient.batchSize else { continue }
+            send(requests, to: leader, size: size)
+            (requests, size) = ([], 0)
         }
         while transmitted < batches.count {
             let batch = batches[transmitted]
@@ -192,13 +200,13 @@ final class StoreClient {
             host.closeStoredSessions(except: Set(connections), .nodeLost)
             host.markDirty()
         case .filtersAreReplaced:
-            filterVersion = 0
+            freshness.known = 0
             host.interests.removeStoreInterests()
         case .filter(let filter, let interest):
             // Until the version follows, a new leader has to send all filters again.
-            filterVersion = 0
+            freshness.known = 0
             host.interests.setStoreInterest(interest, in: filter)
-        case .filtersAreCurrent(let version): filterVersion = version
+        case .filtersAreCurrent(let version): freshness.known = version
         case .resumed(let connection, let subscriptions): host.storedSessions[connection]?.resume(subscriptions)
         case .outcome(let sequence, let outcome): complete(through: sequence, outcome)
         case .closed(let connection, let reason): host.storedSessions[connection]?.closedByStore(reason)
@@ -208,7 +216,10 @@ final class StoreClient {
             host.deliver(
                 delivery, delivery.item.state == .waiting && position < messages.count ? messages[position] : nil)
         case .progress(let connection, let number): host.storedSessions[connection]?.outbox.skip(through: number)
-        case .answer(let id, let answer): queries.removeValue(forKey: id)?.done(answer)
+        case .answer(let id, let answer):
+            guard let asked = queries.removeValue(forKey: id) else { break }
+            weight.queries -= StoreClient.overhead + asked.query.size
+            asked.done(answer)
         }
     }
 
@@ -238,7 +249,7 @@ final class StoreClient {
         (frames, transmitted) = ((host.router.nextEpoch(), 0, 0), 0)
         unsentQueries = Ring()
         for id in queries.keys.sorted() { unsentQueries.append(id) }
-        send([.attach(answeredThrough: sequence.answered, filterVersion: filterVersion)], to: node, size: 0)
+        send([.attach(answeredThrough: sequence.answered, filterVersion: freshness.known)], to: node, size: 0)
     }
 
     private func findLeader() {
@@ -294,8 +305,8 @@ final class StoreClient {
     /// Follows the store's record in the metadata.
     func follow(_ current: GroupID?) {
         guard current != group else { return }
-        if group != nil {
-            (group, filterVersion) = (nil, 0)
+        if let deleted = group.take() {
+            freshness.storeWasDeleted(deleted)
             setLink(.detached)
             host.interests.removeStoreInterests()
             host.closeStoredSessions(except: nil, .deleted)
@@ -310,7 +321,7 @@ final class StoreClient {
         let (commands, reads) = (completions, queries.sorted { $0.key < $1.key })
         open = ByteWriter()
         (batches, completions, queries, unsentQueries) = (Ring(), Ring(), [:], Ring())
-        (sequence, weight, transmitted, lastRetained, lastDisconnect) = ((0, 0, 0), (0, 0), 0, 0, 0)
+        (sequence, weight, transmitted, lastRetained, lastDisconnect) = ((0, 0, 0), (0, 0, 0), 0, 0, 0)
         for command in commands { command.done(outcome) }
         for read in reads { read.value.done(.noStore) }
     }

@@ -102,7 +102,7 @@ final class VirtualHostRouter {
 
     /// Makes all gateways treat their copies of the store's filters as outdated, until they have this version.
     func announceStoreFilters(version: UInt64) {
-        guard let group = store.group, store.require(version, of: group) else { return }
+        guard let group = store.group, store.freshness.announce(.init(store: group, number: version)) else { return }
         router.mesh.broadcast(.storeFilters(vhost: nameBytes, store: group, version: version))
     }
 
@@ -114,8 +114,8 @@ final class VirtualHostRouter {
         for session in sessionsInOrder {
             body(.claim(vhost: nameBytes, clientID: session.clientID, stamp: session.stamp))
         }
-        if let required = store.required {
-            body(.storeFilters(vhost: nameBytes, store: required.store, version: required.version))
+        if let required = store.freshness.required {
+            body(.storeFilters(vhost: nameBytes, store: required.store, version: required.number))
         }
     }
 
@@ -127,7 +127,7 @@ final class VirtualHostRouter {
     func targets(of topic: UnsafeRawBufferPointer, isKept: Bool) -> MessageTargets {
         var targets = interests.targets(of: topic, isKept: isKept)
         // The store itself knows who subscribes, so a doubt costs a log entry but never a message.
-        if isKept && store.mayHaveOtherFilters { targets.needsStore = true }
+        if isKept && !targets.needsStore && store.mayHaveOtherFilters { targets.needsStore = true }
         router.turns.charge(4)
         return targets
     }
@@ -147,7 +147,7 @@ final class VirtualHostRouter {
         router.turns.charge(16)
         return try router.queues.route(
             to: broker.configuration.mqtt.exchange, in: name, key: Bytes(message.withTopic(Topic.routingKey)),
-            for: connection, hasSubscribers: !targets.isEmpty
+            for: connection, hasSubscribers: targets.hasSubscribers
         ) { MQTTConversion.properties(of: message) }
     }
 

@@ -52,9 +52,11 @@ package enum StoreCommand: Hashable, Sendable {
     case disconnect(connection: UInt64, expiry: UInt32?, publishesWill: Bool, sentThrough: UInt64)
     case subscribe(connection: UInt64, [MQTTSubscription])
     case unsubscribe(connection: UInt64, [Bytes])
-    /// - Parameter packetID: not 0 if the session must remember the packet identifier of a QoS 2 message. The message
-    ///   is nil if that is all that the store has to do.
-    case publish(connection: UInt64, packetID: UInt16, MQTTMessage?)
+    /// - Parameters:
+    ///   - packetID: not 0 if the session must remember the packet identifier of a QoS 2 message. The message is nil
+    ///     if that is all that the store has to do.
+    ///   - checksum: tells a repetition of such a message from another one with the same identifier.
+    case publish(connection: UInt64, packetID: UInt16, checksum: UInt32 = 0, MQTTMessage?)
     /// The client has sent PUBREL.
     case release(connection: UInt64, packetID: UInt16)
     /// The client has sent PUBREC for a delivery.
@@ -97,9 +99,10 @@ extension StoreCommand {
         case .unsubscribe(let connection, let filters):
             begin(5, connection)
             writer.put(filters) { $0.put($1) }
-        case .publish(let connection, let packetID, let message):
+        case .publish(let connection, let packetID, let checksum, let message):
             begin(message == nil ? 7 : 6, connection)
             writer.put(packetID)
+            writer.put(checksum)
             if let message { writer.put(message.bytes) }
         case .release(let connection, let packetID):
             begin(8, connection)
@@ -143,10 +146,10 @@ extension StoreCommand {
             self = .unsubscribe(
                 connection: try reader.number(), try reader.list { reader throws(DecodingFailure) in try reader.name() }
             )
-        case 6:
+        case let tag where tag == 6 || tag == 7:
             self = .publish(
-                connection: try reader.number(), packetID: try reader.number(), try reader.message(in: source))
-        case 7: self = .publish(connection: try reader.number(), packetID: try reader.number(), nil)
+                connection: try reader.number(), packetID: try reader.number(), checksum: try reader.number(),
+                tag == 6 ? try reader.message(in: source) : nil)
         case 8: self = .release(connection: try reader.number(), packetID: try reader.number())
         case 9: self = .received(connection: try reader.number(), number: try reader.number())
         case 10: self = .acknowledge(connection: try reader.number(), number: try reader.number())

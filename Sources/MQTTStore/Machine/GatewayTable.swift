@@ -32,10 +32,10 @@ package struct GatewayTable: Sendable {
         records.filter { $0.key.node == node }.values.flatMap(\.sessions.values).sorted()
     }
 
-    /// Returns whether a batch is its sender's next one, and forgets the outcomes that the sender has seen.
+    /// Returns whether a batch leaves no gap in its sender's commands, and forgets the outcomes that it has seen.
     mutating func admit(_ batch: StoreBatch, from sender: StoreBatch.Sender) -> Bool {
         guard incarnations[sender.gateway.node] == sender.incarnation,
-            batch.firstSequence == (records[sender.gateway]?.applied ?? 0) + 1
+            batch.firstSequence <= (records[sender.gateway]?.applied ?? 0) + 1
         else { return false }
         var record = records.removeValue(forKey: sender.gateway) ?? GatewayRecord()
         while let first = record.outcomes.first, first.sequence <= batch.answeredThrough { record.outcomes.popFirst() }

@@ -3,6 +3,9 @@ package import Primitives
 
 /// The retained message of each topic.
 package struct RetainedMessages: Sendable {
+    /// The work after which a search takes no further filter. It allows several scans of the default 100,000 topics.
+    static let searchLimit = 1 << 20
+
     private var topics = TopicMap<UInt64>()
     /// The size of the messages.
     package private(set) var bytes = 0
@@ -14,12 +17,25 @@ package struct RetainedMessages: Sendable {
 
     /// The IDs of the messages whose topics match, oldest first.
     package func messages(matching filter: Bytes) -> [UInt64] {
-        topics.names(matching: filter).compactMap { topics[slot: $0] }.sorted()
+        var work = 0
+        return messages(matching: filter, work: &work)
+    }
+
+    /// The same, but it also adds the cost of the search to `work`.
+    func messages(matching filter: Bytes, work: inout Int) -> [UInt64] {
+        topics.names(matching: filter, work: &work).compactMap { topics[slot: $0] }.sorted()
+    }
+
+    /// The cost of finding the messages for a filter.
+    func work(ofMatching filter: Bytes) -> Int {
+        var work = 0
+        _ = topics.names(matching: filter, work: &work)
+        return work
     }
 
     /// The topics that match and their messages, in no particular order. A nil filter also finds topics with `$`.
     package func entries(matching filter: Bytes?) -> [(topic: Bytes, message: UInt64)] {
-        (filter.map(topics.names(matching:)) ?? topics.slots).compactMap { slot in
+        (filter.map { topics.names(matching: $0) } ?? topics.slots).compactMap { slot in
             topics[slot: slot].map { (topics.key(at: slot), $0) }
         }
     }
@@ -55,7 +71,7 @@ package struct RetainedMessages: Sendable {
         matching filter: Bytes?, _ messages: inout StoredMessages, where isRemoved: (StoredMessage) -> Bool
     ) -> Int {
         let before = count
-        for slot in filter.map(topics.names(matching:)) ?? topics.slots {
+        for slot in filter.map({ topics.names(matching: $0) }) ?? topics.slots {
             guard let message = topics[slot: slot].flatMap({ messages[$0] }), isRemoved(message) else { continue }
             set(nil, on: topics.key(at: slot), &messages)
         }

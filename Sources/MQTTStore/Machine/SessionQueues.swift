@@ -29,6 +29,8 @@ package struct SessionQueues: Sendable {
     /// The time of the entry that is being applied.
     var time = WallTime.zero
     var effects: [StoreEffect] = []
+    /// See `StoreMachine.work`.
+    var work = 0
 
     /// The rows of all queues, which `StoreLimits.totalQueuedMessages` bounds.
     var rows: Int { sessions.rows + sharedBacklog }
@@ -79,6 +81,7 @@ package struct SessionQueues: Sendable {
         var (recipients, filters) = index.recipients(of: topic, isKept: message.isKeptForSessions, from: publisher)
         if !message.isKeptForSessions { filters.removeAll { !hasConnectedMember($0) } }
         let count = recipients.count + filters.count
+        work += count
         // When the whole store is full, clients that keep up must not suffer from those that do not.
         let limit = count <= totalRoom ? limits.queuedMessages : min(limits.queuedMessages, Int(DeliveryQueue.window))
         recipients.removeAll { recipient in

@@ -7,6 +7,10 @@ import QuorumQueue
 package struct StoreMachine: Sendable {
     /// The estimated size from which the store takes nothing new. A snapshot may have 256 MiB.
     static let capacity = 192 << 20
+    /// How far beyond its capacity the store lets existing sessions grow.
+    private static let reserve = 16 << 20
+    /// The work of about ten milliseconds. One unit is a recipient of a message, or a step of a search.
+    package static let workLimit = 65_536
     /// The most wills and session expiries that one entry handles, so that a lost node does not stall the others.
     private static let deadlinesPerEntry = 1_000
     /// The least time between two searches for expired messages, in seconds.
@@ -30,6 +34,8 @@ package struct StoreMachine: Sendable {
     package init() {}
 
     package var time: WallTime { queues.time }
+    /// The work that the last entry has caused, apart from that which its size bounds.
+    package var work: Int { queues.work }
 
     package var nextTimeout: WallTime? {
         guard let deadline = queues.sessions.nextDeadline else { return nextSweep }
@@ -46,19 +52,33 @@ package struct StoreMachine: Sendable {
         StoreMachine.capacity - approximateSnapshotSize - 128 * (queues.index.nodeCount + retained.nodeCount)
     }
 
+    /// Estimates the work of applying a command now.
+    package func work(of command: StoreCommand) -> Int {
+        switch command {
+        case .publish(_, _, _, let message?): message.withTopic(queues.index.subscriberCount)
+        case .subscribe(_, let subscriptions):
+            subscriptions.reduce(0) { work, one in
+                work > RetainedMessages.searchLimit || one.isShared
+                    ? work : work + retained.work(ofMatching: one.filter)
+            }
+        default: 0
+        }
+    }
+
     // MARK: Entries
 
     /// Applies a committed entry. What follows a malformed part of it is ignored, identically on every replica.
     package mutating func apply(_ entry: Entry, into effects: inout [StoreEffect]) {
         swap(&effects, &queues.effects)
         defer { swap(&effects, &queues.effects) }
-        appliedIndex = entry.index
+        (appliedIndex, queues.work) = (entry.index, 0)
         queues.time = max(time, WallTime(milliseconds: min(entry.header.timestamp.milliseconds, 1 << 60)))
         if entry.header.kind == .commands {
             do { try applyBatches(of: entry) } catch { faults += 1 }
         }
+        let limit = work + StoreMachine.workLimit
         for _ in 0..<StoreMachine.deadlinesPerEntry {
-            guard let session = queues.sessions.takeDue(at: time) else { break }
+            guard work < limit, let session = queues.sessions.takeDue(at: time) else { break }
             meetDeadline(of: session)
         }
         if let nextSweep, nextSweep <= time { sweep() }
@@ -83,9 +103,15 @@ package struct StoreMachine: Sendable {
     }
 
     private mutating func apply(_ batch: StoreBatch, from start: MessagePosition) throws(DecodingFailure) {
+        // A leader may cut a batch, so the beginning of a repeated one may have been applied.
+        var repeated = batch.sender.map { gateways[$0].applied + 1 - batch.firstSequence } ?? 0
         try batch.commands.decode { reader throws(DecodingFailure) in
             while !reader.isAtEnd {
                 let command = try StoreCommand(decoding: &reader, in: batch.commands)
+                guard repeated == 0 else {
+                    repeated -= 1
+                    continue
+                }
                 var position = start
                 position.end += reader.offset
                 if let gateway = batch.sender?.gateway {
@@ -124,9 +150,11 @@ package struct StoreMachine: Sendable {
         case .unsubscribe(let connection, let filters):
             guard let session = session(of: connection, on: gateway) else { return .gone }
             for filter in filters { queues.unsubscribe(filter, for: session) }
-        case .publish(let connection, let packetID, let message):
+        case .publish(let connection, let packetID, let checksum, let message):
             let session = session(of: connection, on: gateway)
-            guard packetID == 0 else { return session.map { publishOnce(message, packetID, $0, position) } ?? .gone }
+            guard packetID == 0 else {
+                return session.map { publishOnce(message, packetID, checksum, $0, position) } ?? .gone
+            }
             if let message { return publish(message, from: session, at: position, isAtomic: false) }
         case .release(let connection, let packetID):
             guard let session = session(of: connection, on: gateway) else { return .gone }
@@ -162,7 +190,9 @@ package struct StoreMachine: Sendable {
             return .superseded(stamp: stamp)
         }
         // A returning client is what empties a full store.
-        guard existing != nil || room > 0 else { return .quotaExceeded }
+        guard room > (existing == nil ? 0 : request.will == nil ? .min : -StoreMachine.reserve) else {
+            return .quotaExceeded
+        }
         if let number = existing {
             disconnect(number, publishesWill: true, sentThrough: nil, reason: .takenOver)
             meetDeadline(of: number)
@@ -268,11 +298,13 @@ package struct StoreMachine: Sendable {
         var replay: [QueuedMessage] = []
         var size = 0
         let allowed = limits.queuedMessages + limits.retainedMessages - (queues.sessions[number]?.queue.count ?? 0)
+        let limit = work + RetainedMessages.searchLimit
         for subscription in subscriptions {
             let isNew = queues.sessions.read(number) { $0.subscriptions[subscription.filter] == nil } ?? true
             if isNew { size += 16 + subscription.filter.count }
             guard !subscription.isShared, subscription.options.wantsRetained(isNew: isNew) else { continue }
-            for id in retained.messages(matching: subscription.filter) {
+            guard work <= limit else { return .quotaExceeded }
+            for id in retained.messages(matching: subscription.filter, work: &queues.work) {
                 guard let message = queues.messages[id], !message.isExpired(at: time) else { continue }
                 replay.append(
                     QueuedMessage(
@@ -297,18 +329,20 @@ package struct StoreMachine: Sendable {
     var queueRoom: Int { min(limits.totalQueuedMessages - queues.rows, room / 8) }
 
     private mutating func publishOnce(
-        _ message: MQTTMessage?, _ packetID: UInt16, _ number: UInt64, _ position: MessagePosition
+        _ message: MQTTMessage?, _ packetID: UInt16, _ checksum: UInt32, _ number: UInt64, _ position: MessagePosition
     ) -> StoreOutcome {
-        if let serial = queues.sessions.read(number, { $0.incoming[packetID] }) ?? nil {
-            return .recorded(session: number, serial: serial)
+        // A device that restarts may forget its half of the session, and reuse the identifier for another message.
+        if let known = queues.sessions.read(number, { $0.incoming[packetID] }) ?? nil, known.checksum == checksum {
+            return .recorded(session: number, serial: known.serial)
         }
+        guard room > -StoreMachine.reserve else { return .quotaExceeded }
         // The client may repeat a refused message, so no session must have it.
         if let message, publish(message, from: number, at: position, isAtomic: true) == .quotaExceeded {
             return .quotaExceeded
         }
         let serial = queues.sessions.update(number) { session in
             session.lastSerial += 1
-            session.incoming[packetID] = session.lastSerial
+            session.incoming[packetID] = (session.lastSerial, checksum)
             return session.lastSerial
         }
         return .recorded(session: number, serial: serial ?? 0)

@@ -32,8 +32,8 @@ package struct StoredSession: Sendable {
     package internal(set) var queue = DeliveryQueue()
     /// The shared subscriptions from which deliveries came, by delivery number.
     var borrowed: [UInt64: Bytes] = [:]
-    /// The QoS 2 messages that the client has published and not released: their serial numbers, by packet identifier.
-    var incoming: [UInt16: UInt64] = [:]
+    /// The QoS 2 messages that the client has published and not released, by packet identifier.
+    var incoming: [UInt16: (serial: UInt64, checksum: UInt32)] = [:]
     var lastSerial: UInt64 = 0
 
     package var sortedSubscriptions: [MQTTSubscription] {
@@ -50,7 +50,7 @@ package struct StoredSession: Sendable {
     }
 
     /// The estimated size in a snapshot, without the subscriptions and the queue.
-    var baseSize: Int { 64 + clientID.count + user.count + (will?.topic.count ?? 0) + 12 * incoming.count }
+    var baseSize: Int { 64 + clientID.count + user.count + (will?.topic.count ?? 0) + 16 * incoming.count }
 }
 
 extension StoredSession {
@@ -83,7 +83,8 @@ extension StoredSession {
         writer.put(lastSerial)
         writer.put(incoming.sorted { $0.key < $1.key }) {
             $0.put($1.key)
-            $0.put($1.value)
+            $0.put($1.value.serial)
+            $0.put($1.value.checksum)
         }
     }
 
@@ -111,7 +112,7 @@ extension StoredSession {
         lastSerial = try reader.number()
         for _ in 0..<(try reader.count()) {
             let packetID: UInt16 = try reader.number()
-            incoming[packetID] = try reader.number() as UInt64
+            incoming[packetID] = (try reader.number() as UInt64, try reader.number() as UInt32)
         }
     }
 }

@@ -74,6 +74,13 @@ package struct SubscriptionIndex: Sendable {
         return .filterChanged(filter, after)
     }
 
+    /// The number of subscriptions that match a topic.
+    func subscriberCount(of topic: UnsafeRawBufferPointer) -> Int {
+        var slots: [Int] = []
+        filters.filters(matching: topic, into: &slots)
+        return slots.reduce(0) { $0 + (filters[slot: $1].map { $0.sessions.count + $0.shared.count } ?? 0) }
+    }
+
     /// Returns the sessions that keep a message, each once and in ascending order, and the shared subscriptions.
     func recipients(
         of topic: Bytes, isKept: Bool, from publisher: UInt64?

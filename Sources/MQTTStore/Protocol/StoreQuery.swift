@@ -13,6 +13,16 @@ package enum StoreQuery: Hashable, Sendable {
     /// The next page of a backup.
     case export(ExportCursor)
 
+    /// The bytes that it holds besides a fixed part.
+    package var size: Int {
+        switch self {
+        case .hasSession(let clientID): clientID.count
+        case .retained(let filters): filters.reduce(0) { $0 + 32 + $1.count }
+        case .messages(let ids): 8 * ids.count
+        case .summary, .sessions, .export: 0
+        }
+    }
+
     func encode(into writer: inout ByteWriter) {
         switch self {
         case .hasSession(let clientID):
@@ -90,7 +100,7 @@ package enum StoreAnswer: Hashable, Sendable {
     case hasSession(Bool)
     /// The matches are ordered by message, oldest first. The page has those of their messages that were in memory.
     case retained([RetainedMatch], MessagePage)
-    /// The filters match more retained messages than a subscriber may receive at once.
+    /// The filters match more retained messages than a subscriber may receive at once, or take too long to search.
     case tooManyRetained
     case messages(MessagePage)
     case summary(StoreSummary)

@@ -11,6 +11,8 @@ package struct StoreReader {
     let content: (StoredMessage) -> MQTTMessage?
     /// The entries that have to be read, after `answer` has returned nil.
     package internal(set) var missing: [LogIndex] = []
+    /// The cost of its searches, in the units of `StoreMachine.workLimit`.
+    package private(set) var work = 0
 
     /// - Parameter content: returns nil if the message's entry is not in memory.
     package init(_ machine: StoreMachine, time: WallTime, content: @escaping (StoredMessage) -> MQTTMessage?) {
@@ -34,7 +36,10 @@ package struct StoreReader {
     private mutating func retained(_ filters: [Bytes]) -> StoreAnswer {
         var matches: [RetainedMatch] = []
         for (position, filter) in filters.enumerated() {
-            matches += machine.retained.messages(matching: filter).map { RetainedMatch(message: $0, filter: position) }
+            guard work <= RetainedMessages.searchLimit else { return .tooManyRetained }
+            matches += machine.retained.messages(matching: filter, work: &work).map {
+                RetainedMatch(message: $0, filter: position)
+            }
             guard matches.count <= 2 * max(machine.limits.retainedMessages, machine.retained.count) else {
                 return .tooManyRetained
             }
@@ -64,7 +69,7 @@ package struct StoreReader {
         return page
     }
 
-    private func sessions(_ selection: SessionSelection) -> StoreAnswer {
+    private mutating func sessions(_ selection: SessionSelection) -> StoreAnswer {
         let table = machine.queues.sessions
         guard !selection.isExact else {
             let found = table.clients[selection.prefix].flatMap { table[$0] }
@@ -73,6 +78,7 @@ package struct StoreReader {
         let prefix = selection.prefix.toArray()
         var rows: [(clientID: Bytes, number: UInt64, backlog: Int)] = []
         var matching = 0
+        work += table.count
         for (clientID, number) in table.clients where clientID.withUnsafeBytes({ $0.starts(with: prefix) }) {
             matching += 1
             guard selection.after.precedes(clientID) else { continue }

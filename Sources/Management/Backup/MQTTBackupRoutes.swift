@@ -17,6 +17,8 @@ struct MQTTBackupRoutes {
     private struct Restored: ResponseEncodable {
         /// The records that did not fit within the store's limits.
         var refused: Int
+        /// The sessions that were not restored because the store already has them.
+        var existing_sessions: Int
     }
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
@@ -60,6 +62,7 @@ struct MQTTBackupRoutes {
         }
         let outcomes = try await store.submit(records.map(StoreCommand.restore))
         guard !outcomes.contains(.gone) else { throw HTTPError(.notFound, message: "the MQTT store was deleted") }
-        return Restored(refused: outcomes.count { $0 == .quotaExceeded })
+        let existing = zip(records, outcomes).count { if case .session = $0 { $1 == .notFound } else { false } }
+        return Restored(refused: outcomes.count { $0 == .quotaExceeded }, existing_sessions: existing)
     }
 }

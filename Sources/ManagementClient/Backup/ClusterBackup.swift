@@ -15,6 +15,8 @@ package struct BackupSummary: Hashable, Sendable {
     package var pausedLinks = 0
     /// The virtual hosts whose MQTT sessions and retained messages are included.
     package var mqttStores: Set<String> = []
+    /// The MQTT sessions that a restore has left as they were, because they existed.
+    package var existingSessions = 0
 }
 
 /// Writes a cluster's definitions and the messages of its durable queues into a file while clients go on, and brings
@@ -285,6 +287,7 @@ package struct ClusterBackup: Sendable {
                 let refused = Int(clamping: answer["refused"]?.integer ?? 0)
                 if refused > 0 { summary.refused["the MQTT store of virtual host '\(vhost)'", default: 0] += refused }
                 summary.mqttStores.insert(vhost)
+                summary.existingSessions += Int(clamping: answer["existing_sessions"]?.integer ?? 0)
             case .end(let messages): summary.messages = messages
             }
         }

@@ -12,10 +12,13 @@ final class MQTTApplication {
         var retains = false
         var subscriptions: [(filter: String, qos: QoS)] = []
         var hasWill = false
+        /// As a subscriber, it keeps adding the next topic below `news/`. As a publisher, it uses the latest of them.
+        var followsNews = false
     }
 
     private struct Outgoing {
         let packetID: UInt16
+        let topic: String
         let number: UInt64
         var isReleased = false
     }
@@ -31,6 +34,7 @@ final class MQTTApplication {
     private var attempt: UInt64 = 0
     private var hasSession = false
     private(set) var isSubscribed = false
+    private var awaitsNews = false
     private var outgoing: [Outgoing] = []
     private var lastPacketID: UInt16 = 0
     /// The QoS 2 deliveries without PUBREL.
@@ -57,6 +61,7 @@ final class MQTTApplication {
             connection.process.loop(after: .zero) { [unowned self] in
                 guard connection === self.connection, !loses(connection, rarity: 4) else { return }
                 for _ in 0...random.next(below: 3) { publish() }
+                subscribeToNews(on: connection)
             }
         }
     }
@@ -101,6 +106,7 @@ final class MQTTApplication {
     private func drop(closes: Bool = true) {
         guard let lost = connection.take() else { return }
         lost.giveUp(closes: closes)
+        awaitsNews = false
         abandoned = abandoned.filter(\.socket.isConnected) + [lost]
         if habits.hasWill && lost.isAccepted { checker.endedWithWill(attempt, of: habits.name) }
         guard !habits.isPersistent else { return }
@@ -113,6 +119,16 @@ final class MQTTApplication {
         if connection?.process === process { drop(closes: false) }
         for connection in abandoned where connection.process === process { connection.socket.disconnect() }
         abandoned.removeAll { $0.process === process }
+    }
+
+    /// Every node has to learn of each new subscription before the next message for it.
+    private func subscribeToNews(on connection: SimulatedMQTTConnection) {
+        guard habits.followsNews, isSubscribed, connection.isAccepted, !awaitsNews, workload.news < 900,
+            !simulation.isDraining
+        else { return }
+        awaitsNews = true
+        let next = MQTTSubscription(Bytes("news/\(workload.news + 1)"), SubscriptionOptions(qos: .atLeastOnce))
+        connection.send { $0.writeSubscribe(.subscribe, 1_001, [next], connection.version) }
     }
 
     // MARK: Publishing
@@ -131,7 +147,8 @@ final class MQTTApplication {
             !simulation.isDraining, workload.areSessionsSubscribed
         else { return }
         repeat { lastPacketID = lastPacketID % 32 + 1 } while outgoing.contains { $0.packetID == lastPacketID }
-        let new = Outgoing(packetID: lastPacketID, number: checker.published(by: habits))
+        let topic = habits.followsNews ? "news/\(workload.news)" : habits.name
+        let new = Outgoing(packetID: lastPacketID, topic: topic, number: checker.published(on: topic))
         outgoing.append(new)
         send(new, on: connection, isDuplicate: false)
         _ = loses(connection)
@@ -141,7 +158,7 @@ final class MQTTApplication {
         guard !item.isReleased else { return acknowledge(.pubrel, item.packetID, on: connection) }
         var header = PublishHeader(qos: habits.publishes ?? .atLeastOnce)
         (header.packetID, header.isDuplicate, header.retain) = (item.packetID, isDuplicate, habits.retains)
-        let content = message(habits.name, item.number, header.qos, retain: habits.retains)
+        let content = message(item.topic, item.number, header.qos, retain: habits.retains)
         connection.send { $0.writePublish(content, header, connection.version) }
     }
 
@@ -157,8 +174,8 @@ final class MQTTApplication {
         case .connack: accepted(try Connack(packet, connection.version), connection)
         case .suback:
             guard try Suback(packet, connection.version).codes.allSatisfy({ !$0.isError }) else { return drop() }
-            isSubscribed = true
-            checker.subscribed(habits)
+            if awaitsNews { workload.news += 1 } else { checker.subscribed(habits) }
+            (isSubscribed, awaitsNews) = (true, false)
             workload.publishSoon()
         case .publish: received(try Publish(packet, connection.version, isFromServer: true), connection)
         case .pubrel:
@@ -194,7 +211,7 @@ final class MQTTApplication {
             return simulation.fail("MQTT packets", "\(habits.name) got an unexpected \(answer.type.name)")
         }
         if answer.type != .pubcomp && !answer.reason.isError {
-            checker.acknowledged(outgoing[index].number, of: habits)
+            checker.acknowledged(outgoing[index].number, on: outgoing[index].topic, isRetained: habits.retains)
         }
         guard answer.type == .pubrec && !answer.reason.isError else { return _ = outgoing.remove(at: index) }
         outgoing[index].isReleased = true

@@ -96,7 +96,9 @@ final class MQTTChecker {
 
     func subscribed(_ habits: MQTTApplication.Habits) {
         guard !habits.isPersistent else {
-            subscribers[key(habits), default: Subscriber()].filters = habits.subscriptions.map(\.filter)
+            // A topic below `news/` is used only after its SUBACK packet.
+            let filters = habits.followsNews ? ["news/#"] : habits.subscriptions.map(\.filter)
+            subscribers[key(habits), default: Subscriber()].filters = filters
             subscribers[key(habits)]?.isPersistent = true
             return
         }
@@ -111,17 +113,17 @@ final class MQTTChecker {
     // MARK: Messages
 
     /// Returns the number of a new message.
-    func published(by habits: MQTTApplication.Habits) -> UInt64 {
-        let number = lastNumbers[habits.name, default: 0] + 1
-        lastNumbers[habits.name] = number
-        if simulation.isUndisturbed { calmMessages[Message(topic: habits.name, number: number)] = published }
+    func published(on topic: String) -> UInt64 {
+        let number = lastNumbers[topic, default: 0] + 1
+        lastNumbers[topic] = number
+        if simulation.isUndisturbed { calmMessages[Message(topic: topic, number: number)] = published }
         published += 1
         return number
     }
 
-    func acknowledged(_ number: UInt64, of habits: MQTTApplication.Habits) {
-        let message = Message(topic: habits.name, number: number)
-        if habits.retains { lastRetained[habits.name] = max(lastRetained[habits.name] ?? 0, number) }
+    func acknowledged(_ number: UInt64, on topic: String, isRetained: Bool) {
+        let message = Message(topic: topic, number: number)
+        if isRetained { lastRetained[topic] = max(lastRetained[topic] ?? 0, number) }
         // Between nodes that cannot reach each other, messages for clean sessions wait in the sender's memory.
         let count = simulation.isUndisturbed ? calmMessages.removeValue(forKey: message) : nil
         owe(message) { subscriber in

@@ -13,9 +13,12 @@ final class MQTTWorkload {
         Habits(name: "data/clean", isPersistent: false, publishes: .atLeastOnce, hasWill: true),
         Habits(name: "archive", subscriptions: [("data/#", .exactlyOnce), ("data/+", .atLeastOnce)]),
         Habits(name: "monitor", subscriptions: [("wills/#", .exactlyOnce), ("data/exact", .exactlyOnce)]),
+        Habits(name: "reporter", isPersistent: false, publishes: .atLeastOnce, followsNews: true),
+        Habits(name: "reader", subscriptions: [("news/0", .atLeastOnce)], followsNews: true),
         Habits(name: "worker-1", subscriptions: [("$share/workers/data/+", .atLeastOnce)]),
         Habits(name: "worker-2", subscriptions: [("$share/workers/data/+", .atLeastOnce)]),
-        Habits(name: "viewer-1", isPersistent: false, subscriptions: [("data/#", .exactlyOnce)]),
+        Habits(
+            name: "viewer-1", isPersistent: false, subscriptions: [("data/#", .exactlyOnce), ("news/#", .atLeastOnce)]),
         Habits(name: "viewer-2", isPersistent: false, subscriptions: [("+/exact", .exactlyOnce)], hasWill: true),
     ]
 
@@ -24,6 +27,8 @@ final class MQTTWorkload {
     let model: MQTTStoreModel
     /// The mean number of steps after which a client loses its connection.
     let stepsPerLoss: UInt64
+    /// The last topic below `news/` for which a persistent session has got its SUBACK packet.
+    var news = 0
     private var applications: [MQTTApplication] = []
 
     init(_ simulation: Simulation) {

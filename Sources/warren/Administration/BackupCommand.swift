@@ -62,6 +62,9 @@ extension NodeCommand {
             for (queue, count) in summary.refused.sorted(by: { $0.key < $1.key }) {
                 complain("\(queue) is full and refused \(count) messages")
             }
+            if summary.existingSessions > 0 {
+                complain("MQTT sessions that already existed, and were not restored: \(summary.existingSessions)")
+            }
             if summary.pausedLinks > 0 {
                 complain(
                     "shovels and federation upstreams restored as paused: \(summary.pausedLinks). When no other "

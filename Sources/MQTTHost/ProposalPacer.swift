@@ -1,0 +1,49 @@
+import MQTTStore
+import Primitives
+import QuorumQueue
+
+/// Holds the gateways' batches back, and cuts them, so that no entry takes long to apply.
+///
+/// The size of a batch does not bound its work: one small message may go to a hundred thousand sessions.
+struct ProposalPacer {
+    private var waiting = Ring<StoreBatch>()
+    /// The estimated work of what has been proposed and may not have been applied.
+    private var unapplied = 0
+
+    var isEmpty: Bool { waiting.isEmpty }
+
+    mutating func append(_ batch: StoreBatch) { waiting.append(batch) }
+
+    /// The gateway sends its batches again when it attaches.
+    mutating func removeBatches(of gateway: GatewayID) {
+        for _ in 0..<waiting.count {
+            if let batch = waiting.popFirst(), batch.sender?.gateway != gateway { waiting.append(batch) }
+        }
+    }
+
+    /// - Parameter isIdle: whether everything that has been proposed is applied now.
+    mutating func noteApplied(work: Int, isIdle: Bool) { unapplied = isIdle ? 0 : max(0, unapplied - work) }
+
+    /// Returns the next commands to propose, or nil until earlier ones have been applied.
+    mutating func next(for machine: borrowing StoreMachine, limit: Int) -> StoreBatch? {
+        guard unapplied < limit, var batch = waiting.first else { return nil }
+        let commands = batch.commands
+        var (count, end): (UInt64, Int) = (0, 0)
+        do throws(DecodingFailure) {
+            try commands.decode { reader throws(DecodingFailure) in
+                while !reader.isAtEnd && unapplied < limit {
+                    unapplied += machine.work(of: try StoreCommand(decoding: &reader, in: commands))
+                    (count, end) = (count + 1, reader.offset)
+                }
+            }
+        } catch {
+            // The machine counts the fault.
+            end = commands.count
+        }
+        guard end < commands.count else { return waiting.popFirst() }
+        waiting[0].commands = commands[end..<commands.count]
+        waiting[0].firstSequence += count
+        batch.commands = commands[0..<end]
+        return batch
+    }
+}
