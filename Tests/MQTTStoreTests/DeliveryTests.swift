@@ -65,6 +65,16 @@ import Testing
         #expect(store.queued("a") == "x x")
     }
 
+    @Test func aReusedPacketIdentifierWithAnotherTopicOrPayloadIsANewMessage() {
+        store.connect("a", 1, to: subscription("#", 2))
+        store.publish(message("t", "x", .exactlyOnce, expiry: 9), from: 1, id: 9)
+        store.publish(message("t", "x", .exactlyOnce, expiry: 8), from: 1, id: 9)
+        #expect(store.queued("a") == "x")
+        store.publish(message("t", "y", .exactlyOnce), from: 1, id: 9)
+        #expect(store.publish(message("u", "y", .exactlyOnce), from: 1, id: 9) == .recorded(session: 1, serial: 3))
+        #expect(store.queued("a") == "x y y")
+    }
+
     @Test func aReceivedQoS2DeliveryKeepsOnlyItsNumber() {
         store.connect("a", 1, to: subscription("t", 2))
         store.publish(message("t", "x", .exactlyOnce))
@@ -171,6 +181,25 @@ import Testing
         #expect(["offline", "b"].map(store.queued) == ["x", "y"])
         #expect(store.send(.subscribe(connection: 2, [subscription("s"), subscription("r")])) == .quotaExceeded)
         #expect(store.summary.subscriptions == 2)
+    }
+
+    @Test func searchesOfRetainedTopicsHaveAWorkLimit() {
+        // The filter `+` visits each of these topics and matches none.
+        let commands = (0..<2_048).map {
+            StoreCommand.publish(connection: 0, packetID: 0, message("$\($0)", "x", retain: true))
+        }
+        store.apply([store.batch(commands, from: store.sender(1))])
+        store.connect("a", 1)
+        let filters = [MQTTSubscription](repeating: subscription("+"), count: 600)
+        #expect(store.send(.subscribe(connection: 1, filters)) == .quotaExceeded)
+        #expect(store.answer(.retained(filters.map(\.filter))) == .tooManyRetained)
+        #expect(store.summary.subscriptions == 0)
+        let few = StoreCommand.subscribe(connection: 1, Array(filters.prefix(10)))
+        let estimate = store.machine.work(of: few)
+        store.send(few)
+        #expect(store.summary.subscriptions == 1)
+        #expect(estimate == 20_490)
+        #expect(store.machine.work == estimate)
     }
 
     @Test func retainedMessagesAreLimitedInNumberAndSize() {

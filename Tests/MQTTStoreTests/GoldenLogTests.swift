@@ -25,7 +25,6 @@ import Testing
         }
         try #require(lines.count == GoldenLogTests.length + 2)
         let store = TestStore()
-        var tags = Set<UInt8>()
         for (checksum, bytes) in lines.dropLast(2) {
             let entry = try Entry(bytes)
             store.log.append(entry)
@@ -33,9 +32,8 @@ import Testing
             try #require("\(CRC32C.checksum(store.machine.snapshot))" == checksum, "\(entry.index) has another effect")
             let commands = try GoldenLogTests.encodeAgain(entry.bodies)
             #expect(Bytes(commands.flatMap(\.self)) == entry.bodies)
-            tags.formUnion(commands.map { $0[0] })
         }
-        #expect(tags == Set<UInt8>(1...13).union(32...34), "the log must have every kind of command")
+        #expect(try GoldenLogTests.hasEveryCommand(store.log))
         let (snapshot, backup) = (lines[lines.count - 2].bytes, lines[lines.count - 1].bytes)
         #expect(try StoreMachine(snapshot: snapshot).snapshot == store.machine.snapshot)
         #expect(try RestoreCommand.all(in: backup) == store.export().flatMap(\.self))
@@ -51,17 +49,25 @@ import Testing
         }
     }
 
-    private static func record() throws -> String {
+    private static func hasEveryCommand(_ log: [Entry]) throws -> Bool {
+        let commands = try log.flatMap { try encodeAgain($0.bodies) }
+        let tags = Set(commands.map { $0[0] })
+        return tags == Set<UInt8>(1...13).union(32...34)
+    }
+
+    /// Records the first workload that has every kind of command.
+    private static func record(seed: UInt64 = 1) throws -> String {
         func line(_ label: String, _ bytes: Bytes) -> String {
             "\(label) \(Data(bytes.toArray()).base64EncodedString())\n"
         }
-        let workload = Workload(seed: 1)
+        let workload = Workload(seed: seed)
         let store = workload.store
         var text = ""
         for index in 0..<length {
             workload.step()
             text += line("\(CRC32C.checksum(store.machine.snapshot))", store.log[index].bytes)
         }
+        guard try hasEveryCommand(store.log) || seed == 50 else { return try record(seed: seed + 1) }
         let records = try store.export().joined()
         let backup = written { writer in records.forEach { $0.encode(into: &writer) } }
         return text + line("snapshot", store.machine.snapshot) + line("backup", backup)

@@ -116,6 +116,15 @@ import Testing
         #expect([send(1, process: 2), send(3), send(2)] == [3, 3, 3])
     }
 
+    @Test func onlyTheNewCommandsOfAnOverlappingBatchAreApplied() {
+        store.connect("a", 1, node: 2, to: subscription("t"))
+        let commands = ["x", "y", "z"].map { StoreCommand.publish(connection: 0, packetID: 0, message("t", $0)) }
+        let batches = [2, 1, 3, 3].map { store.batch(Array(commands.prefix($0)), from: store.sender(1)) }
+        for batch in batches { store.apply([batch]) }
+        #expect(store.queued("a") == "x y z")
+        #expect(store.machine.gateways[store.sender(1)].applied == 3)
+    }
+
     @Test func outcomesAreKeptUntilTheGatewayHasSeenThem() {
         let (sender, commands) = (store.sender(1), StoreBatch([.release(connection: 9, packetID: 1)]).commands)
         for sequence: UInt64 in 1...3 {

@@ -112,7 +112,7 @@ final class TestStore {
 
     @discardableResult func publish(_ message: MQTTMessage, from connection: UInt64 = 0, id: UInt16 = 0) -> StoreOutcome
     {
-        send(.publish(connection: connection, packetID: id, message))
+        send(.publish(connection: connection, packetID: id, checksum: message.checksum, message))
     }
 
     // MARK: Reading

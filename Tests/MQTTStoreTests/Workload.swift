@@ -33,8 +33,9 @@ final class Workload {
         let client = pick(Workload.clients)
         let own = random.oneIn(12) ? nil : store.session(client)?.connection?.gateway.node.rawValue
         let commands = (0...random.next(below: 3)).map { _ in command(for: client) }
-        let batch = store.batch(commands, from: store.sender(own ?? pick([1, 2])))
-        store.apply(random.oneIn(10) ? [batch, batch] : [batch])
+        let sender = store.sender(own ?? pick([1, 2]))
+        let (start, batch) = (store.batch([commands[0]], from: sender), store.batch(commands, from: sender))
+        store.apply(random.oneIn(10) ? [start, batch] : [batch])
     }
 
     private func leaderCommand() -> StoreCommand {
@@ -59,7 +60,9 @@ final class Workload {
                 sentThrough: delivery)
         case 1...3: return .subscribe(connection: connection, [anySubscription(), anySubscription()])
         case 4: return .unsubscribe(connection: connection, [anySubscription().filter])
-        case 5...7: return .publish(connection: connection, packetID: pick([0, 1, 2]), anyMessage())
+        case 5...7:
+            return .publish(
+                connection: connection, packetID: pick([0, 1, 2]), checksum: UInt32(serial % 2), anyMessage())
         case 8: return .publish(connection: connection, packetID: 3, nil)
         case 9: return .release(connection: connection, packetID: pick([1, 2, 3]))
         case 10: return .received(connection: connection, number: delivery)
