@@ -192,6 +192,7 @@ let package = Package(
             dependencies: [
                 "AMQP", "AMQP10", "Gateway", "Links", "LogStore", "Messages", "PeerLink", "Primitives", "QueueClient",
                 "QuorumQueue", "Raft", "Replication", "STOMP", "Settings", "StreamLog", "StreamProtocol", "Topology",
+                "MQTT", "MQTTServer", "MQTTStore",
             ], path: "Tests/FuzzTargets", swiftSettings: settings),
 
         .executableTarget(

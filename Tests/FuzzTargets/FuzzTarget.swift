@@ -12,7 +12,7 @@ package struct FuzzTarget: Sendable {
 
     package static let all: [FuzzTarget] = [
         .amqp, .amqp10, .peer, .log, .snapshot, .streamlog, .message, .configuration, .stomp, .stream, .transport,
-        .link, .linkFrames,
+        .link, .linkFrames, .mqtt, .mqttStore, .mqttFrames,
     ]
 }
 
