@@ -45,15 +45,7 @@ struct BenchCommand: MeasuringCommand {
             valueName: "host:port[,host:port…]"))
     var streamProtocol: HostPortAddresses?
 
-    @Option(
-        help: ArgumentHelp(
-            "Publish and subscribe with MQTT 5.0 at these addresses, with topics in place of queues. Messages have QoS "
-                + "1, or QoS 0 with --window 0. Sessions are persistent unless --no-persistent is given.",
-            valueName: "host:port[,host:port…]"))
-    var mqtt: HostPortAddresses?
-
-    @Flag(help: "With --mqtt, use QoS 2.")
-    var exactlyOnce = false
+    @OptionGroup var mqtt: MQTTLoadOptions
 
     @Option(help: "Number of queues. They are declared for the run and deleted afterwards.")
     var queues = 1
@@ -149,7 +141,7 @@ struct BenchCommand: MeasuringCommand {
                 "A comparison over the stream protocol requires --stream-protocol, --compare and "
                     + "--compare-stream-protocol.")
         }
-        if (other.compareMqtt != nil) != (other.compare != nil && mqtt != nil) {
+        if (other.compareMqtt != nil) != (other.compare != nil && mqtt.addresses != nil) {
             throw ValidationError("A comparison over MQTT requires --mqtt, --compare and --compare-mqtt.")
         }
         if svg != nil && isSingle { throw ValidationError("--svg requires --suite, --compare or --runs.") }
@@ -211,8 +203,8 @@ struct BenchCommand: MeasuringCommand {
         options.consumerAddresses = consumeFrom?.addresses ?? []
         options.stompAddresses = stomp?.settings(like: amqp) ?? []
         options.streamAddresses = streamProtocol?.settings(like: amqp) ?? []
-        options.mqttAddresses = mqtt?.settings(like: amqp) ?? []
-        options.isExactlyOnce = exactlyOnce
+        options.mqttAddresses = mqtt.addresses?.settings(like: amqp) ?? []
+        options.isExactlyOnce = mqtt.exactlyOnce
         options.queues = queues
         options.queueType = streamProtocol != nil && queueType == "quorum" ? "stream" : queueType
         options.publishers = publishers
@@ -232,6 +224,20 @@ struct BenchCommand: MeasuringCommand {
         options.label = label
         return options
     }
+}
+
+/// The options of a load that uses MQTT.
+struct MQTTLoadOptions: ParsableArguments {
+    @Option(
+        name: .customLong("mqtt"),
+        help: ArgumentHelp(
+            "Publish and subscribe with MQTT 5.0 at these addresses, with topics in place of queues. Messages have QoS "
+                + "1, or QoS 0 with --window 0. Sessions are persistent unless --no-persistent is given.",
+            valueName: "host:port[,host:port…]"))
+    var addresses: HostPortAddresses?
+
+    @Flag(help: "With --mqtt, use QoS 2.")
+    var exactlyOnce = false
 }
 
 /// The broker that a benchmark is compared with.
