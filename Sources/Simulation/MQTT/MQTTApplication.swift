@@ -47,6 +47,11 @@ final class MQTTApplication {
 
     private var checker: MQTTChecker { workload.checker }
 
+    private func tell(_ event: @autoclosure () -> String) {
+        simulation.trace.tell(
+            "MQTT \(habits.name) on \(connection.map { "\($0.process.node)" } ?? "no node") \(event())")
+    }
+
     var unfinishedWork: String? {
         guard connection?.isAccepted == true else { return "\(habits.name) is not connected" }
         guard isSubscribed || habits.subscriptions.isEmpty else { return "\(habits.name) is not subscribed" }
@@ -104,6 +109,7 @@ final class MQTTApplication {
     }
 
     private func drop(closes: Bool = true) {
+        tell("drops its connection")
         guard let lost = connection.take() else { return }
         lost.giveUp(closes: closes)
         awaitsNews = false
@@ -158,6 +164,7 @@ final class MQTTApplication {
         guard !item.isReleased else { return acknowledge(.pubrel, item.packetID, on: connection) }
         var header = PublishHeader(qos: habits.publishes ?? .atLeastOnce)
         (header.packetID, header.isDuplicate, header.retain) = (item.packetID, isDuplicate, habits.retains)
+        tell("publishes \(item.topic) \(item.number) as \(item.packetID)")
         let content = message(item.topic, item.number, header.qos, retain: habits.retains)
         connection.send { $0.writePublish(content, header, connection.version) }
     }
@@ -170,6 +177,7 @@ final class MQTTApplication {
 
     private func take(_ packet: Packet, on connection: SimulatedMQTTConnection) throws(MQTTError) {
         guard !loses(connection) else { return }
+        if packet.type == .connack || packet.type == .suback { tell("gets \(packet.type.name)") }
         switch packet.type {
         case .connack: accepted(try Connack(packet, connection.version), connection)
         case .suback:
@@ -210,6 +218,7 @@ final class MQTTApplication {
         guard let index = outgoing.firstIndex(where: { $0.packetID == answer.packetID }) else {
             return simulation.fail("MQTT packets", "\(habits.name) got an unexpected \(answer.type.name)")
         }
+        tell("gets \(answer.type.name) \(answer.reason.rawValue) for \(outgoing[index].number)")
         if answer.type != .pubcomp && !answer.reason.isError {
             checker.acknowledged(outgoing[index].number, on: outgoing[index].topic, isRetained: habits.retains)
         }
@@ -223,6 +232,7 @@ final class MQTTApplication {
             topic: String(decoding: packet.topic, as: UTF8.self),
             number: UInt64(String(decoding: packet.payload.prefix { $0 != 32 }, as: UTF8.self)) ?? 0, qos: packet.qos,
             packetID: packet.packetID, isDuplicate: packet.isDuplicate, isRetained: packet.retain)
+        tell("receives \(delivery.topic) \(delivery.number) as \(delivery.packetID)")
         checker.arrived(delivery, at: habits)
         if packet.qos != .exactlyOnce || unreleased.insert(packet.packetID).inserted {
             checker.delivered(delivery, to: habits)
