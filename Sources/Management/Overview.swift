@@ -36,6 +36,8 @@ struct Overview {
         var contexts: [ContextView]?
         var cluster_tags: JSON
         var unstarted_links: UnstartedLinks?
+        /// Absent if there are none.
+        var mqtt_stores: [MQTTStoreHealth]?
         // The configuration's `node_tags` are not kept.
         var node_tags = JSON.object([:])
         // RabbitMQ's switches, as tools ask for them.
@@ -91,7 +93,8 @@ struct Overview {
                     exchanges: vhosts.reduce(0) { $0 + topology.exchanges(vhost: $1).count },
                     queues: vhosts.reduce(0) { $0 + topology.queues(vhost: $1).count }),
                 queue_totals: held.lengths, message_stats: held.messageStatistics, cluster_tags: topology.clusterTags,
-                unstarted_links: UnstartedLinks(in: topology, for: principal))
+                unstarted_links: UnstartedLinks(in: topology, for: principal),
+                mqtt_stores: MQTTStoreHealth.all(broker, for: principal))
         }
     }
 
@@ -117,7 +120,8 @@ struct Overview {
                 node: node,
                 listeners: nodes.flatMap(\.listeners) + own.map { ListenerView(node, $0.protocolName, $0.address) },
                 contexts: topology.nodes.compactMap { ContextView($0) }, cluster_tags: topology.clusterTags,
-                unstarted_links: UnstartedLinks(in: topology, for: principal))
+                unstarted_links: UnstartedLinks(in: topology, for: principal),
+                mqtt_stores: MQTTStoreHealth.all(broker, for: principal))
         }
     }
 }

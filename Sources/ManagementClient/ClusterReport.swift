@@ -94,15 +94,22 @@ package struct ClusterReport: Sendable {
     }
 
     /// Every node is up, connected to all others and has its replicas, at least one accepts clients, and every queue
-    /// has a leader. Alarms do not count, because they only block publishers.
+    /// and MQTT store has a leader. Alarms do not count, because they only block publishers.
     package var isHealthy: Bool {
         reachesAllNodes && nodes(.drained).count < nodes.count && missingLinks.isEmpty && unreadyNodes.isEmpty
-            && leaders.leaderless.isEmpty
+            && leaders.leaderless.isEmpty && leaderlessStores.isEmpty
     }
 
-    /// How many more nodes can fail before the metadata or one of the listed queues loses its majority. Nil if the node
-    /// that was asked cannot know.
-    package var faultTolerance: Int? { view.faultTolerance(of: page.queues) }
+    private var mqttStores: [JSON] { overview["mqtt_stores"]?.array ?? [] }
+
+    /// The virtual hosts whose MQTT store has no leader.
+    private var leaderlessStores: [String] {
+        mqttStores.filter { $0["has_leader"]?.bool == false }.compactMap { $0["vhost"]?.string }
+    }
+
+    /// How many more nodes can fail before the metadata, an MQTT store or one of the listed queues loses its majority.
+    /// Nil if the node that was asked cannot know.
+    package var faultTolerance: Int? { view.faultTolerance(of: page.queues.filter(\.isReplicatedQueue) + mqttStores) }
 
     /// A summary in one line.
     package var verdict: String { ((isHealthy ? [goodNews] : problems) + alarmClauses).joined(separator: "; ") }
@@ -130,6 +137,7 @@ package struct ClusterReport: Sendable {
             let named = leaderless.prefix(10).joined(separator: ", ").printable
             parts.append("\(leaderless.count) without a leader: \(named)" + (leaderless.count > 10 ? ", …" : ""))
         }
+        parts += leaderlessStores.prefix(10).map { "the MQTT store of virtual host '\($0.printable)' has no leader" }
         if parts.isEmpty { return [nodes.isEmpty ? "there are no nodes" : "every node is drained"] }
         return parts
     }

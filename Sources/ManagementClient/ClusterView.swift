@@ -61,11 +61,11 @@ struct ClusterView: Sendable {
             + "\(unreachable.count == 1 ? "it" : "they") may still be serving"
     }
 
-    /// How many more nodes can fail while the metadata and all of `queues` keep a majority; nil if the observer is
+    /// How many more nodes can fail while the metadata and all of `groups` keep a majority; nil if the observer is
     /// isolated.
-    func faultTolerance(of queues: [JSON]) -> Int? {
+    func faultTolerance(of groups: [JSON]) -> Int? {
         guard !isIsolated, !nodes.isEmpty else { return nil }
-        let replicas = queues.filter(\.isReplicatedQueue).compactMap { $0["members"]?.array?.map(\.text) }
+        let replicas = groups.compactMap { $0["members"]?.array?.map(\.text) }
         return ([nodes.map(\.nodeName)] + replicas).map(FaultTolerance(nodes: nodes).failures(amongMembers:)).min()
     }
 }

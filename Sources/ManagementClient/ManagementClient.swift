@@ -257,7 +257,7 @@ package actor ManagementClient {
 
     /// Reads a page of an MQTT store; see `MQTTBackupRoutes`. The first page has an empty cursor.
     func mqttBackupPage(of vhost: String, from cursor: String) async throws(ManagementFailure) -> [UInt8] {
-        let query = cursor.isEmpty ? Queries.current : "from=\(cursor.escaped)&\(Queries.current)"
+        let query = cursor.isEmpty ? "" : "from=\(cursor.escaped)"
         return try await ask(.GET, ["warren", "mqtt", vhost, "backup"], query: query, .change)
     }
 

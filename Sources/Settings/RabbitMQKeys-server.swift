@@ -96,6 +96,7 @@ extension RabbitMQKeys {
             keys: ["amqp1_0.*", "link_max_per_session", "session_max_per_connection"]
         ),
         passedOver("MQTT sessions are always replicated", keys: ["mqtt.durable_queue_type"]),
+        passedOver("use mqtt.max_session_expiry_interval_seconds", keys: ["mqtt.subscription_ttl"]),
         passedOver("topics with dots need no setting", keys: ["mqtt.sparkplug"]),
         passedOver(
             "connection_max limits the connections of all protocols", unless: "infinity",

@@ -44,7 +44,11 @@ extension ServerConfiguration {
             switch RabbitMQKeys.outcome(setting.key, setting.value) {
             case .holds?: return
             case .passedOver(let reason)?:
-                warnings.append("\(setting.origin): \(setting.key) has no effect: \(reason)")
+                // Earlier releases ignored these sections, so a misspelt key in them cannot stop the start.
+                let isOptional = ServerConfiguration.optionalSection(of: setting.key) != nil
+                let nearest = isOptional ? setting.key.nearest(of: ServerConfiguration.singleKeys) : nil
+                let hint = nearest.flatMap { $0.prefix(8) == setting.key.prefix(8) ? "; did you mean '\($0)'?" : nil }
+                warnings.append("\(setting.origin): \(setting.key) has no effect: \(reason)\(hint ?? "")")
             case .refused(let reason)?:
                 throw ConfigurationError(
                     "\(setting.origin): \(setting.shown) cannot be taken over from RabbitMQ: \(reason)")

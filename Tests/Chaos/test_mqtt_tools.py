@@ -25,8 +25,10 @@ def test_the_example_of_the_manual_runs():
     [program] = manual.blocks(manual.page("mqtt"), "python")
     for port in (1883, 1884, 1885):
         program = program.replace(f"port={port}", f"port=({port + OFFSET})")
-    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=60, check=True)
-    assert done.stdout.splitlines() == ["b'online'", "b'21.5'"]
+    for _ in range(2):
+        done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=60, check=True)
+        assert done.stdout == "sensors/kitchen b'21.5'\n"
+        wait_for(lambda: ask("warren/mqtt/%2F")["queued_messages"] == 0, what="the acknowledgement")
 
 
 def test_the_probe_gets_each_message_once_through_a_killed_leader(tmp_path):

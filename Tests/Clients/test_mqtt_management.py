@@ -91,13 +91,13 @@ def test_a_deleted_session_loses_its_connection_and_its_messages(site):
 def test_retained_messages_are_listed_and_cleared_by_filter(site):
     client = site.connect()
     large = bytes(range(256)) * 1024
-    for topic, payload in [("a/1", b"one"), ("a/2", large), ("a/3", large), ("b", b"<b>")]:
+    for topic, payload in [("a/1", b"one"), ("a/2", large), ("a/3", large), ("$b", b"<b>")]:
         assert client.publish(topic, payload, retain=True, content_type="text/plain") < 0x80
     rows = listed(site, "retained", "a/+", "--truncate", 3, node=1)
     assert [(row["topic"], row["payload_bytes"]) for row in rows] == [("a/1", 3), ("a/2", 1 << 18), ("a/3", 1 << 18)]
     assert (rows[0]["payload"], rows[0]["properties"]["content_type"]) == ("one", "text/plain")
     assert mqtt(site, "clear-retained", "a/#", node=2) == "Deleted 3 retained messages.\n"
-    assert [row["topic"] for row in listed(site, "retained")] == ["b"]
+    assert [row["topic"] for row in listed(site, "retained")] == ["$b"]
     for query in ("filter=a%2F%23%2Fb", "filter=", "filter=%00", "count=-1"):
         assert status_of(site, "GET", f"warren/mqtt/{site.vhost}/retained?{query}") == 400, query
 
@@ -105,7 +105,7 @@ def test_retained_messages_are_listed_and_cleared_by_filter(site):
 def test_a_deleted_store_is_replaced_by_an_empty_one(site):
     leave_backlog(site, "device", 1)
     client = site.resume(1, "other")
-    assert warren(site, "mqtt", "delete-store", site.vhost)[0] == 0
+    mqtt(site, "delete-store")
     assert client.ending() == 0x98
     site.await_metadata()
     assert not site.resume(2, "device").connack.is_session_present
@@ -143,6 +143,18 @@ def test_a_store_is_counted_once_in_the_metrics(own_site):
         for name in ("sessions", "connected_sessions", "queued_messages", "retained_messages")] == [1, 0, 3, 1]
 
 
+def test_the_status_of_the_cluster_covers_the_store(own_site):
+    site = own_site(size=3)
+    leave_backlog(site, "device", 1)
+    assert warren(site, "queue", "remove-member", "amq.mqtt-store", 3)[0] == 0
+    wait_for(lambda: "Fault tolerance: none" in warren(site, "status")[1])
+    assert site.cluster[0].get("warren/health")["queue_fault_tolerance"] == 0
+    wait_for(lambda: len(site.cluster[0].get("queues/quorum/%2F/amq.mqtt-store/status")) == 2)
+    site.cluster[1].kill()
+    wait_for(lambda: "the MQTT store of virtual host '/' has no leader" in warren(site, "status")[1])
+    assert site.cluster[0].get("warren/health")["leaderless"] == [{"name": "amq.mqtt-store", "vhost": "/"}]
+
+
 def test_sessions_and_retained_messages_survive_a_backup(own_site, tmp_path):
     site, file, count = own_site(), tmp_path / "backup", 600
     for client_id in ("first", "second"):
@@ -156,9 +168,9 @@ def test_sessions_and_retained_messages_survive_a_backup(own_site, tmp_path):
     assert {publisher.expect(PUBACK).code for _ in payloads} == {0}
     assert publisher.publish("state", b"on", retain=True) < 0x80
     code, output, _ = warren(site, "backup", file)
-    assert code == 0 and "MQTT sessions and retained messages of virtual host '/'" in output
+    assert code == 0 and "MQTT: 3 sessions, 1800 queued messages, 1 retained" in output
 
-    assert warren(site, "mqtt", "delete-store", "/")[0] == 0
+    mqtt(site, "delete-store")
     assert warren(site, "restore", file)[0] == 0
     code, _, complaint = warren(site, "restore", file)
     assert code == 0 and "already existed, and were not restored: 3" in complaint

@@ -159,3 +159,13 @@ def test_a_will_is_discarded_with_the_permission_for_it(site, is_deleted):
     wait_for(lambda: store_of(site)["sessions"] == 1)
     assert site.connect(2).publish("wills/marker") == 0
     assert monitor.take().topic == "wills/marker"
+
+
+@pytest.mark.parametrize("client_id, wildcard", [("*", "+"), ("#", "#"), ("a.*", "a/+")])
+def test_a_client_identifier_cannot_stand_for_a_wildcard(site, client_id, wildcard):
+    user = f"device-{site.vhost}"
+    site.add_user(user)
+    own = "^devices[.]{client_id}([.]|$)"
+    site.put(f"topic-permissions/{site.vhost}/{user}", {"exchange": "amq.topic", "write": own, "read": own})
+    site.connect(0, "d7", user=f"{site.vhost}:{user}").subscribe("devices/d7/#")
+    assert site.connect(0, client_id, user=f"{site.vhost}:{user}").try_subscribe(f"devices/{wildcard}") == [0x87]

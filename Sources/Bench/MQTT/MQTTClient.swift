@@ -67,7 +67,7 @@ package final class MQTTClient: ChannelInboundHandler, @unchecked Sendable {
         attempts += 1
         let number = attempts
         (attempt, onAnswer) = (number, opened)
-        request.user = settings.virtualHost == "/" ? settings.user : "\(settings.virtualHost):\(settings.user)"
+        request.user = "\(settings.virtualHost):\(settings.user)"
         request.password = Array(settings.password.utf8)
         eventLoop.scheduleTask(in: .milliseconds(settings.connectTimeoutMilliseconds)) { [self] in
             if attempt == number && !isOpen { end("\(settings.host):\(settings.port) did not answer in time") }
@@ -83,7 +83,8 @@ package final class MQTTClient: ChannelInboundHandler, @unchecked Sendable {
                     output.writeConnect(request)
                     flush()
                 } catch {
-                    end("cannot connect with MQTT to \(settings.host):\(settings.port): \(error)")
+                    let cause = (error as? NIOConnectionError)?.connectionErrors.first?.error ?? error
+                    end("cannot connect with MQTT to \(settings.host):\(settings.port): \(cause)")
                 }
             }
     }

@@ -1,4 +1,4 @@
-// MQTT clients, and the sessions and retained messages of each virtual host.
+// MQTT clients, sessions and retained messages.
 
 import { parameter, setParameters } from "./address.js"
 import { find, get, path, remove } from "./api.js"
@@ -48,7 +48,7 @@ export const mqttPage = () => [
 ]
 
 /**
- * A table that the store itself filters, because it may have millions of rows.
+ * A table that the store itself filters.
  * @param {string} label @param {string} key the parameter of the filter @param {string} hint
  * @param {(filter: string) => Promise<Item>} load @param {Column[]} columns @param {string} identity
  */
@@ -62,7 +62,7 @@ function search(label, key, hint, load, columns, identity) {
     page.matching > page.items.length
       && h("p", { class: "faint" }, `${number(page.items.length)} of ${number(page.matching)} are shown.`),
   ], 5000)
-  return [h("div", { class: "filter", role: "search" }, input), part.element]
+  return [h("p", { class: "filter" }, input), part.element]
 }
 
 /** @param {string} vhost @param {string} client */
@@ -97,7 +97,7 @@ const retained = vhost => search("Retained messages", "topic", "Topic filter, su
 
 /** @param {string} vhost */
 export const mqttStorePage = vhost => [
-  heading(vhost, "MQTT sessions and retained messages"),
+  heading(vhost, "MQTT store"),
   whileThere(() => find(route(vhost)), one => [
     cards(
       ["Sessions", number(one.sessions), number(one.connected_sessions) + " connected"],

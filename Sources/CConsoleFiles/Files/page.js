@@ -99,7 +99,8 @@ export const heading = (name, ...remark) =>
 export const link = (text, ...parts) => h("a", { href: "#/" + path(...parts) }, text)
 
 /** @param {Item} queue */
-export const queueLink = ({ vhost, name }) => link(name, "queues", vhost, name)
+export const queueLink = ({ vhost, name }) =>
+  name === "amq.mqtt-store" ? link(name, "mqtt", vhost) : link(name, "queues", vhost, name)
 
 /** @param {Item} exchange */
 export const exchangeLink = ({ vhost, name }) => link(name || "(default)", "exchanges", vhost, name || "amq.default")

@@ -235,7 +235,9 @@ final class Inbound {
         case .unroutable:
             complete(serial, answers[serial - answered].type == .puback ? .noMatchingSubscribers : .success)
         case .refused(.queueFull):
-            logRefusal("a subscriber's session or queue is full, or there are too many retained messages")
+            logRefusal(
+                "a subscriber's session or queue is full, or there are too many retained messages; see 'warren mqtt "
+                    + "sessions --by-backlog' and 'warren mqtt status'")
             complete(serial, .quotaExceeded)
         case .refused:
             logRefusal("a subscriber's queue or the MQTT store could not take it")

@@ -16,7 +16,7 @@ final class Mesh {
     private static let retention = 8 << 20
     /// A gateway that acknowledges nothing for this long counts as unreachable, although its node is up.
     private static let stallLimit = Interval.seconds(3)
-    private static let probeInterval = Interval.milliseconds(500)
+    private static let probeInterval = Interval.milliseconds(100)
     /// The longest delay of an acknowledgement; see `MeshPeer.Hold`.
     private static let holdLimit = Interval.seconds(1)
 

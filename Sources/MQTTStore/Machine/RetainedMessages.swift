@@ -15,6 +15,9 @@ package struct RetainedMessages: Sendable {
     package var count: Int { topics.count }
     var nodeCount: Int { topics.nodeCount }
 
+    /// The IDs of all messages, oldest first. No filter matches all topics, because of those that begin with `$`.
+    var allMessages: [UInt64] { topics.slots.compactMap { topics[slot: $0] }.sorted() }
+
     /// The IDs of the messages whose topics match, oldest first.
     package func messages(matching filter: Bytes) -> [UInt64] {
         var work = 0

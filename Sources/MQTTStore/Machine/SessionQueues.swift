@@ -2,7 +2,7 @@ import MQTT
 package import Primitives
 
 /// The messages that have left the store without being delivered.
-package struct StoreLosses: Hashable, Codable, Sendable {
+package struct StoreLosses: Hashable, Sendable {
     /// Their expiry interval passed while their session was offline, or while they were retained.
     package internal(set) var expired: UInt64 = 0
     /// A limit was reached, and they were dropped or refused.

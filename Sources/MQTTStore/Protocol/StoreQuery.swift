@@ -4,7 +4,7 @@ package import Primitives
 /// A read of the store, which adds nothing to its log.
 package enum StoreQuery: Hashable, Sendable {
     case hasSession(clientID: Bytes)
-    /// The retained messages that match each of the filters.
+    /// The retained messages that match each of the filters. Without filters, all of them.
     case retained([Bytes])
     /// The messages with these IDs, as far as they fit into one answer.
     case messages([UInt64])

@@ -44,6 +44,10 @@ package struct StoreReader {
                 return .tooManyRetained
             }
         }
+        if filters.isEmpty {
+            matches = machine.retained.allMessages.map { RetainedMatch(message: $0, filter: 0) }
+            work += matches.count
+        }
         if filters.count > 1 { matches.sort { ($0.message, $0.filter) < ($1.message, $1.filter) } }
         return .retained(matches, page(of: matches.lazy.map(\.message)))
     }

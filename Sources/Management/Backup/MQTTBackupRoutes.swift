@@ -8,9 +8,9 @@ import Primitives
 
 /// The routes through which `warren backup` and `warren restore` copy MQTT stores. Any node answers an administrator.
 ///
-/// `GET /api/warren/mqtt/VHOST/backup?from=CURSOR` returns the next cursor, a line feed and a page of records. The
-/// first request has no cursor, and the last answer has an empty one. A `POST` of a page to the same path restores its
-/// records, and can be repeated.
+/// `GET /api/warren/mqtt/VHOST/backup?from=CURSOR` returns a line of JSON and a page of records. The line has the
+/// `next` cursor, unless the page is the last, and the page's `contents`. A `POST` of a page to the same path restores
+/// its records, and can be repeated.
 struct MQTTBackupRoutes {
     let view: NodeView
 
@@ -19,6 +19,7 @@ struct MQTTBackupRoutes {
         var refused: Int
         /// The sessions that were not restored because the store already has them.
         var existing_sessions: Int
+        var contents: JSON
     }
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
@@ -30,7 +31,9 @@ struct MQTTBackupRoutes {
             guard case .export(let page, let next) = try await MQTTStorePath(view, context).ask(.export(cursor)) else {
                 throw HTTPError(.notFound)
             }
-            var body = ByteBuffer(string: (next?.token ?? "") + "\n")
+            let contents = MQTTBackupRoutes.contents(of: try RestoreCommand.all(in: page))
+            let head: JSON = ["next": next.map { .string($0.token) } ?? .null, "contents": contents]
+            var body = ByteBuffer(string: "\(head)\n")
             page.withUnsafeBytes { _ = body.writeBytes($0) }
             return body
         }
@@ -63,6 +66,21 @@ struct MQTTBackupRoutes {
         let outcomes = try await store.submit(records.map(StoreCommand.restore))
         guard !outcomes.contains(.gone) else { throw HTTPError(.notFound, message: "the MQTT store was deleted") }
         let existing = zip(records, outcomes).count { if case .session = $0 { $1 == .notFound } else { false } }
-        return Restored(refused: outcomes.count { $0 == .quotaExceeded }, existing_sessions: existing)
+        return Restored(
+            refused: outcomes.count { $0 == .quotaExceeded }, existing_sessions: existing,
+            contents: MQTTBackupRoutes.contents(of: records))
+    }
+
+    private static func contents(of records: [RestoreCommand]) -> JSON {
+        var (sessions, queued, retained): (Int64, Int64, Int64) = (0, 0, 0)
+        for record in records {
+            switch record {
+            case .session: sessions += 1
+            case .deliveries(_, _, let deliveries): queued += Int64(deliveries.count)
+            case .retained: retained += 1
+            case .message, .finish: break
+            }
+        }
+        return ["sessions": .integer(sessions), "queued": .integer(queued), "retained": .integer(retained)]
     }
 }

@@ -8,7 +8,7 @@ import StreamLog
 import Topology
 
 /// `/api/warren/health`: what this node knows about the cluster's health and its remaining fault tolerance. The queue
-/// figures cover the virtual hosts that the user can see.
+/// figures cover the virtual hosts that the user can see, and count an MQTT store as a queue.
 struct ClusterHealth {
     /// The number of leaderless queues, and of incomplete replicas, that are named.
     private static let namedQueues = 10
@@ -77,7 +77,7 @@ struct ClusterHealth {
         let running = nodes.filter(\.running)
         let unready = running.filter { $0.not_ready != nil || $0.rejoining != nil }
         let tolerance = FaultTolerance(nodes: try nodes.map { try JSON(of: $0) })
-        let queues = try await view.lookAtQueues { queue, broker -> QueueHealth? in
+        var queues = try await view.lookAtQueues { queue, broker -> QueueHealth? in
             guard !queue.isTransient, principal.sees(vhost: queue.vhost, in: broker.topology) else { return nil }
             let hasLog = StreamSettings(of: queue, in: broker.topology).role != .formerHistory
             return QueueHealth(
@@ -86,6 +86,11 @@ struct ClusterHealth {
                 tolerance: tolerance.failures(
                     amongMembers: queue.members.map { Nodes.name(of: $0, in: broker.topology) }),
                 streamGroup: hasLog ? queue.group : nil)
+        }
+        queues += try await view.look { MQTTStoreHealth.all($0, for: principal) ?? [] }.map { store in
+            QueueHealth(
+                name: Name(name: QueueRecord.mqttStoreName, vhost: store.vhost), hasLeader: store.has_leader,
+                tolerance: tolerance.failures(amongMembers: store.members))
         }
         let parts = try await view.streamParts(of: queues.compactMap(\.streamGroup), within: ClusterHealth.timeout)
         let incomplete = queues.flatMap { queue in

@@ -105,7 +105,7 @@ struct MQTTRoutes {
     }
 
     private func describe(_ store: MQTTStorePath) async throws -> MQTTStoreView {
-        let answer = try? await store.ask(.summary, within: MQTTRoutes.summaryLimit)
+        let answer = try? await store.askAtOnce(.summary, within: MQTTRoutes.summaryLimit)
         var (described, group) = try await view.look { broker -> (MQTTStoreView, GroupID?) in
             var described = MQTTStoreView(vhost: store.vhost)
             guard let record = broker.topology.mqttStore(vhost: store.vhost) else { return (described, nil) }
@@ -164,10 +164,10 @@ struct MQTTRoutes {
 
     /// Lists the messages oldest first.
     private func retained(in store: MQTTStorePath, _ query: JSON) async throws -> Page<RetainedMessageView> {
-        let filter = try MQTTRoutes.filter(query["filter"]?.string ?? "#")
+        let filters = try query["filter"]?.string.map { [try MQTTRoutes.filter($0)] } ?? []
         let count = Int(min(try query.wholeNumber("count") ?? 100, UInt64(MQTTRoutes.retainedLimit)))
         let options = try MessageRequest(showing: query)
-        guard case .retained(let matches, var page) = try await store.ask(.retained([filter])) else {
+        guard case .retained(let matches, var page) = try await store.ask(.retained(filters)) else {
             return Page(items: [], matching: 0)
         }
         var (wanted, size) = (matches.prefix(count).map(\.message)[...], 0)

@@ -17,7 +17,14 @@ struct MQTTStorePath: Sendable {
         self.init(view, vhost: try await view.virtualHost(context).name)
     }
 
-    func ask(_ query: StoreQuery, within limit: TimeAmount = NodeView.changeLimit) async throws -> StoreAnswer {
+    func ask(_ query: StoreQuery) async throws -> StoreAnswer {
+        let answer = try await askAtOnce(query, within: NodeView.changeLimit)
+        guard answer == .noStore, try await record() != nil else { return answer }
+        return try await askAtOnce(query, within: NodeView.changeLimit)
+    }
+
+    /// Does not check whether this node has merely not heard of the store yet.
+    func askAtOnce(_ query: StoreQuery, within limit: TimeAmount) async throws -> StoreAnswer {
         try await use(within: limit) { router, done in router.ask(query, in: vhost, done) }
     }
 

@@ -30,7 +30,7 @@ struct MQTTStoreView: ResponseEncodable, Sendable {
     var retained_messages: Int?
     var retained_bytes: Int?
     var message_bytes: Int?
-    var dropped_messages: StoreLosses?
+    var dropped_messages: [String: UInt64]?
     var shared: [Shared]?
 
     init(vhost: String) { self.vhost = vhost }
@@ -39,7 +39,7 @@ struct MQTTStoreView: ResponseEncodable, Sendable {
         (sessions, connected_sessions, subscriptions) = (summary.sessions, summary.connected, summary.subscriptions)
         (shared_subscriptions, queued_messages) = (summary.sharedSubscriptions, summary.queued)
         (retained_messages, retained_bytes) = (summary.retained, summary.retainedBytes)
-        (message_bytes, dropped_messages) = (summary.messageBytes, summary.losses)
+        (message_bytes, dropped_messages) = (summary.messageBytes, summary.losses.byReason)
         shared = summary.shared.map {
             Shared(filter: String(decoding: $0.filter), members: $0.members, waiting_messages: $0.waiting)
         }
@@ -126,4 +126,9 @@ package struct MQTTClientView: Codable, Sendable {
         (unacknowledged_messages, waiting_messages) = (client.unacknowledged, client.waiting)
         dropped_messages = client.dropped
     }
+}
+
+extension StoreLosses {
+    /// The counts under the names that the API and the metrics use.
+    var byReason: [String: UInt64] { ["expired": expired, "limit": overflowed, "session_ended": abandoned] }
 }

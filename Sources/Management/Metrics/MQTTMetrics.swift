@@ -38,11 +38,10 @@ struct MQTTMetrics: Sendable {
         for (name, help, count) in gauges {
             metrics.family(.gauge, "warren_mqtt_" + name, help, series { Double($0[keyPath: count]) })
         }
-        let losses: [(String, KeyPath<StoreLosses, UInt64>)] = [
-            ("expired", \.expired), ("limit", \.overflowed), ("session_ended", \.abandoned),
-        ]
         metrics.family(
-            .counter, "warren_mqtt_store_dropped_messages_total", "Messages that an MQTT store did not deliver",
-            losses.flatMap { reason, count in series([("reason", reason)]) { Double($0.losses[keyPath: count]) } })
+            .counter, "warren_mqtt_store_dropped_messages_total", "Messages that an MQTT store has refused or dropped",
+            StoreLosses().byReason.keys.sorted().flatMap { reason in
+                series([("reason", reason)]) { Double($0.losses.byReason[reason] ?? 0) }
+            })
     }
 }

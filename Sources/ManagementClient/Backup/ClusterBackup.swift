@@ -13,10 +13,24 @@ package struct BackupSummary: Hashable, Sendable {
     package var refused: [String: Int] = [:]
     /// The shovels and federation upstreams of the backup that are paused after a restore.
     package var pausedLinks = 0
-    /// The virtual hosts whose MQTT sessions and retained messages are included.
-    package var mqttStores: Set<String> = []
+    /// Nil if there is no MQTT store.
+    package var mqtt: MQTTContents?
     /// The MQTT sessions that a restore has left as they were, because they existed.
     package var existingSessions = 0
+}
+
+/// How much of MQTT a backup holds.
+package struct MQTTContents: Hashable, Sendable {
+    package private(set) var (sessions, queued, retained): (Int64, Int64, Int64) = (0, 0, 0)
+
+    /// - Parameter page: the counts that a node reports for one page.
+    fileprivate func adding(_ page: JSON?) -> MQTTContents {
+        var sum = self
+        sum.sessions &+= page?["sessions"]?.integer ?? 0
+        sum.queued &+= page?["queued"]?.integer ?? 0
+        sum.retained &+= page?["retained"]?.integer ?? 0
+        return sum
+    }
 }
 
 /// Writes a cluster's definitions and the messages of its durable queues into a file while clients go on, and brings
@@ -72,7 +86,8 @@ package struct ClusterBackup: Sendable {
         let defined = Set((definitions["vhosts"]?.array ?? []).compactMap { $0["name"]?.string })
         let stores = try await patiently { try await client.getIfThere(["warren", "mqtt"])?.array ?? [] }
         for vhost in stores.compactMap({ $0["vhost"]?.string }) where defined.contains(vhost) {
-            if try await write(mqttStoreOf: vhost, to: &file) { summary.mqttStores.insert(vhost) }
+            let total = try await write(mqttStoreOf: vhost, to: &file, after: summary.mqtt ?? MQTTContents())
+            summary.mqtt = total ?? summary.mqtt
         }
         try file.append(.end(messages: summary.messages))
         try file.finish()
@@ -178,24 +193,27 @@ package struct ClusterBackup: Sendable {
         }
     }
 
-    /// - Returns: false if the store was deleted.
-    private func write(mqttStoreOf vhost: String, to file: inout BackupFile) async throws -> Bool {
+    /// - Returns: the totals including this store; nil if it was deleted.
+    private func write(
+        mqttStoreOf vhost: String, to file: inout BackupFile, after earlier: MQTTContents
+    ) async throws -> MQTTContents? {
         let start = file.offset
-        var cursor = ""
+        var (cursor, total) = ("", earlier)
         do {
             repeat {
                 let answer = try await patiently { try await client.mqttBackupPage(of: vhost, from: cursor) }
                 guard let end = answer.firstIndex(of: UInt8(ascii: "\n")) else {
                     throw ManagementFailure.malformed("a page of an MQTT store has no cursor")
                 }
-                cursor = String(decoding: answer[..<end], as: UTF8.self)
+                let head = try ManagementClient.decode(Array(answer[..<end]))
+                (cursor, total) = (head["next"]?.string ?? "", total.adding(head["contents"]))
                 try file.requireVersion2()
                 try file.append(.mqtt(vhost: vhost, page: Bytes(Array(answer[(end + 1)...]))))
             } while !cursor.isEmpty
-            return true
+            return total
         } catch ManagementFailure.refused(status: 404, _) {
             try file.truncate(to: start)
-            return false
+            return nil
         }
     }
 
@@ -286,7 +304,7 @@ package struct ClusterBackup: Sendable {
                 let answer = try await patiently { try await client.restore(body, to: path) }
                 let refused = Int(clamping: answer["refused"]?.integer ?? 0)
                 if refused > 0 { summary.refused["the MQTT store of virtual host '\(vhost)'", default: 0] += refused }
-                summary.mqttStores.insert(vhost)
+                summary.mqtt = (summary.mqtt ?? MQTTContents()).adding(answer["contents"])
                 summary.existingSessions += Int(clamping: answer["existing_sessions"]?.integer ?? 0)
             case .end(let messages): summary.messages = messages
             }

@@ -48,6 +48,15 @@ final class MQTTChecker {
     /// A run that may lose committed entries promises nothing to its clients.
     var isComparable: Bool { !simulation.plan.disks.losesEntries && !simulation.options.losesRecords }
 
+    /// Whether the nodes are undisturbed, and their gateways have had time to find each other after a lost link.
+    private var isCalm: Bool {
+        guard simulation.isUndisturbed else { return false }
+        let since = Instant(nanoseconds: simulation.now.nanoseconds - Interval.seconds(1).nanoseconds)
+        return simulation.processes.allSatisfy { one in
+            one.peers.allSatisfy { simulation.network.isCalm(one.node, $0, since: since) }
+        }
+    }
+
     private func fail(_ invariant: String, _ detail: String) {
         if isComparable { simulation.fail(invariant, detail) }
     }
@@ -67,8 +76,8 @@ final class MQTTChecker {
 
     /// Runs a check a second from now, unless something is wrong with the cluster now or then.
     private func afterCalmSecond(_ check: @escaping () -> Void) {
-        guard simulation.isUndisturbed else { return }
-        simulation.scheduler.after(.seconds(1)) { [unowned self] in if simulation.isUndisturbed { check() } }
+        guard isCalm else { return }
+        simulation.scheduler.after(.seconds(1)) { [unowned self] in if isCalm { check() } }
     }
 
     // MARK: Sessions
@@ -90,7 +99,7 @@ final class MQTTChecker {
     func subscribing(_ habits: MQTTApplication.Habits) {
         guard !habits.isPersistent else { return }
         subscribers[habits.name] = Subscriber(
-            filters: habits.subscriptions.map(\.filter), owedFrom: simulation.isUndisturbed ? .max : nil,
+            filters: habits.subscriptions.map(\.filter), owedFrom: isCalm ? .max : nil,
             retained: lastRetained)
     }
 
@@ -103,7 +112,7 @@ final class MQTTChecker {
             return
         }
         guard var subscriber = subscribers[habits.name] else { return }
-        subscriber.owedFrom = subscriber.owedFrom != nil && simulation.isUndisturbed ? published : nil
+        subscriber.owedFrom = subscriber.owedFrom != nil && isCalm ? published : nil
         subscriber.retained = subscriber.retained.filter { wants(subscriber, $0.key) }
         subscribers[habits.name] = subscriber
     }
@@ -116,7 +125,7 @@ final class MQTTChecker {
     func published(on topic: String) -> UInt64 {
         let number = lastNumbers[topic, default: 0] + 1
         lastNumbers[topic] = number
-        if simulation.isUndisturbed { calmMessages[Message(topic: topic, number: number)] = published }
+        if isCalm { calmMessages[Message(topic: topic, number: number)] = published }
         published += 1
         return number
     }
@@ -125,7 +134,7 @@ final class MQTTChecker {
         let message = Message(topic: topic, number: number)
         if isRetained { lastRetained[topic] = max(lastRetained[topic] ?? 0, number) }
         // Between nodes that cannot reach each other, messages for clean sessions wait in the sender's memory.
-        let count = simulation.isUndisturbed ? calmMessages.removeValue(forKey: message) : nil
+        let count = isCalm ? calmMessages.removeValue(forKey: message) : nil
         owe(message) { subscriber in
             subscriber.isPersistent || count.map { $0 >= subscriber.owedFrom ?? .max } ?? false
         }
@@ -163,17 +172,17 @@ final class MQTTChecker {
         subscriber.owed.remove(message)
         let isNew = subscriber.received.insert(message).inserted
         if cancelledWills[message] == true { fail("MQTT wills", "\(message) was published after a DISCONNECT packet") }
+        if !subscriber.isPersistent,
+            let skipped = subscriber.owed.filter({ $0.topic == message.topic && $0 < message }).min()
+        {
+            fail("MQTT subscriptions", "\(name) did not get \(skipped), which was published after its SUBACK")
+        }
         guard delivery.qos == .exactlyOnce else { return }
         guard isNew else { return fail("MQTT QoS 2", "\(name) got \(message) twice") }
         guard !message.topic.hasPrefix("wills/") else { return }
         if let highest = subscriber.highest.updateValue(message.number, forKey: message.topic), highest > message.number
         {
             fail("MQTT order", "\(name) got \(message) after \(highest)")
-        }
-        if !subscriber.isPersistent,
-            let skipped = subscriber.owed.filter({ $0.topic == message.topic && $0 < message }).min()
-        {
-            fail("MQTT subscriptions", "\(name) did not get \(skipped), which was published after its SUBACK")
         }
     }
 

@@ -28,8 +28,13 @@ package struct TopicPermissions: Hashable, Sendable {
         func expand(_ pattern: String) -> PermissionPattern {
             let text = pattern.replacing("{username}", with: PermissionPattern.escape(user))
                 .replacing("{vhost}", with: PermissionPattern.escape(vhost))
+            guard let clientID else { return PermissionPattern(text) }
+            // A filter's wildcard would equal such an identifier, and match the topics of all other clients.
+            let isWildcard = clientID.utf8.split(separator: UInt8(ascii: ".")).contains {
+                $0.elementsEqual("*".utf8) || $0.elementsEqual("#".utf8)
+            }
             return PermissionPattern(
-                clientID.map { text.replacing("{client_id}", with: PermissionPattern.escape($0)) } ?? text)
+                text.replacing("{client_id}", with: isWildcard ? "(?!)" : PermissionPattern.escape(clientID)))
         }
         writePattern = expand(write)
         readPattern = expand(read)

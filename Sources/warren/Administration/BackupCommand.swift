@@ -56,8 +56,8 @@ extension NodeCommand {
         do {
             let summary = try await work()
             print("\(summary.queues) queues, \(summary.messages) messages")
-            for vhost in summary.mqttStores.sorted() {
-                print("MQTT sessions and retained messages of virtual host '\(vhost.printable)'")
+            if let mqtt = summary.mqtt {
+                print("MQTT: \(mqtt.sessions) sessions, \(mqtt.queued) queued messages, \(mqtt.retained) retained")
             }
             for (queue, count) in summary.refused.sorted(by: { $0.key < $1.key }) {
                 complain("\(queue) is full and refused \(count) messages")

@@ -92,6 +92,7 @@ struct MQTTCommands: AsyncParsableCommand {
                 (sessions, matching) = (sessions + page.items, page.matching)
             } while !byBacklog && sessions.count < min(count, matching)
             print(format.isJSON ? JSON.array(sessions).description : MQTTListing.sessions(sessions, LocalClock()))
+            if matching == 0 && !format.isJSON { complain("none in virtual host '\(vhost.name)'; see --vhost") }
             if sessions.count < matching { complain("\(sessions.count) of \(matching) sessions; see --count") }
             return true
         }
@@ -104,7 +105,14 @@ struct MQTTCommands: AsyncParsableCommand {
         @OptionGroup var vhost: VirtualHostOption
 
         var path: [String] { vhost.mqttPath + ["sessions", clientID] }
-        var description: String { "stored session of client '\(clientID)' in virtual host '\(vhost.name)'" }
+        var description: String {
+            "stored session of client '\(clientID)' in virtual host '\(vhost.name)'; 'warren mqtt clients' lists "
+                + "clean sessions"
+        }
+
+        func validate() throws {
+            guard !clientID.isEmpty else { throw ValidationError("The client identifier is empty.") }
+        }
     }
 
     struct Session: NodeCommand {
@@ -117,7 +125,7 @@ struct MQTTCommands: AsyncParsableCommand {
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
             let found = try await finding(session.description) { () throws(ManagementFailure) in
-                try await client.get(session.path, query: Queries.current)
+                try await client.get(session.path)
             }
             print(format.isJSON ? found.description : MQTTListing.session(found, LocalClock()))
             return true
@@ -141,8 +149,8 @@ struct MQTTCommands: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "retained", abstract: "Lists retained messages, oldest first.")
 
-        @Argument(help: "A topic filter. Quote it, because shells treat # specially.")
-        var filter = "#"
+        @Argument(help: "A topic filter, in quotes. By default, all retained messages are listed.")
+        var filter: String?
 
         @OptionGroup var vhost: VirtualHostOption
         @OptionGroup var connection: NodeOptions
@@ -157,9 +165,16 @@ struct MQTTCommands: AsyncParsableCommand {
 
         @OptionGroup var format: FormatOption
 
+        func validate() throws {
+            guard 1...1_000 ~= count else { throw ValidationError("--count must be between 1 and 1000.") }
+            guard truncate ?? 0 >= 0 else { throw ValidationError("--truncate must not be negative.") }
+        }
+
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
             let limit = truncate ?? (format.isJSON ? nil : 80)
-            let query = "filter=\(filter.escaped)&count=\(count)" + (limit.map { "&truncate=\($0)" } ?? "")
+            let query =
+                "count=\(count)" + (filter.map { "&filter=\($0.escaped)" } ?? "")
+                + (limit.map { "&truncate=\($0)" } ?? "")
             let (messages, matching) = try await read(vhost, "retained", query: query, by: client)
             print(format.isJSON ? JSON.array(messages).description : MQTTListing.retained(messages, LocalClock()))
             if messages.count < matching {
@@ -173,7 +188,7 @@ struct MQTTCommands: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "clear-retained", abstract: "Deletes the retained messages that match a topic filter.")
 
-        @Argument(help: "A topic filter. Quote it, because shells treat # specially.")
+        @Argument(help: "A topic filter, in quotes. As in MQTT, '#' does not match topics that begin with '$'.")
         var filter: String
 
         @OptionGroup var vhost: VirtualHostOption
@@ -198,13 +213,15 @@ struct MQTTCommands: AsyncParsableCommand {
                 creates an empty one.
                 """)
 
-        @Argument(help: "The virtual host.")
+        @Option(help: "The virtual host. It has no default, because the command cannot be undone.")
         var vhost: String
 
         @OptionGroup var connection: NodeOptions
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            try await delete("MQTT store in virtual host '\(vhost)'", at: ["warren", "mqtt", vhost], by: client)
+            _ = try await delete("MQTT store in virtual host '\(vhost)'", at: ["warren", "mqtt", vhost], by: client)
+            print("Deleted the MQTT store of virtual host '\(vhost.printable)'.")
+            return true
         }
     }
 }
@@ -218,7 +235,7 @@ extension NodeCommand {
         _ vhost: VirtualHostOption, _ list: String, query: String, by client: ManagementClient
     ) async throws(ManagementFailure) -> (items: [JSON], matching: Int) {
         let page = try await finding("virtual host '\(vhost.name)'") { () throws(ManagementFailure) in
-            try await client.get(vhost.mqttPath + [list], query: query + "&" + Queries.current)
+            try await client.get(vhost.mqttPath + [list], query: query)
         }
         guard let items = page["items"]?.array, let matching = page["matching"]?.integer else {
             throw .malformed("the answer has no items")

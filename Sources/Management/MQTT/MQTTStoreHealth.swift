@@ -1,0 +1,25 @@
+import Gateway
+import Primitives
+import Topology
+
+/// The replicas of an MQTT store, as the node that is asked knows them without asking others.
+struct MQTTStoreHealth: Encodable, Sendable {
+    var vhost: String
+    var members: [String]
+    var has_leader: Bool
+
+    /// The stores of the virtual hosts that a user may see; nil if there are none.
+    static func all(_ broker: NodeBroker, for principal: Principal) -> [MQTTStoreHealth]? {
+        let topology = broker.topology
+        let stores = topology.virtualHosts.compactMap { host -> MQTTStoreHealth? in
+            guard let store = topology.mqttStore(vhost: host.name), principal.sees(vhost: host.name, in: topology)
+            else { return nil }
+            let online = store.members.filter { broker.isOnline($0, for: store) }
+            let hasLeader = broker.leader(of: store.group).node.map { broker.isOnline($0, for: store) } ?? false
+            return MQTTStoreHealth(
+                vhost: host.name, members: store.members.map { Nodes.name(of: $0, in: topology) },
+                has_leader: hasLeader && 2 * online.count > store.members.count)
+        }
+        return stores.isEmpty ? nil : stores
+    }
+}
