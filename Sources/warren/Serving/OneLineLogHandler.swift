@@ -43,9 +43,10 @@ struct OneLineLogHandler: LogHandler {
 
     private static func escape(_ text: String) -> String {
         func isControl(_ scalar: Unicode.Scalar) -> Bool {
-            [.control, .lineSeparator, .paragraphSeparator].contains(scalar.properties.generalCategory)
+            // The general categories Cc, Zl and Zp. Looking them up would take most of the time of a connection.
+            scalar.value < 0x20 || 0x7F...0x9F ~= scalar.value || 0x2028...0x2029 ~= scalar.value
         }
-        guard text.unicodeScalars.contains(where: isControl) else { return text }
+        guard text.utf8.contains(where: { $0 &- 0x20 >= 0x5F }) else { return text }
         return text.unicodeScalars.map { isControl($0) ? $0.escaped(asASCII: true) : String($0) }.joined()
     }
 }
