@@ -11,6 +11,8 @@ final class MQTTApplication {
         var publishes: QoS?
         var retains = false
         var subscriptions: [(filter: String, qos: QoS)] = []
+        /// Without retained messages, nothing but the mesh delays a clean session's SUBACK packet.
+        var wantsRetained = true
         var hasWill = false
         /// As a subscriber, it keeps adding the next topic below `news/`. As a publisher, it uses the latest of them.
         var followsNews = false
@@ -210,7 +212,11 @@ final class MQTTApplication {
         for item in outgoing { send(item, on: connection, isDuplicate: true) }
         guard !isSubscribed && !habits.subscriptions.isEmpty else { return }
         checker.subscribing(habits)
-        let subscriptions = habits.subscriptions.map { MQTTSubscription(Bytes($0.filter), .init(qos: $0.qos)) }
+        let subscriptions = habits.subscriptions.map { filter, qos in
+            var options = SubscriptionOptions(qos: qos)
+            if !habits.wantsRetained { options.retainHandling = .never }
+            return MQTTSubscription(Bytes(filter), options)
+        }
         connection.send { $0.writeSubscribe(.subscribe, 1_000, subscriptions, connection.version) }
     }
 

@@ -19,7 +19,9 @@ final class MQTTWorkload {
         Habits(name: "worker-2", subscriptions: [("$share/workers/data/+", .atLeastOnce)]),
         Habits(
             name: "viewer-1", isPersistent: false, subscriptions: [("data/#", .exactlyOnce), ("news/#", .atLeastOnce)]),
-        Habits(name: "viewer-2", isPersistent: false, subscriptions: [("+/exact", .exactlyOnce)], hasWill: true),
+        Habits(
+            name: "viewer-2", isPersistent: false,
+            subscriptions: [("+/exact", .exactlyOnce), ("+/plain", .atLeastOnce)], wantsRetained: false, hasWill: true),
     ]
 
     private unowned let simulation: Simulation
