@@ -26,7 +26,7 @@ package enum MessageSection: UInt8, Sendable, CaseIterable {
         }
     }
 
-    fileprivate init(reading reader: inout ByteReader) throws(DecodingFailure) {
+    init(reading reader: inout ByteReader) throws(DecodingFailure) {
         guard try reader.readFormatCode() == .described else { throw .invalid("section") }
         let section: MessageSection? =
             switch try reader.readAMQP10Value() {

@@ -38,7 +38,7 @@ extension ByteReader {
     }
 
     /// Reads a size or a count of a type of variable size.
-    fileprivate mutating func readSize(_ code: FormatCode) throws(DecodingFailure) -> Int {
+    mutating func readSize(_ code: FormatCode) throws(DecodingFailure) -> Int {
         if code.isWide { return Int(try readBigEndian(UInt32.self)) }
         return Int(try read(UInt8.self))
     }

@@ -11,7 +11,8 @@ package struct FuzzTarget: Sendable {
     package var run: @Sendable (UnsafeRawBufferPointer) -> Void
 
     package static let all: [FuzzTarget] = [
-        .amqp, .amqp10, .peer, .log, .snapshot, .streamlog, .message, .configuration, .stomp, .stream, .transport,
+        .amqp, .amqp10, .amqp10frames, .peer, .log, .snapshot, .streamlog, .message, .configuration, .stomp, .stream,
+        .transport,
         .link, .linkFrames, .mqtt, .mqttStore, .mqttFrames,
     ]
 }

@@ -1,0 +1,96 @@
+import Primitives
+
+extension Performative {
+    /// The flow state of a session, and possibly of one of its links. All IDs and counts wrap around.
+    package struct Flow: Hashable, Sendable {
+        package struct Link: Hashable, Sendable {
+            package var handle: UInt32
+            /// Nil from a receiver that has not seen the sender's `attach` yet.
+            package var deliveryCount: UInt32?
+            package var credit: UInt32?
+            /// The messages that the sender could send.
+            package var available: UInt32?
+            /// The sender is to use up its credit, even if it has no messages.
+            package var drains = false
+
+            package init(handle: UInt32) { self.handle = handle }
+        }
+
+        /// Nil from a peer that has not seen the other's `begin` yet.
+        package var nextIncomingID: UInt32?
+        package var incomingWindow: UInt32
+        package var nextOutgoingID: UInt32
+        package var outgoingWindow: UInt32
+        package var link: Link?
+        /// The peer is to answer with its own state.
+        package var wantsEcho = false
+        package var properties: [AMQP10Value.Pair] = []
+
+        package init(nextIncomingID: UInt32?, incomingWindow: UInt32, nextOutgoingID: UInt32, outgoingWindow: UInt32) {
+            (self.nextIncomingID, self.incomingWindow) = (nextIncomingID, incomingWindow)
+            (self.nextOutgoingID, self.outgoingWindow) = (nextOutgoingID, outgoingWindow)
+        }
+
+        init(_ fields: inout FieldReader) throws(DecodingFailure) {
+            nextIncomingID = try fields.number("next-incoming-id")
+            incomingWindow = try fields.required(fields.number("incoming-window"), "incoming-window")
+            nextOutgoingID = try fields.required(fields.number("next-outgoing-id"), "next-outgoing-id")
+            outgoingWindow = try fields.required(fields.number("outgoing-window"), "outgoing-window")
+            if let handle: UInt32 = try fields.number("handle") {
+                var link = Link(handle: handle)
+                (link.deliveryCount, link.credit) = (
+                    try fields.number("delivery-count"), try fields.number("link-credit")
+                )
+                (link.available, link.drains) = (try fields.number("available"), try fields.flag("drain") ?? false)
+                self.link = link
+            } else {
+                try fields.skip(4)
+            }
+            (wantsEcho, properties) = (try fields.flag("echo") ?? false, try fields.map("properties"))
+        }
+
+        func write(to fields: inout FieldWriter) {
+            fields.uint(nextIncomingID)
+            fields.uint(incomingWindow)
+            fields.uint(nextOutgoingID)
+            fields.uint(outgoingWindow)
+            fields.uint(link?.handle)
+            fields.uint(link?.deliveryCount)
+            fields.uint(link?.credit)
+            fields.uint(link?.available)
+            fields.flag(link?.drains ?? false)
+            fields.flag(wantsEcho)
+            fields.map(properties)
+        }
+    }
+}
+
+/// What a peer may still send: transfer frames of a session, or messages of a link.
+///
+/// The receiver grants an allowance relative to its own count, which lags behind the sender's. Counts wrap around, and
+/// start at 0, because some clients assume that before they have been told.
+package struct SendAllowance: Hashable, Sendable {
+    /// How many have been sent.
+    package private(set) var count: UInt32
+    package private(set) var remaining: UInt32 = 0
+    private let initialCount: UInt32
+
+    package init(count: UInt32 = 0) { (self.count, initialCount) = (count, count) }
+
+    /// Takes a receiver's `next-incoming-id` and `incoming-window`, or its `delivery-count` and `link-credit`.
+    package mutating func grant(_ allowance: UInt32, after receiverCount: UInt32?) {
+        // A receiver may lower its allowance below what is in flight. One that claims to be ahead gains nothing.
+        let inFlight = UInt32(max(0, Int32(bitPattern: count &- (receiverCount ?? initialCount))))
+        remaining = allowance - min(allowance, inFlight)
+    }
+
+    /// Returns whether one more may be sent, and counts it if so.
+    package mutating func take() -> Bool {
+        guard remaining > 0 else { return false }
+        (count, remaining) = (count &+ 1, remaining - 1)
+        return true
+    }
+
+    /// Counts the rest as sent, for a receiver that drains its link.
+    package mutating func drain() { (count, remaining) = (count &+ remaining, 0) }
+}
