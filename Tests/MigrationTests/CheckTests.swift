@@ -17,6 +17,11 @@ import Testing
         return CheckReport(cluster.findings + queues.findings, source: source, options: options)
     }
 
+    @Test func theQueuesOfMQTTSessionsAreReported() throws {
+        let source = ClusterSnapshot(queues: [queue("plain"), queue("mqtt-subscription-device1qos1")])
+        #expect(try report(source).findings.filter { $0.code == "mqtt-sessions" }.map(\.objects.count) == [1])
+    }
+
     @Test(
         arguments: [
             ("streams", ["type": "stream"]), ("temporary-queues", ["auto_delete": true]),

@@ -29,6 +29,7 @@ import Testing
             queue("plain"), queue("implied", ["type": "quorum"]), queue("log", ["type": "stream"]),
             queue("temporary", ["auto_delete": true]), queue("mine", ["exclusive": true]),
             queue("federation: x -> y", ["arguments": ["x-internal-purpose": "federation"]]),
+            queue("mqtt-subscription-device1qos1"), queue("mqtt-will-device1"),
         ],
         vhosts: [["name": "/", "default_queue_type": "undefined"], ["name": "shop", "default_queue_type": "quorum"]])
 

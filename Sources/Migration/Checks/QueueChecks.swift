@@ -44,6 +44,10 @@ package struct QueueChecks {
                 "Other brokers federate exchanges from this RabbitMQ through these queues, which are not moved. Add "
                     + "Warren as an upstream of those brokers before you switch the publishers."),
             MigrationFinding(
+                .warning, "mqtt-sessions", names(.mqttSession),
+                "These queues hold MQTT sessions and wills, which are not moved. Their clients must subscribe again "
+                    + "on Warren, and do not get the messages that wait for them on RabbitMQ."),
+            MigrationFinding(
                 .warning, "unselected-queues", unselected.map(\.id).sorted().map(\.description),
                 "These queues do not match --queue, so they are not created. They miss the messages of publishers "
                     + "that you switch to Warren, and the dead letters of queues on Warren."),

@@ -27,6 +27,8 @@ package struct QueueSnapshot: Sendable {
         case serverNamed = "server-named"
         /// The queue buffers messages for a federation link of another broker.
         case federation
+        /// The queue is a session of RabbitMQ's MQTT plugin. On Warren, no client would ever consume from it.
+        case mqttSession = "mqtt-session"
         /// Consuming does not drain a stream, and a shovel that restarts would copy it again.
         case stream
         case unknownType = "unknown-type"
@@ -70,9 +72,11 @@ package struct QueueSnapshot: Sendable {
     }
 
     private static func exclusion(of item: JSON) -> Exclusion? {
+        let name = item.string("name")
+        if name.hasPrefix("mqtt-subscription-") || name.hasPrefix("mqtt-will-") { return .mqttSession }
         if item["exclusive"] == true { return .exclusive }
         if item["auto_delete"] == true { return .autoDelete }
-        if item.string("name").hasPrefix("amq.") { return .serverNamed }
+        if name.hasPrefix("amq.") { return .serverNamed }
         if item["arguments"]?["x-internal-purpose"] != nil { return .federation }
         switch item["type"]?.string ?? "classic" {
         case "classic", "quorum": return nil
