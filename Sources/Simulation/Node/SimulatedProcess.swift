@@ -213,8 +213,8 @@ final class SimulatedProcess {
             needsFlush = false
             broker.flush()
             // The workload is too small to have its batches cut otherwise.
-        if simulation.options.seed.isMultiple(of: 3) { shard.mqttStores?.workLimit = 16 }
-        plantBugs()
+            if simulation.options.seed.isMultiple(of: 3) { shard.mqttStores?.workLimit = 16 }
+            plantBugs()
             if shard.clock.goesByOwnClock { simulation.trustClock(of: node) }
             let output = shard.flush(now: now, wall: wall)
             simulation.checker.observe(self, output)
