@@ -1,0 +1,57 @@
+import AMQPClient
+import NIOCore
+
+/// The part of a stream or MQTT link that tries its addresses in turn. It lives on its event loop.
+///
+/// A subclass opens a connection in `connect(to:)`, and reports what becomes of it with `opened` and `ended`.
+class RotatingLink: @unchecked Sendable {
+    let eventLoop: any EventLoop
+    private let addresses: [ClientSettings]
+    private let retryDelay: TimeAmount
+    private var attempts = 0
+    private var isOpen = false
+
+    var isClosed = false
+    private(set) var losses = 0
+    private(set) var lastError: String?
+    /// Both protocols confirm a resent message again.
+    let repeatedConfirms: UInt64 = 0
+
+    var onLoss: () -> Void = {}
+    var onTick: (() -> Void)?
+
+    init(addresses: [ClientSettings], retryMilliseconds: Int64, eventLoop: any EventLoop) {
+        (self.addresses, retryDelay, self.eventLoop) = (addresses, .milliseconds(retryMilliseconds), eventLoop)
+    }
+
+    func connect(to address: ClientSettings) { preconditionFailure("a subclass must open the connection") }
+
+    final func start() {
+        connectToNext()
+        tick()
+    }
+
+    final func opened() { isOpen = true }
+
+    /// A connection or an attempt has ended.
+    final func ended(_ reason: String) {
+        lastError = reason
+        if isOpen {
+            (isOpen, losses) = (false, losses + 1)
+            onLoss()
+        }
+        eventLoop.scheduleTask(in: retryDelay) { self.connectToNext() }
+    }
+
+    private func tick() {
+        guard !isClosed, let onTick else { return }
+        onTick()
+        eventLoop.scheduleTask(in: ClientLink.tickInterval) { self.tick() }
+    }
+
+    private func connectToNext() {
+        guard !isClosed else { return }
+        attempts += 1
+        connect(to: addresses[(attempts - 1) % addresses.count])
+    }
+}
