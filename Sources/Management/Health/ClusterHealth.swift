@@ -82,7 +82,7 @@ struct ClusterHealth {
             let hasLog = StreamSettings(of: queue, in: broker.topology).role != .formerHistory
             return QueueHealth(
                 name: Name(name: queue.name, vhost: queue.vhost),
-                hasLeader: broker.leader(of: queue.group).node.map { broker.isOnline($0, for: queue) } ?? false,
+                hasLeader: broker.hasOnlineLeader(queue),
                 tolerance: tolerance.failures(
                     amongMembers: queue.members.map { Nodes.name(of: $0, in: broker.topology) }),
                 streamGroup: hasLog ? queue.group : nil)

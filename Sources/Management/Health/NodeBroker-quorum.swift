@@ -19,6 +19,11 @@ extension NodeBroker {
     func isOnline(_ node: NodeID, for queue: QueueRecord) -> Bool {
         isUp(node) && !topology.isReplicaLost(ofQueue: queue.id, on: node)
     }
+
+    /// Whether this node knows a leader of the queue's group, and that leader is online.
+    func hasOnlineLeader(_ queue: QueueRecord) -> Bool {
+        leader(of: queue.group).node.map { isOnline($0, for: queue) } ?? false
+    }
 }
 
 extension Topology {

@@ -15,10 +15,9 @@ struct MQTTStoreHealth: Encodable, Sendable {
             guard let store = topology.mqttStore(vhost: host.name), principal.sees(vhost: host.name, in: topology)
             else { return nil }
             let online = store.members.filter { broker.isOnline($0, for: store) }
-            let hasLeader = broker.leader(of: store.group).node.map { broker.isOnline($0, for: store) } ?? false
             return MQTTStoreHealth(
                 vhost: host.name, members: store.members.map { Nodes.name(of: $0, in: topology) },
-                has_leader: hasLeader && 2 * online.count > store.members.count)
+                has_leader: broker.hasOnlineLeader(store) && 2 * online.count > store.members.count)
         }
         return stores.isEmpty ? nil : stores
     }
