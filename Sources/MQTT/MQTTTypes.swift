@@ -51,7 +51,6 @@ package struct ReasonCode: Hashable, Sendable {
     package static var badAuthenticationMethod: ReasonCode { ReasonCode(0x8C) }
     package static var keepAliveTimeout: ReasonCode { ReasonCode(0x8D) }
     package static var sessionTakenOver: ReasonCode { ReasonCode(0x8E) }
-    package static var invalidTopicName: ReasonCode { ReasonCode(0x90) }
     package static var receiveMaximumExceeded: ReasonCode { ReasonCode(0x93) }
     package static var invalidTopicAlias: ReasonCode { ReasonCode(0x94) }
     package static var packetTooLarge: ReasonCode { ReasonCode(0x95) }

@@ -103,7 +103,7 @@ package struct Access {
 /// The identifier of an MQTT client, which topic permissions may refer to.
 package final class ClientIdentifier {
     package let text: String
-    /// The permissions that were last compiled for it.
+    /// The permissions that were last compiled for it. An optional would take their space in every connection.
     private var compiled: [(general: TopicPermissions, own: TopicPermissions)] = []
 
     package init(_ text: String) { self.text = text }

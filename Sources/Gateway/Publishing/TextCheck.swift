@@ -2,9 +2,10 @@ import AMQP
 import Primitives
 import Topology
 
-// A publisher's key and properties are bytes, not text: a UUID, a name in Latin-1. Nodes of releases that do not know
-// `queue_types` take a dead letter with such bytes for a damaged one, and discard it: until all nodes are newer,
-// messages with them are refused, and so are queues whose arguments have them.
+/// Refuses routing keys, properties and queue arguments that are not valid UTF-8, such as a UUID or a name in Latin-1.
+///
+/// A node without the feature `queue_types` treats a dead letter with such bytes as damaged, and discards it. The check
+/// therefore applies until all nodes have that feature.
 enum TextCheck {
     static func check(routingKey: UnsafeRawBufferPointer) throws(Refusal) {
         guard String(validating: routingKey, as: UTF8.self) == nil else { return }

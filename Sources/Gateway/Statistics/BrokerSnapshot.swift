@@ -33,7 +33,7 @@ package struct ConnectionSnapshot: Sendable {
 }
 
 /// What only a connection of MQTT has, for management.
-package struct MQTTClientSnapshot: Codable, Hashable, Sendable {
+package struct MQTTClientSnapshot: Hashable, Sendable {
     package var clientID = ""
     /// Whether its session outlives the connection.
     package var isPersistent = false

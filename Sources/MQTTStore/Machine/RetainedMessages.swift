@@ -36,11 +36,9 @@ package struct RetainedMessages: Sendable {
         return work
     }
 
-    /// The topics that match and their messages, in no particular order. A nil filter also finds topics with `$`.
-    package func entries(matching filter: Bytes?) -> [(topic: Bytes, message: UInt64)] {
-        (filter.map { topics.names(matching: $0) } ?? topics.slots).compactMap { slot in
-            topics[slot: slot].map { (topics.key(at: slot), $0) }
-        }
+    /// All topics and their messages, in no particular order.
+    var entries: [(topic: Bytes, message: UInt64)] {
+        topics.slots.compactMap { slot in topics[slot: slot].map { (topics.key(at: slot), $0) } }
     }
 
     subscript(topic: Bytes) -> UInt64? { topics[topic] }

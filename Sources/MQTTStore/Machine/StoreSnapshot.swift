@@ -27,7 +27,7 @@ extension StoreMachine {
             writer.put(Array(shared.value.ready)) { $0.put($1) }
             writer.put(Array(shared.value.queue)) { $0.put($1) }
         }
-        writer.put(retained.entries(matching: nil).sorted { $0.topic.precedes($1.topic) }) {
+        writer.put(retained.entries.sorted { $0.topic.precedes($1.topic) }) {
             $0.put($1.topic)
             $0.put($1.message)
         }
