@@ -58,6 +58,7 @@ package struct BrokerConfiguration: Sendable {
     /// Memory and disk space at which publishers have to wait.
     package var resourceLimits = ResourceLimits()
 
+    package var amqp10 = AMQP10Options()
     /// The settings of the STOMP adapter.
     package var stomp = STOMPOptions()
     package var mqtt = MQTTOptions()

@@ -12,12 +12,32 @@ public import Primitives
 ///     …    body               the rest
 ///
 /// No origin is 0, so this layout never starts with `00 00`. That prefix is the escape for other formats, and is
-/// followed by a format byte.
+/// followed by a format byte. See ``MessageFormat``.
 @usableFromInline enum Envelope {
     /// A first byte that announces further keys or, if it is repeated, another format.
     @inlinable static var escape: UInt8 { 0 }
     /// The origin of a message as a publisher sent it.
     @inlinable static var published: UInt8 { 1 }
+}
+
+extension ByteWriter {
+    /// Starts an envelope, up to its origin.
+    @inlinable @inline(__always)
+    mutating func writeEscape(for format: MessageFormat) {
+        guard format != .amqp091 else { return }
+        write(UInt16(0))
+        write(format.rawValue)
+    }
+}
+
+/// What the properties and the body of an envelope hold. The raw value is the format byte after the escape.
+public enum MessageFormat: UInt8, Sendable {
+    /// The properties and the body of AMQP 0-9-1. An envelope in this format has no escape.
+    case amqp091 = 0
+    /// The body is a whole AMQP 1.0 message, as it arrived. The properties are the *broker's properties*: the fields of
+    /// the message that queues act on, and the headers that the broker has set since. They take precedence over the
+    /// message's own sections. Written since `ClusterFeature.amqp10`.
+    case amqp10 = 1
 }
 
 /// Why a stored message cannot be read. A reader must leave such a message in its queue.

@@ -17,15 +17,21 @@ public struct EnvelopeHead: ~Copyable {
     /// The length of the origin, the exchange and the routing key, on which the message's route depends.
     @inlinable public var addressEnd: Int { addressLimit }
 
+    /// The format that the head was begun with.
+    public var format: MessageFormat {
+        writer.withUnsafeBytes { $0.starts(with: [Envelope.escape, Envelope.escape]) ? .amqp10 : .amqp091 }
+    }
+
     /// Starts a message. The exchange and the routing key must have at most 255 bytes each.
     ///
     /// - Parameter deaths: see ``MessageView/deaths``. At most 254 are recorded.
     @inlinable public mutating func begin(
         exchange: UnsafeRawBufferPointer, routingKey: UnsafeRawBufferPointer, deaths: Int = 0,
-        furtherKeys: FurtherKeys? = nil
+        furtherKeys: FurtherKeys? = nil, format: MessageFormat = .amqp091
     ) {
         precondition(exchange.count <= 255 && routingKey.count <= 255 && deaths >= 0)
         writer.removeAll()
+        writer.writeEscape(for: format)
         if furtherKeys != nil { writer.write(Envelope.escape) }
         writer.write(Envelope.published + UInt8(min(deaths, 254)))
         if let furtherKeys {
@@ -75,8 +81,9 @@ public struct EnvelopeHead: ~Copyable {
             return (Bytes(copying: exchange), Bytes(copying: key), kept.take())
         }
         guard let (exchange, key, properties) = parts else { return }
+        let format = format
         exchange.withUnsafeBytes { exchange in
-            key.withUnsafeBytes { begin(exchange: exchange, routingKey: $0, furtherKeys: furtherKeys) }
+            key.withUnsafeBytes { begin(exchange: exchange, routingKey: $0, furtherKeys: furtherKeys, format: format) }
         }
         properties.withUnsafeBytes { finish(properties: $0) }
     }

@@ -3,6 +3,8 @@ public import Primitives
 
 /// The parts of a stored message, read in place. A view must not outlive the buffer that it was made from.
 public struct MessageView {
+    /// A reader that needs the properties and the body of AMQP 0-9-1 must check it, or use `withAMQP091`.
+    public let format: MessageFormat
     /// How many entries at the start of the header `x-death` the broker itself wrote. Any others were sent by a client
     /// that republished a delivered message with its headers.
     public let deaths: Int
@@ -30,17 +32,25 @@ public struct MessageView {
         self = view
     }
 
-    /// Nil after the format escape; the reader is then at the format byte.
+    /// Nil for an unknown format; the reader is then at the format byte.
     @inlinable @inline(__always)
     init?(reading reader: inout ByteReader) throws(DecodingFailure) {
         var origin = try reader.read(UInt8.self)
+        var (format, hasKeys) = (MessageFormat.amqp091, origin == Envelope.escape)
+        if hasKeys { origin = try reader.read() }
         if origin == Envelope.escape {
+            var ahead = reader
+            guard !ahead.isAtEnd, try ahead.read(UInt8.self) == MessageFormat.amqp10.rawValue else { return nil }
+            (reader, format) = (ahead, .amqp10)
             origin = try reader.read()
-            guard origin != Envelope.escape else { return nil }
-            encodedKeys = try reader.readBytes(Int(try reader.read(UInt32.self)))
-        } else {
-            encodedKeys = UnsafeRawBufferPointer(start: nil, count: 0)
+            hasKeys = origin == Envelope.escape
+            if hasKeys { origin = try reader.read() }
+            guard origin != Envelope.escape else { throw .invalid("origin") }
         }
+        self.format = format
+        encodedKeys =
+            hasKeys
+            ? try reader.readBytes(Int(try reader.read(UInt32.self))) : UnsafeRawBufferPointer(start: nil, count: 0)
         deaths = Int(origin - Envelope.published)
         exchange = try reader.readBytes(Int(try reader.read(UInt8.self)))
         routingKey = try reader.readBytes(Int(try reader.read(UInt8.self)))
@@ -53,6 +63,14 @@ public struct MessageView {
         guard !encodedKeys.isEmpty else { return nil }
         var reader = ByteReader(encodedKeys)
         return try? FurtherKeys(decoding: &reader)
+    }
+
+    /// Passes the message in the format of AMQP 0-9-1 to `body`. A message in another format is converted first.
+    package func withAMQP091<Value>(_ body: (MessageView) -> Value) -> Value {
+        guard format != .amqp091 else { return body(self) }
+        var converted = ByteWriter()
+        MessageConversion.appendAMQP091Envelope(of: self, to: &converted)
+        return converted.withUnsafeBytes { body((try? MessageView($0)) ?? self) }
     }
 
     /// The decoded properties; nil if they are malformed.

@@ -1,6 +1,7 @@
 /// A protocol through which clients publish and consume.
 package enum ClientProtocol: String, CaseIterable, Sendable {
     case amqp091
+    case amqp10
     case stomp
     case mqtt
     /// RabbitMQ's stream protocol.
@@ -12,6 +13,7 @@ package enum ClientProtocol: String, CaseIterable, Sendable {
     package var displayName: String {
         switch self {
         case .amqp091: "AMQP"
+        case .amqp10: "AMQP 1.0"
         case .stomp: "STOMP"
         case .mqtt: "MQTT"
         case .stream: "Stream"

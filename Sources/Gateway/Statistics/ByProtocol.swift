@@ -2,7 +2,7 @@
 ///
 /// Requests of the management API share the value of AMQP 0-9-1, as they do in RabbitMQ's counters.
 package struct ByProtocol<Value: Sendable>: Sendable {
-    package static var protocols: [ClientProtocol] { [.amqp091, .stomp, .stream, .mqtt] }
+    package static var protocols: [ClientProtocol] { [.amqp091, .stomp, .stream, .mqtt, .amqp10] }
 
     /// In the order of `protocols`.
     package private(set) var values: [Value]
@@ -21,6 +21,7 @@ package struct ByProtocol<Value: Sendable>: Sendable {
         case .stomp: 1
         case .stream: 2
         case .mqtt: 3
+        case .amqp10: 4
         }
     }
 }

@@ -35,6 +35,25 @@ extension MessageConversion {
         }
     }
 
+    /// Appends the envelope in the format of AMQP 0-9-1 that is equivalent to one in the format of AMQP 1.0.
+    package static func appendAMQP091Envelope(of envelope: MessageView, to writer: inout ByteWriter) {
+        let message = try? AMQP10Message(envelope.body)
+        var properties = message.map(properties) ?? BasicProperties()
+        let own = envelope.decodedProperties ?? BasicProperties()
+        properties.expiration = own.expiration
+        for field in own.headers?.fields ?? [] {
+            if properties.headers == nil { properties.headers = FieldTable() }
+            properties.headers?[field.name] = field.value
+        }
+        appendHead(
+            exchange: Bytes(copying: envelope.exchange), key: Bytes(copying: envelope.routingKey), properties,
+            offset: nil, to: &writer)
+        switch message?.body ?? .data(envelope.body) {
+        case .data(let body), .encoded(let body): writer.write(body)
+        case .joined(let body): writer.write(body)
+        }
+    }
+
     /// Appends an envelope whose body is a whole AMQP 1.0 message, for a client that cannot receive its properties.
     package static func appendEnvelope(
         wrapping bytes: UnsafeRawBufferPointer, stream: Bytes, offset: UInt64, to writer: inout ByteWriter

@@ -80,6 +80,8 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
     case links = "shovels_and_federation"
     /// MQTT stores, and the messages between the nodes' topic bridges.
     case mqtt = "mqtt"
+    /// Messages in the format of AMQP 1.0, consumers with credit, and annotations of returned messages.
+    case amqp10 = "amqp_1_0"
 
     /// From which level on it is there.
     package var level: FeatureLevel {
@@ -94,7 +96,7 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
         case .queueTypes: FeatureLevel(known: 9)
         case .conditionalChanges, .deadLettersBeforeDeletion: FeatureLevel(known: 10)
         case .partialPartitions, .storeHistories, .queueBacklogBytes, .pausedDeliveries, .untypedQueuePolicies,
-            .virtualHostHistory, .streams, .links, .mqtt:
+            .virtualHostHistory, .streams, .links, .mqtt, .amqp10:
             FeatureLevel(known: 11)
         }
     }
@@ -125,6 +127,7 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
         case .streams: "Streams are available, and quorum queues can keep a history of acknowledged messages"
         case .links: "Shovels and federation links run, and queues drop the messages that a link sends twice"
         case .mqtt: "MQTT clients can connect, and their sessions and retained messages are replicated"
+        case .amqp10: "AMQP 1.0 clients can connect, and their messages are stored as they arrived"
         case .pausedDeliveries: "Messages for a client that is not reading stay on their queue's leader"
         case .conditionalChanges: "Concurrent changes to one object through different nodes do not overwrite each other"
         }

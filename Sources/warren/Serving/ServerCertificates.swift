@@ -47,7 +47,7 @@ struct ServerCertificates {
                 case .stomp: STOMPConnection.self
                 case .mqtt: MQTTConnection.self
                 case .stream: StreamConnection.self
-                case .amqp091, .http: ClientConnection.self
+                case .amqp091, .amqp10, .http: ClientConnection.self
                 }
             var description = ListenerDescription(listener.address, adapter)
             description.expectsProxyHeader = listener.expectsProxyHeader
