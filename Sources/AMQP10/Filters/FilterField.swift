@@ -1,0 +1,56 @@
+/// A field of a message that a filter can read.
+enum FilterField: Sendable {
+    case priority
+    case property(PropertyField)
+    case applicationProperty(String)
+
+    /// The names of the properties in the specification, in the order of `PropertyField`.
+    private static let propertyNames = [
+        "message-id", "user-id", "to", "subject", "reply-to", "correlation-id", "content-type", "content-encoding",
+        "absolute-expiry-time", "creation-time", "group-id", "group-sequence", "reply-to-group-id",
+    ]
+
+    /// The priority of a message whose header has none.
+    private static let defaultPriority = AMQP10Value.ubyte(4)
+
+    /// The property with a name such as `reply-to`.
+    static func findProperty(_ name: String) -> PropertyField? {
+        propertyNames.firstIndex(of: name).flatMap { PropertyField(rawValue: $0) }
+    }
+
+    /// The field that an SQL filter names as `section.name`.
+    init?(section: String, name: String) {
+        switch section {
+        case "header", "h":
+            guard name == "priority" else { return nil }
+            self = .priority
+        case "properties", "p":
+            guard let field = FilterField.findProperty(String(name.map { $0 == "_" ? "-" : $0 })) else { return nil }
+            self = .property(field)
+        case "application_properties", "a": self = .applicationProperty(name)
+        default: return nil
+        }
+    }
+
+    /// Nil for an application property that the message lacks. A property that it lacks is null.
+    func value(in message: AMQP10Message) -> AMQP10Value? {
+        switch self {
+        case .priority:
+            let priority = message[HeaderField.priority]
+            return priority == .null ? FilterField.defaultPriority : priority
+        case .property(let field): return message[field]
+        case .applicationProperty(let name):
+            // `String`'s own equality would treat different encodings of an accented letter as the same.
+            return message.applicationProperties.first { $0.key.text?.utf8.elementsEqual(name.utf8) == true }?.value
+        }
+    }
+}
+
+extension String {
+    /// The beginning of a name from a client, in quotes, for an error text.
+    var quotedExcerpt: String {
+        let limit = 64
+        let rest = unicodeScalars.dropFirst(limit).isEmpty ? "" : "..."
+        return "'\(String(String.UnicodeScalarView(unicodeScalars.prefix(limit))))\(rest)'"
+    }
+}

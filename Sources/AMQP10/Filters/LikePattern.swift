@@ -1,0 +1,63 @@
+/// The pattern of SQL's `LIKE`: `%` stands for any characters, and `_` for exactly one.
+struct LikePattern: Sendable {
+    private enum Element: Equatable {
+        case byte(UInt8)
+        case oneCharacter
+        case anyCharacters
+    }
+
+    private var elements: [Element] = []
+
+    /// - Parameter offset: where the pattern stands in the expression.
+    init(_ text: String, escape: Unicode.Scalar?, at offset: Int) throws(InvalidFilter) {
+        var isEscaped = false
+        for scalar in text.unicodeScalars {
+            if !isEscaped && scalar == escape {
+                isEscaped = true
+                continue
+            }
+            guard !scalar.isControl else { throw InvalidFilter("the pattern has a control character", at: offset) }
+            switch scalar {
+            case "%" where !isEscaped: elements.append(.anyCharacters)
+            case "_" where !isEscaped: elements.append(.oneCharacter)
+            default: elements += String(scalar).utf8.map { Element.byte($0) }
+            }
+            isEscaped = false
+        }
+        guard !isEscaped else { throw InvalidFilter("the pattern ends with its escape character", at: offset) }
+    }
+
+    /// Whether the pattern matches the whole of `subject`, or nil if that takes too many steps to find out.
+    ///
+    /// After a mismatch only the latest `%` takes another character, because it can absorb whatever an earlier one
+    /// could. That needs at most length times pattern steps, which could still block an event loop for minutes, so the
+    /// steps are limited to a linear number.
+    func matches(_ subject: UnsafeRawBufferPointer) -> Bool? {
+        var (element, offset) = (0, 0)
+        var retry: (element: Int, offset: Int)?
+        for _ in 0..<(1_000_000 + 4 * subject.count) {
+            guard offset < subject.count else { return elements[element...].allSatisfy { $0 == .anyCharacters } }
+            let next: Element? = element < elements.count ? elements[element] : nil
+            switch next {
+            case .anyCharacters:
+                element += 1
+                if element == elements.count { return true }
+                retry = (element, offset)
+            case .oneCharacter: (element, offset) = (element + 1, LikePattern.end(ofCharacterAt: offset, in: subject))
+            case .byte(let byte) where byte == subject[offset]: (element, offset) = (element + 1, offset + 1)
+            default:
+                guard let last = retry else { return false }
+                (element, offset) = (last.element, LikePattern.end(ofCharacterAt: last.offset, in: subject))
+                retry = (element, offset)
+            }
+        }
+        return nil
+    }
+
+    /// A UTF-8 character has up to three continuation bytes.
+    private static func end(ofCharacterAt start: Int, in subject: UnsafeRawBufferPointer) -> Int {
+        var end = start + 1
+        while end < min(subject.count, start + 4), subject[end] & 0xC0 == 0x80 { end += 1 }
+        return end
+    }
+}

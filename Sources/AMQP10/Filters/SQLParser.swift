@@ -1,0 +1,152 @@
+/// Parses an SQL filter by recursive descent, with one function for each level of precedence, the lowest first.
+struct SQLParser {
+    /// The most parentheses and `NOT`s around an operand.
+    private static let nestingLimit = 64
+
+    private let tokens: [SQLToken]
+    /// Never passes the last token, which is `end`.
+    private var index = 0
+    private var nesting = 0
+
+    private init(_ tokens: [SQLToken]) { self.tokens = tokens }
+
+    static func parse(_ text: String) throws(InvalidFilter) -> SQLExpression {
+        var parser = SQLParser(try SQLLexer.tokens(of: text))
+        let expression = try parser.disjunction()
+        guard case .end = parser.next.kind else { throw parser.expected("an operator or the end of the expression") }
+        return expression
+    }
+
+    private mutating func disjunction() throws(InvalidFilter) -> SQLExpression {
+        var result = try conjunction()
+        while take("OR") { result = .or(result, try conjunction()) }
+        return result
+    }
+
+    private mutating func conjunction() throws(InvalidFilter) -> SQLExpression {
+        var result = try negation()
+        while take("AND") { result = .and(result, try negation()) }
+        return result
+    }
+
+    /// Every recursion of the parser passes through this function.
+    private mutating func negation() throws(InvalidFilter) -> SQLExpression {
+        guard nesting <= SQLParser.nestingLimit else {
+            throw InvalidFilter("the expression has more than \(SQLParser.nestingLimit) levels", at: next.offset)
+        }
+        nesting += 1
+        defer { nesting -= 1 }
+        return take("NOT") ? .not(try negation()) : try predicate()
+    }
+
+    private mutating func predicate() throws(InvalidFilter) -> SQLExpression {
+        let start = next.offset
+        let left = try sum()
+        if let comparison = nextSymbol.flatMap({ SQLExpression.Comparison(rawValue: $0) }) {
+            index += 1
+            return .comparison(comparison, left, try sum())
+        }
+        if take("IS") {
+            guard case .field = left else { throw InvalidFilter("IS NULL needs a field before it", at: start) }
+            let isNegated = take("NOT")
+            try require("NULL")
+            return isNegated ? .not(.isNull(left)) : .isNull(left)
+        }
+        let isNegated = take("NOT")
+        let test: SQLExpression
+        if take("LIKE") {
+            test = .isLike(left, try pattern())
+        } else if take("IN") {
+            test = .isIn(left, try list())
+        } else {
+            guard !isNegated else { throw expected("LIKE or IN") }
+            return left
+        }
+        return isNegated ? .not(test) : test
+    }
+
+    private mutating func pattern() throws(InvalidFilter) -> LikePattern {
+        let start = next.offset
+        let text = try string()
+        guard take("ESCAPE") else { return try LikePattern(text, escape: nil, at: start) }
+        let escapeStart = next.offset
+        let escape = try string().unicodeScalars
+        guard escape.count == 1 else { throw InvalidFilter("ESCAPE needs exactly one character", at: escapeStart) }
+        return try LikePattern(text, escape: escape.first, at: start)
+    }
+
+    private mutating func list() throws(InvalidFilter) -> [SQLExpression] {
+        try require("(")
+        var items = [try sum()]
+        while take(",") { items.append(try sum()) }
+        try require(")")
+        return items
+    }
+
+    private mutating func sum() throws(InvalidFilter) -> SQLExpression {
+        var result = try product()
+        while let operation = take(oneOf: [.add, .subtract]) { result = .arithmetic(operation, result, try product()) }
+        return result
+    }
+
+    private mutating func product() throws(InvalidFilter) -> SQLExpression {
+        var result = try signed()
+        while let operation = take(oneOf: [.multiply, .divide, .remainder]) {
+            result = .arithmetic(operation, result, try signed())
+        }
+        return result
+    }
+
+    private mutating func signed() throws(InvalidFilter) -> SQLExpression {
+        guard let sign = take(oneOf: [.add, .subtract]) else { return try operand() }
+        return .arithmetic(sign, .constant(.integer(0)), try operand())
+    }
+
+    private mutating func operand() throws(InvalidFilter) -> SQLExpression {
+        if take("(") {
+            let inner = try disjunction()
+            try require(")")
+            return inner
+        }
+        if take("UTC") {
+            try require("(")
+            try require(")")
+            return .currentTime
+        }
+        let result: SQLExpression
+        switch next.kind {
+        case .constant(let value): result = .constant(value)
+        case .field(let field): result = .field(field)
+        case .symbol, .end: throw expected("a field, a constant or '('")
+        }
+        index += 1
+        return result
+    }
+
+    private mutating func string() throws(InvalidFilter) -> String {
+        guard case .constant(.text(let text)) = next.kind else { throw expected("a string") }
+        index += 1
+        return text
+    }
+
+    private var next: SQLToken { tokens[index] }
+
+    private var nextSymbol: String? { if case .symbol(let symbol) = next.kind { symbol } else { nil } }
+
+    private mutating func take(_ symbol: String) -> Bool {
+        guard nextSymbol == symbol else { return false }
+        index += 1
+        return true
+    }
+
+    private mutating func take(oneOf operations: [SQLExpression.Arithmetic]) -> SQLExpression.Arithmetic? {
+        for operation in operations where take(operation.rawValue) { return operation }
+        return nil
+    }
+
+    private mutating func require(_ symbol: String) throws(InvalidFilter) {
+        guard take(symbol) else { throw expected("'\(symbol)'") }
+    }
+
+    private func expected(_ what: String) -> InvalidFilter { InvalidFilter("expected \(what)", at: next.offset) }
+}
