@@ -66,8 +66,8 @@ package struct AMQP10Message {
     package enum Body {
         /// The bytes of a single `data` section; empty if the message has no body.
         case data(UnsafeRawBufferPointer)
-        /// The bytes of several `data` sections, joined.
-        case joined([UInt8])
+        /// The bytes of several `data` sections, which form the body together.
+        case joined([UnsafeRawBufferPointer])
         /// A `value` section, or `sequence` sections, with their descriptors. Their contents are not checked.
         case encoded(UnsafeRawBufferPointer)
     }
@@ -77,13 +77,17 @@ package struct AMQP10Message {
     package private(set) var annotations: [AMQP10Value.Pair] = []
     package private(set) var applicationProperties: [AMQP10Value.Pair] = []
     package private(set) var body = Body.data(UnsafeRawBufferPointer(start: nil, count: 0))
+    /// Whether the message has a body section, which some clients omit.
+    package private(set) var hasBody = false
+    /// The encoded map of the footer, which is not checked; nil if there is none.
+    package private(set) var footer: UnsafeRawBufferPointer?
 
     /// Decodes the sections that fill `buffer`. Clients differ in the order of the sections, so any order is accepted,
-    /// as long as those of the body are adjacent. Delivery annotations and the footer are skipped.
+    /// as long as those of the body are adjacent. Delivery annotations are skipped.
     package init(_ buffer: UnsafeRawBufferPointer) throws(DecodingFailure) {
         var reader = ByteReader(buffer)
         var bodySoFar: (section: MessageSection, range: Range<Int>)?
-        var laterData: [UInt8] = []
+        var laterData: [UnsafeRawBufferPointer] = []
         repeat {
             let start = reader.offset
             let section = try MessageSection(reading: &reader)
@@ -92,7 +96,11 @@ package struct AMQP10Message {
             case .properties: properties = try AMQP10Message.list(&reader)
             case .messageAnnotations: annotations = try AMQP10Message.map(&reader)
             case .applicationProperties: applicationProperties = try AMQP10Message.map(&reader)
-            case .deliveryAnnotations, .footer: try reader.skipAMQP10Value()
+            case .deliveryAnnotations: try reader.skipAMQP10Value()
+            case .footer:
+                let mapStart = reader.offset
+                try reader.skipAMQP10Value()
+                footer = UnsafeRawBufferPointer(rebasing: buffer[mapStart..<reader.offset])
             case .data, .sequence, .value:
                 if let bodySoFar, bodySoFar.section != section || bodySoFar.range.upperBound != start {
                     throw .invalid("body sections")
@@ -100,7 +108,7 @@ package struct AMQP10Message {
                 let bodyStart = bodySoFar?.range.lowerBound ?? start
                 if section == .data {
                     let bytes = try AMQP10Message.binary(&reader)
-                    if bodySoFar == nil { body = .data(bytes) } else { laterData += bytes }
+                    if bodySoFar == nil { body = .data(bytes) } else { laterData.append(bytes) }
                 } else {
                     try reader.skipAMQP10Value()
                     body = .encoded(UnsafeRawBufferPointer(rebasing: buffer[bodyStart..<reader.offset]))
@@ -108,7 +116,8 @@ package struct AMQP10Message {
                 bodySoFar = (section, bodyStart..<reader.offset)
             }
         } while !reader.isAtEnd
-        if case .data(let first) = body, !laterData.isEmpty { body = .joined(Array(first) + laterData) }
+        if case .data(let first) = body, !laterData.isEmpty { body = .joined([first] + laterData) }
+        hasBody = bodySoFar != nil
     }
 
     /// A field of the header; null if it is absent.
@@ -123,7 +132,7 @@ package struct AMQP10Message {
 
     /// Whether the message consists of its body alone.
     package var isBare: Bool {
-        header.isEmpty && properties.isEmpty && annotations.isEmpty && applicationProperties.isEmpty
+        header.isEmpty && properties.isEmpty && annotations.isEmpty && applicationProperties.isEmpty && footer == nil
     }
 
     private static func binary(_ reader: inout ByteReader) throws(DecodingFailure) -> UnsafeRawBufferPointer {

@@ -94,7 +94,7 @@ import Testing
             guard let message = try? AMQP10Message(buffer) else { return nil }
             switch message.body {
             case .data(let data): return (Array(data), false)
-            case .joined(let data): return (data, false)
+            case .joined(let parts): return (parts.flatMap { Array($0) }, false)
             case .encoded(let sections): return (Array(sections), true)
             }
         }

@@ -1,5 +1,5 @@
-import AMQP
-import AMQP10
+package import AMQP
+package import AMQP10
 package import Primitives
 
 // The envelopes in which the records of a stream are delivered.
@@ -31,26 +31,42 @@ extension MessageConversion {
             properties(of: message), offset: offset, to: &writer)
         switch message.body {
         case .data(let body), .encoded(let body): writer.write(body)
-        case .joined(let body): writer.write(body)
+        case .joined(let parts): for part in parts { writer.write(part) }
         }
     }
 
     /// Appends the envelope in the format of AMQP 0-9-1 that is equivalent to one in the format of AMQP 1.0.
     package static func appendAMQP091Envelope(of envelope: MessageView, to writer: inout ByteWriter) {
-        let message = try? AMQP10Message(envelope.body)
-        var properties = message.map(properties) ?? BasicProperties()
+        appendHead(
+            exchange: Bytes(copying: envelope.exchange), key: Bytes(copying: envelope.routingKey),
+            amqp091Properties(of: envelope), offset: nil, to: &writer)
+        switch (try? AMQP10Message(envelope.body))?.body ?? .data(envelope.body) {
+        case .data(let body), .encoded(let body): writer.write(body)
+        case .joined(let parts): for part in parts { writer.write(part) }
+        }
+    }
+
+    /// The properties that a consumer of AMQP 0-9-1 gets for an envelope of any format.
+    package static func amqp091Properties(of envelope: MessageView) -> BasicProperties {
         let own = envelope.decodedProperties ?? BasicProperties()
+        guard envelope.format == .amqp10, let message = try? AMQP10Message(envelope.body) else { return own }
+        var properties = properties(of: message)
         properties.expiration = own.expiration
         for field in own.headers?.fields ?? [] {
             if properties.headers == nil { properties.headers = FieldTable() }
             properties.headers?[field.name] = field.value
         }
-        appendHead(
-            exchange: Bytes(copying: envelope.exchange), key: Bytes(copying: envelope.routingKey), properties,
-            offset: nil, to: &writer)
-        switch message?.body ?? .data(envelope.body) {
-        case .data(let body), .encoded(let body): writer.write(body)
-        case .joined(let body): writer.write(body)
+        return properties
+    }
+
+    /// The message annotations for the `x-` headers among the broker's properties.
+    package static func annotations(ofBrokerHeaders properties: UnsafeRawBufferPointer) -> [AMQP10Value.Pair] {
+        let headers = try? PropertyScan(properties).headerTable(in: properties)
+        return (headers?.fields ?? []).filter { $0.name.utf8.starts(with: "x-".utf8) }.map { field in
+            if field.name == Deaths.header, let deaths = Deaths.annotationValue(of: field.value) {
+                return AMQP10Value.Pair(.symbol(Deaths.annotation), deaths)
+            }
+            return AMQP10Value.Pair(.symbol(field.name), AMQP10Value(field.value))
         }
     }
 
@@ -66,6 +82,7 @@ extension MessageConversion {
 
     /// Appends a copy of an envelope with the header `x-stream-offset`. Malformed properties are dropped.
     package static func appendEnvelope(_ envelope: MessageView, offset: UInt64, to writer: inout ByteWriter) {
+        writer.writeEscape(for: envelope.format)
         let start = beginHead(exchange: envelope.exchange, key: envelope.routingKey, in: &writer)
         let raw = envelope.properties
         if envelope.header(offsetHeader) != nil, let scan = try? PropertyScan(raw) {
