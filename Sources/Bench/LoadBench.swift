@@ -151,8 +151,12 @@ private final class LoadRun: @unchecked Sendable {
             return STOMPLoadConsumer(side: consumerSide, number: number, client: client, options: options)
         }
         let addresses = options.consumerAddresses.isEmpty ? options.addresses : options.consumerAddresses
-        let connection = try await AMQPConnection.connect(
-            addresses[number % addresses.count].named("bench consumer \(number)"), on: consumerLoop)
+        let address = addresses[number % addresses.count].named("bench consumer \(number)")
+        if options.usesAMQP10 {
+            let client = try await AMQP10LoadClient.connect(address, on: consumerLoop)
+            return AMQP10LoadConsumer(side: consumerSide, number: number, client: client, options: options)
+        }
+        let connection = try await AMQPConnection.connect(address, on: consumerLoop)
         let channel = try await connection.openChannel()
         if !options.noAck { try await channel.qos(prefetchCount: options.prefetch) }
         return AMQPLoadConsumer(

@@ -10,6 +10,8 @@ package struct LoadOptions: Hashable, Sendable {
     package var publisherAddresses: [ClientSettings] = []
     /// Where consumers connect, if elsewhere.
     package var consumerAddresses: [ClientSettings] = []
+    /// Whether publishers and consumers speak AMQP 1.0. Queues are still declared and deleted with AMQP 0-9-1.
+    package var usesAMQP10 = false
     /// The nodes' STOMP addresses. If there are any, publishers and consumers use them in rotation, and receipts take
     /// the place of confirms. Queues are still declared and deleted through `addresses`.
     package var stompAddresses: [ClientSettings] = []
@@ -86,7 +88,8 @@ package struct LoadOptions: Hashable, Sendable {
 
     /// The protocol of the publishers and consumers, as the JSON report names it.
     var protocolName: String {
-        usesMQTT ? "mqtt" : !streamAddresses.isEmpty ? "stream" : stompAddresses.isEmpty ? "amqp091" : "stomp"
+        if usesAMQP10 { return "amqp10" }
+        return usesMQTT ? "mqtt" : !streamAddresses.isEmpty ? "stream" : stompAddresses.isEmpty ? "amqp091" : "stomp"
     }
 
     /// A description of the load.
@@ -99,6 +102,7 @@ package struct LoadOptions: Hashable, Sendable {
             consumers.counted("consumer"), "\(bodySize.grouped)-byte messages",
             confirmWindow == 0 ? "no confirms" : "confirm window \(confirmWindow.grouped)",
         ]
+        if usesAMQP10 { parts.append("over AMQP 1.0") }
         if !stompAddresses.isEmpty { parts.append("over STOMP") }
         if !streamAddresses.isEmpty { parts.append("over the stream protocol") }
         if usesMQTT { parts.append("over MQTT with QoS \(qos.rawValue)") }
@@ -143,6 +147,17 @@ package struct LoadOptions: Hashable, Sendable {
         }
         try validateStreams()
         try validateMQTT()
+        try validateAMQP10()
+    }
+
+    private func validateAMQP10() throws(BenchError) {
+        guard usesAMQP10 else { return }
+        guard stompAddresses.isEmpty, !usesMQTT, !usesStreams, !declaresOnly else {
+            throw .invalidOption("--amqp10 cannot be combined with --stomp, --mqtt, --declare-only or streams")
+        }
+        guard (addresses + publisherAddresses + consumerAddresses).allSatisfy({ $0.tls == nil }) else {
+            throw .invalidOption("--amqp10 cannot be combined with TLS")
+        }
     }
 
     private func validateMQTT() throws(BenchError) {

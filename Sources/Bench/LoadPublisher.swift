@@ -87,7 +87,7 @@ final class LoadPublisher: @unchecked Sendable {
         var now = Instant.now()
         var gathered = 0
         var turn = 0
-        while !side.isStopped && log.count < limit && hasRoom && connection.isWritable {
+        while !side.isStopped && log.count < limit && hasRoom && connection.isWritable(route: nextRoute) {
             var time = now
             if interval > 0 {
                 time = due(log.count)

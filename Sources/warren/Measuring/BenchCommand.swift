@@ -31,21 +31,7 @@ struct BenchCommand: MeasuringCommand {
     @Option(help: ArgumentHelp("Addresses for consumers, instead of --amqp.", valueName: "url[,url…]"))
     var consumeFrom: AMQPAddresses?
 
-    @Option(
-        help: ArgumentHelp(
-            "Publish and consume with STOMP at these addresses, with receipts as confirms. The queues, the user and "
-                + "the virtual host still come from --amqp.",
-            valueName: "host:port[,host:port…]"))
-    var stomp: HostPortAddresses?
-
-    @Option(
-        help: ArgumentHelp(
-            "Publish to and read from streams with the stream protocol at these addresses. The streams, the user and "
-                + "the virtual host still come from --amqp.",
-            valueName: "host:port[,host:port…]"))
-    var streamProtocol: HostPortAddresses?
-
-    @OptionGroup var mqtt: MQTTLoadOptions
+    @OptionGroup var protocols: LoadProtocolOptions
 
     @Option(help: "Number of queues. They are declared for the run and deleted afterwards.")
     var queues = 1
@@ -133,15 +119,15 @@ struct BenchCommand: MeasuringCommand {
         if !other.comparedProcesses.isEmpty && other.compare == nil {
             throw ValidationError("--compare-pid requires --compare.")
         }
-        if (other.compareStomp != nil) != (other.compare != nil && stomp != nil) {
+        if (other.compareStomp != nil) != (other.compare != nil && protocols.stomp != nil) {
             throw ValidationError("A comparison over STOMP requires --stomp, --compare and --compare-stomp.")
         }
-        if (other.compareStreamProtocol != nil) != (other.compare != nil && streamProtocol != nil) {
+        if (other.compareStreamProtocol != nil) != (other.compare != nil && protocols.streamProtocol != nil) {
             throw ValidationError(
                 "A comparison over the stream protocol requires --stream-protocol, --compare and "
                     + "--compare-stream-protocol.")
         }
-        if (other.compareMqtt != nil) != (other.compare != nil && mqtt.addresses != nil) {
+        if (other.compareMqtt != nil) != (other.compare != nil && protocols.mqtt != nil) {
             throw ValidationError("A comparison over MQTT requires --mqtt, --compare and --compare-mqtt.")
         }
         if svg != nil && isSingle { throw ValidationError("--svg requires --suite, --compare or --runs.") }
@@ -201,12 +187,13 @@ struct BenchCommand: MeasuringCommand {
         var options = LoadOptions(addresses: amqp.addresses)
         options.publisherAddresses = publishTo?.addresses ?? []
         options.consumerAddresses = consumeFrom?.addresses ?? []
-        options.stompAddresses = stomp?.settings(like: amqp) ?? []
-        options.streamAddresses = streamProtocol?.settings(like: amqp) ?? []
-        options.mqttAddresses = mqtt.addresses?.settings(like: amqp) ?? []
-        options.isExactlyOnce = mqtt.exactlyOnce
+        options.usesAMQP10 = protocols.amqp10
+        options.stompAddresses = protocols.stomp?.settings(like: amqp) ?? []
+        options.streamAddresses = protocols.streamProtocol?.settings(like: amqp) ?? []
+        options.mqttAddresses = protocols.mqtt?.settings(like: amqp) ?? []
+        options.isExactlyOnce = protocols.exactlyOnce
         options.queues = queues
-        options.queueType = streamProtocol != nil && queueType == "quorum" ? "stream" : queueType
+        options.queueType = protocols.streamProtocol != nil && queueType == "quorum" ? "stream" : queueType
         options.publishers = publishers
         options.consumers = consumers
         options.bodySize = size
@@ -226,15 +213,33 @@ struct BenchCommand: MeasuringCommand {
     }
 }
 
-/// The options of a load that uses MQTT.
-struct MQTTLoadOptions: ParsableArguments {
+/// The options that select a protocol other than AMQP 0-9-1.
+struct LoadProtocolOptions: ParsableArguments {
+    @Flag(
+        name: .customLong("amqp10"),
+        help: "Publish and consume with AMQP 1.0 at the AMQP addresses, with --prefetch as the link credit.")
+    var amqp10 = false
+
     @Option(
-        name: .customLong("mqtt"),
+        help: ArgumentHelp(
+            "Publish and consume with STOMP at these addresses, with receipts as confirms. The queues, the user and "
+                + "the virtual host still come from --amqp.",
+            valueName: "host:port[,host:port…]"))
+    var stomp: HostPortAddresses?
+
+    @Option(
+        help: ArgumentHelp(
+            "Publish to and read from streams with the stream protocol at these addresses. The streams, the user and "
+                + "the virtual host still come from --amqp.",
+            valueName: "host:port[,host:port…]"))
+    var streamProtocol: HostPortAddresses?
+
+    @Option(
         help: ArgumentHelp(
             "Publish and subscribe with MQTT 5.0 at these addresses, with topics in place of queues. Messages have QoS "
                 + "1, or QoS 0 with --window 0. Sessions are persistent unless --no-persistent is given.",
             valueName: "host:port[,host:port…]"))
-    var addresses: HostPortAddresses?
+    var mqtt: HostPortAddresses?
 
     @Flag(help: "With --mqtt, use QoS 2.")
     var exactlyOnce = false
