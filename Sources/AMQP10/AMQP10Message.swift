@@ -70,6 +70,20 @@ package struct AMQP10Message {
         case joined([UnsafeRawBufferPointer])
         /// A `value` section, or `sequence` sections, with their descriptors. Their contents are not checked.
         case encoded(UnsafeRawBufferPointer)
+
+        /// The bytes of a single `value` section that holds a string or a binary value. A string is not validated.
+        package var stringOrBinaryValue: (bytes: UnsafeRawBufferPointer, isString: Bool)? {
+            guard case .encoded(let sections) = self else { return nil }
+            var reader = ByteReader(sections)
+            guard (try? MessageSection(reading: &reader)) == .value, let code = try? reader.readFormatCode() else {
+                return nil
+            }
+            let isString = code == .string8 || code == .string32
+            guard isString || code == .binary8 || code == .binary32, let bytes = try? reader.readSized(code) else {
+                return nil
+            }
+            return reader.isAtEnd ? (bytes, isString) : nil
+        }
     }
 
     private var header: [AMQP10Value] = []

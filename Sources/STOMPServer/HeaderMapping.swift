@@ -11,9 +11,10 @@ enum HeaderMapping {
         (.replyTo, "reply-to"), (.expiration, "expiration"), (.messageID, "amqp-message-id"), (.timestamp, "timestamp"),
         (.type, "type"), (.userID, "user-id"), (.appID, "app-id"),
     ]
-    /// The headers that the broker sets on MESSAGE. A message's own headers of these names are left out.
+    /// The headers that the broker sets on MESSAGE. A message's own headers of these names are left out, and so is
+    /// the binary header that a conversion from AMQP 1.0 adds.
     private static let reserved: [StaticString] = [
-        "destination", "message-id", "subscription", "ack", "redelivered", "content-length",
+        "destination", "message-id", "subscription", "ack", "redelivered", "content-length", "x-opt-amqp-sections",
     ]
     private static let destinationPrefixes = ["/queue/", "/topic/", "/exchange/", "/amq/queue/", "/reply-queue/"]
 

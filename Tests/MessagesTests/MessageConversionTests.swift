@@ -103,13 +103,6 @@ import Testing
         #expect(names == strings)
     }
 
-    @Test func aDecimalBecomesADoubleAndATableIsDropped() throws {
-        var message = Parts()
-        message.properties.headers = ["price": .decimal(scale: 2, value: 150), "table": .table(["a": 1])]
-        let converted = try fromAMQP10(try toAMQP10(message)).properties
-        #expect(converted.headers == ["price": .double(1.5)] && converted.deliveryMode == 1)
-    }
-
     @Test func otherBytesBecomeTheBody() throws {
         var expected = Parts(exchange: "", key: "stream", body: Bytes("not AMQP"))
         expected.properties.deliveryMode = 1
@@ -119,11 +112,11 @@ import Testing
     }
 
     @Test func whatDoesNotFitAPropertyIsKept() throws {
-        let body = sections([(.value, .string("text"))])
+        let body = sections([(.value, .list([.int(1)]))])
         let id = String(repeating: "i", count: 256)
-        let converted = try fromAMQP10(sections([(.properties, .list([.string(id)])), (.value, .string("text"))]))
+        let converted = try fromAMQP10(sections([(.properties, .list([.string(id)])), (.value, .list([.int(1)]))]))
         #expect(converted.body == body && converted.properties.type == "amqp-1.0")
-        #expect(converted.properties.messageID == nil && converted.properties.headers == ["x-message-id": .string(id)])
+        #expect(converted.properties.messageID == nil && converted.properties.headers?["x-message-id"] == .string(id))
     }
 
     @Test func theOffsetIsAddedOnce() throws {

@@ -10,6 +10,7 @@ package enum ContentRoom {
     private static let ownHeaders: [StaticString] = [
         "x-acquired-count", "x-delivery-count", "x-death", "x-first-death-exchange", "x-first-death-queue",
         "x-first-death-reason", "x-last-death-exchange", "x-last-death-queue", "x-last-death-reason", "x-trace",
+        "x-opt-amqp-sections",
     ]
 
     /// Flags and list without as many of the broker's headers as it takes.

@@ -3,6 +3,11 @@ import AMQP10
 import Primitives
 
 extension AMQP10Value {
+    /// The latest time of AMQP 0-9-1 that a timestamp in milliseconds can represent.
+    static var maximumSeconds: UInt64 { UInt64(Int64.max / 1_000) }
+
+    init(seconds: UInt64) { self = .timestamp(Int64(min(seconds, Self.maximumSeconds)) * 1_000) }
+
     /// Converts a header's value. Numbers keep their width and sign, except that a decimal becomes a double, which
     /// every client can read.
     init(_ value: FieldValue) {
@@ -22,9 +27,13 @@ extension AMQP10Value {
             self = .double(Double(Int32(bitPattern: digits)) / (0..<scale).reduce(1.0) { power, _ in power * 10 })
         case .string(let text): self = .string(text)
         case .illFormedString(let bytes), .bytes(let bytes): self = .binary(bytes)
-        case .timestamp(let seconds): self = .timestamp(min(Int64(clamping: seconds), Int64.max / 1_000) * 1_000)
+        case .timestamp(let seconds): self = AMQP10Value(seconds: seconds)
         case .array(let values): self = .list(values.map { AMQP10Value($0) })
-        case .table(let table): self = .map(table.fields.map { Pair(.string($0.name), AMQP10Value($0.value)) })
+        case .table(let table):
+            // The keys of a map must be unique.
+            var names = Set<Bytes>()
+            let fields = table.fields.filter { names.insert(Bytes($0.name)).inserted }
+            self = .map(fields.map { Pair(.string($0.name), AMQP10Value($0.value)) })
         }
     }
 }

@@ -136,14 +136,6 @@ package enum MQTTConversion {
 }
 
 extension FieldValue {
-    fileprivate var rawBytes: Bytes? {
-        switch self {
-        case .string(let text): Bytes(text)
-        case .illFormedString(let bytes), .bytes(let bytes): bytes
-        default: nil
-        }
-    }
-
     /// Nil for a value that has no natural form as text.
     fileprivate var userPropertyText: String? {
         switch self {

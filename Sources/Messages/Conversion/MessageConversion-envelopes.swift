@@ -1,12 +1,10 @@
-package import AMQP
-package import AMQP10
+import AMQP
+import AMQP10
 package import Primitives
 
 // The envelopes in which the records of a stream are delivered.
 extension MessageConversion {
     private static let offsetHeader: StaticString = "x-stream-offset"
-    /// The property `type` of a message whose body is in AMQP 1.0's encoding.
-    private static let encodedBodyType = "amqp-1.0"
 
     /// Appends the envelope that is equivalent to an AMQP 1.0 message. Bytes that are no such message become the body.
     ///
@@ -19,55 +17,17 @@ extension MessageConversion {
         guard let message = try? AMQP10Message(bytes) else {
             return appendBareEnvelope(body: bytes, stream: stream, offset: offset, to: &writer)
         }
-        if message.isBare, case .data(let body) = message.body {
+        if message.isBare, message.hasBody, case .data(let body) = message.body {
             return appendBareEnvelope(body: body, stream: stream, offset: offset, to: &writer)
         }
         func address(_ name: String) -> Bytes? {
-            let value = message.annotations.first { $0.key.text == name }?.value
-            return value.flatMap { shortString($0) }
+            message[annotation: name]?.textOrBinary.flatMap { $0.count <= 255 ? $0 : nil }
         }
+        let content = AMQP091Content(message, ttl: message[.ttl])
         appendHead(
-            exchange: address("x-exchange") ?? Bytes(), key: address("x-routing-key") ?? stream,
-            properties(of: message), offset: offset, to: &writer)
-        switch message.body {
-        case .data(let body), .encoded(let body): writer.write(body)
-        case .joined(let parts): for part in parts { writer.write(part) }
-        }
-    }
-
-    /// Appends the envelope in the format of AMQP 0-9-1 that is equivalent to one in the format of AMQP 1.0.
-    package static func appendAMQP091Envelope(of envelope: MessageView, to writer: inout ByteWriter) {
-        appendHead(
-            exchange: Bytes(copying: envelope.exchange), key: Bytes(copying: envelope.routingKey),
-            amqp091Properties(of: envelope), offset: nil, to: &writer)
-        switch (try? AMQP10Message(envelope.body))?.body ?? .data(envelope.body) {
-        case .data(let body), .encoded(let body): writer.write(body)
-        case .joined(let parts): for part in parts { writer.write(part) }
-        }
-    }
-
-    /// The properties that a consumer of AMQP 0-9-1 gets for an envelope of any format.
-    package static func amqp091Properties(of envelope: MessageView) -> BasicProperties {
-        let own = envelope.decodedProperties ?? BasicProperties()
-        guard envelope.format == .amqp10, let message = try? AMQP10Message(envelope.body) else { return own }
-        var properties = properties(of: message)
-        properties.expiration = own.expiration
-        for field in own.headers?.fields ?? [] {
-            if properties.headers == nil { properties.headers = FieldTable() }
-            properties.headers?[field.name] = field.value
-        }
-        return properties
-    }
-
-    /// The message annotations for the `x-` headers among the broker's properties.
-    package static func annotations(ofBrokerHeaders properties: UnsafeRawBufferPointer) -> [AMQP10Value.Pair] {
-        let headers = try? PropertyScan(properties).headerTable(in: properties)
-        return (headers?.fields ?? []).filter { $0.name.utf8.starts(with: "x-".utf8) }.map { field in
-            if field.name == Deaths.header, let deaths = Deaths.annotationValue(of: field.value) {
-                return AMQP10Value.Pair(.symbol(Deaths.annotation), deaths)
-            }
-            return AMQP10Value.Pair(.symbol(field.name), AMQP10Value(field.value))
-        }
+            exchange: address(ConversionName.exchange) ?? Bytes(), key: address(ConversionName.routingKey) ?? stream,
+            content.properties, offset: offset, to: &writer)
+        for part in content.body { writer.write(part) }
     }
 
     /// Appends an envelope whose body is a whole AMQP 1.0 message, for a client that cannot receive its properties.
@@ -75,7 +35,7 @@ extension MessageConversion {
         wrapping bytes: UnsafeRawBufferPointer, stream: Bytes, offset: UInt64, to writer: inout ByteWriter
     ) {
         var properties = BasicProperties()
-        properties.type = encodedBodyType
+        properties.type = BodyLayout.encodedType.description
         appendHead(exchange: Bytes(), key: stream, properties, offset: offset, to: &writer)
         writer.write(bytes)
     }
@@ -139,12 +99,7 @@ extension MessageConversion {
             key.withUnsafeBytes { beginHead(exchange: exchange, key: $0, in: &writer) }
         }
         var properties = properties
-        if let offset {
-            var headers = properties.headers ?? FieldTable()
-            headers.fields.removeAll { $0.name == offsetHeader.description }
-            headers.fields.append(FieldTable.Field(offsetHeader.description, .int64(Int64(clamping: offset))))
-            properties.headers = headers
-        }
+        if let offset { properties.setHeader(offsetHeader.description, .int64(Int64(clamping: offset))) }
         properties.encode(into: &writer)
         endHead(start, in: &writer)
     }
@@ -165,76 +120,5 @@ extension MessageConversion {
         writer.write(name)
         writer.write(UInt8(ascii: "l"))
         writer.writeBigEndian(offset)
-    }
-
-    // MARK: Mapping the sections
-
-    private static func properties(of message: AMQP10Message) -> BasicProperties {
-        var properties = BasicProperties()
-        var headers = FieldTable(message.applicationProperties.compactMap { FieldTable.Field($0) })
-        for pair in message.annotations {
-            guard var field = FieldTable.Field(pair), field.name.hasPrefix("x-") else { continue }
-            switch field.name {
-            case "x-exchange", "x-routing-key": continue
-            case "x-basic-type":
-                properties[bytes: .type] = shortString(pair.value)
-                continue
-            case "x-cc": field.name = "CC"
-            case "x-opt-rabbitmq-received-time":
-                if case .timestamp(let time) = pair.value { field = FieldTable.Field("timestamp_in_ms", .int64(time)) }
-            default: break
-            }
-            headers.fields.append(field)
-        }
-        properties.deliveryMode = message[.durable] == .boolean(true) ? 2 : 1
-        if case .ubyte(let priority) = message[.priority] { properties.priority = priority }
-        if case .uint(let ttl) = message[.ttl] { properties.expiration = String(ttl) }
-        properties.messageID = identifier(message[.messageID], orHeader: "x-message-id", in: &headers)
-        properties.correlationID = identifier(message[.correlationID], orHeader: "x-correlation-id", in: &headers)
-        properties[bytes: .userID] = shortString(message[.userID])
-        properties[bytes: .contentType] = shortString(message[.contentType])
-        properties[bytes: .contentEncoding] = shortString(message[.contentEncoding])
-        properties[bytes: .appID] = shortString(message[.groupID])
-        properties[bytes: .replyTo] = message[.replyTo].text.flatMap { shortString(.binary(queueName(ofAddress: $0))) }
-        if case .timestamp(let time) = message[.creationTime] { properties.timestamp = UInt64(clamping: time / 1_000) }
-        if case .encoded = message.body { properties.type = encodedBodyType }
-        if !headers.isEmpty { properties.headers = headers }
-        return properties
-    }
-
-    /// Returns an ID as a short string. One that does not fit is added to the headers instead.
-    private static func identifier(_ id: AMQP10Value, orHeader name: String, in headers: inout FieldTable) -> String? {
-        switch id {
-        case .null: break
-        case .ulong(let number): return String(number)
-        case .uuid(let bits): return bits.urn
-        case .string(let text) where text.utf8.count <= 255: return text
-        default: headers[name] = FieldValue(id)
-        }
-        return nil
-    }
-
-    /// The bytes of a text or a binary value; nil for other types, and for more than 255 bytes.
-    private static func shortString(_ value: AMQP10Value) -> Bytes? {
-        if case .binary(let bytes) = value { return bytes.count <= 255 ? bytes : nil }
-        return value.text.flatMap { $0.utf8.count <= 255 ? Bytes($0) : nil }
-    }
-
-    /// Returns the queue of an address `/queues/NAME`, and any other address unchanged.
-    private static func queueName(ofAddress address: String) -> Bytes {
-        guard address.utf8.starts(with: queueAddressPrefix.utf8) else { return Bytes(address) }
-        var rest = Array(address.utf8).dropFirst(queueAddressPrefix.utf8.count)
-        var name: [UInt8] = []
-        while let byte = rest.popFirst() {
-            if byte == UInt8(ascii: "%"), rest.count >= 2,
-                let decoded = UInt8(String(decoding: rest.prefix(2), as: UTF8.self), radix: 16)
-            {
-                name.append(decoded)
-                rest = rest.dropFirst(2)
-            } else {
-                name.append(byte)
-            }
-        }
-        return Bytes(name)
     }
 }

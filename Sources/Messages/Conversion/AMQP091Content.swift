@@ -1,0 +1,113 @@
+import AMQP
+import AMQP10
+import Primitives
+
+/// The properties and the body of an AMQP 0-9-1 message, with the lossless conversions from and to AMQP 1.0.
+/// The body is read in place, so the content must not outlive the buffer that it was made from.
+struct AMQP091Content {
+    var properties: BasicProperties
+    /// The parts of the body, in order.
+    var body: [UnsafeRawBufferPointer]
+
+    private init(properties: BasicProperties, body: [UnsafeRawBufferPointer]) {
+        (self.properties, self.body) = (properties, body)
+    }
+
+    /// Converts the body of an envelope in the format of AMQP 1.0, and applies the broker's properties.
+    init(amqp10 envelope: MessageView) {
+        let own = envelope.decodedProperties ?? BasicProperties()
+        guard let message = try? AMQP10Message(envelope.body) else {
+            // The message is beyond the limits of the decoder, but a consumer may still be able to read it.
+            self.init(properties: own, body: [envelope.body])
+            properties.type = BodyLayout.encodedType.description
+            return
+        }
+        self.init(message, ttl: own.expiration.flatMap { UInt32($0) }.map { .uint($0) } ?? .null)
+        // The broker has checked this one.
+        properties[bytes: .userID] = own[bytes: .userID]
+        for field in own.headers?.fields ?? [] { properties.setHeader(field.name, field.value) }
+    }
+
+    /// - Parameter ttl: replaces the one in the message's header.
+    init(_ message: AMQP10Message, ttl: AMQP10Value) {
+        var (layout, parts) = BodyLayout.of(message)
+        let mapping = ItemMapping(isTypeTaken: layout == .encoded)
+        let attached = message[annotation: ConversionName.properties]?.textOrBinary?.withUnsafeBytes {
+            try? BasicProperties(decoding: $0)
+        }
+        var items = [AMQP10Item(header: .durable, .boolean(message[.durable] == .boolean(true)))]
+        if case .ubyte = message[.priority] { items.append(AMQP10Item(header: .priority, message[.priority])) }
+        if case .uint = ttl { items.append(AMQP10Item(header: .ttl, ttl)) }
+        items += AMQP10Item.items(of: message).filter { !ConversionName.isAddedAnnotation($0.annotationName) }
+        // The broker acts on the user and on the expiration, so an annotation must not introduce them.
+        let restorable = (attached.map { AMQP091Item.items(of: $0) } ?? []).filter {
+            $0.property != .userID && ($0.property != .expiration || mapping.amqp10($0) != nil)
+        }
+        let (converted, originals) = ItemConversion(forward: mapping.amqp091, backward: mapping.amqp10)
+            .convert(items, restoring: restorable)
+
+        var properties = BasicProperties(converted)
+        if properties.headers == nil, attached?.headers?.isEmpty == true { properties.headers = FieldTable() }
+        if properties.deliveryMode == 1, message[annotation: ConversionName.noDeliveryMode] == .boolean(true) {
+            properties.deliveryMode = nil
+        }
+        if !originals.isEmpty {
+            let sections = AMQP10Sections(originals)
+            let encoded = Bytes { writer in
+                sections.appendHead(to: &writer)
+                sections.appendFooter(to: &writer)
+            }
+            properties.setHeader(ConversionName.sections, .bytes(encoded))
+        }
+
+        if layout == .encoded { properties.type = BodyLayout.encodedType.description }
+        let isMarked = properties.type == BodyLayout.encodedType.description
+        if isMarked, case .encoded(let sections) = message.body { (layout, parts) = (.encoded, [sections]) }
+        if let header = layout.header, layout != .data || isMarked && BodyLayout.isEncoded(parts[0]) {
+            properties.setHeader(ConversionName.body, .string(header))
+        }
+        (self.properties, body) = (properties, parts)
+    }
+
+    /// Appends the sections of the AMQP 1.0 message that is equivalent to an envelope in the format of AMQP 0-9-1.
+    static func appendAMQP10(of envelope: MessageView, to writer: inout ByteWriter) {
+        var properties = envelope.decodedProperties ?? BasicProperties()
+        let isMarked = properties.type == BodyLayout.encodedType.description
+        let layout =
+            properties.headers?[ConversionName.body]?.text.flatMap { BodyLayout(header: $0, body: envelope.body) }
+            ?? (isMarked && BodyLayout.isEncoded(envelope.body) ? .encoded : .data)
+        // A string or a binary value keeps the mark as an annotation, or it would return as plain bytes.
+        let mapping = ItemMapping(isTypeTaken: layout == .encoded && BodyLayout.plainValue(envelope.body) == nil)
+        if mapping.isTypeTaken { properties.type = nil }
+        let attached = properties.headers?[ConversionName.sections]?.rawBytes?.withUnsafeBytes {
+            (try? AMQP10Message($0)).map { AMQP10Item.items(of: $0) }
+        }
+        // The broker vouches for the user and for the route, so a header must not introduce them.
+        let restorable = (attached ?? []).filter {
+            $0.propertyField != .userID && !ConversionName.isAddedAnnotation($0.annotationName)
+        }
+        let items = AMQP091Item.items(of: properties).filter { !ConversionName.isAddedHeader($0.field.name) }
+        let (converted, originals) = ItemConversion(forward: mapping.amqp10, backward: mapping.amqp091)
+            .convert(items, restoring: restorable)
+
+        var added = [(ConversionName.exchange, envelope.exchange), (ConversionName.routingKey, envelope.routingKey)]
+            .map { AMQP10Item(annotation: $0.0, AMQP10Value(.longString(Bytes(copying: $0.1)))) }
+        if properties.deliveryMode == nil {
+            added.append(AMQP10Item(header: .durable, .boolean(false)))
+            added.append(AMQP10Item(annotation: ConversionName.noDeliveryMode, .boolean(true)))
+        }
+        var kept = BasicProperties(originals)
+        if properties.headers?.isEmpty == true { kept.headers = FieldTable() }
+        if !kept.flags.isEmpty {
+            added.append(AMQP10Item(annotation: ConversionName.properties, .binary(kept.encoded())))
+        }
+        let sections = AMQP10Sections(added + converted)
+        sections.appendHead(to: &writer)
+        layout.appendSections(of: envelope.body, to: &writer)
+        sections.appendFooter(to: &writer)
+    }
+}
+
+extension AMQP10Message {
+    subscript(annotation name: String) -> AMQP10Value? { annotations.first { $0.key.text == name }?.value }
+}
