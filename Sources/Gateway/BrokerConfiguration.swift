@@ -33,10 +33,7 @@ package struct BrokerConfiguration: Sendable {
     package var consumersPerChannel: Int?
     /// How clients log in.
     package var logins = LoginOptions()
-    /// Members of a new quorum queue when `x-quorum-initial-group-size` does not say.
-    package var groupSize = 3
-    /// The type of queues whose declaration names none, where their virtual host has no default.
-    package var defaultQueueType = QueueType.quorum
+    package var queueDefaults = QueueDefaults()
     /// Time a `queue.declare` waits for the leader's counts before it answers with zeros.
     package var countsTimeout = Interval.seconds(2)
     /// Time a consume, get or purge waits for the queue's leader before its channel is closed with 541.
@@ -58,6 +55,7 @@ package struct BrokerConfiguration: Sendable {
     /// Memory and disk space at which publishers have to wait.
     package var resourceLimits = ResourceLimits()
 
+    /// The settings of the AMQP 1.0 adapter.
     package var amqp10 = AMQP10Options()
     /// The settings of the STOMP adapter.
     package var stomp = STOMPOptions()
@@ -83,4 +81,12 @@ package struct BrokerConfiguration: Sendable {
 
     /// The defaults.
     package init() {}
+}
+
+/// The properties of a new queue whose declaration leaves them out.
+package struct QueueDefaults: Sendable {
+    /// The queue's type, unless its virtual host has a default.
+    package var type = QueueType.quorum
+    /// The number of replicas of a quorum queue.
+    package var groupSize = 3
 }

@@ -8,7 +8,7 @@ extension BrokerLoop {
     /// The type of queues that are declared in a virtual host without one.
     package func defaultQueueType(in vhost: String) -> QueueType {
         node.topology.virtualHost(vhost).flatMap { QueueType(rawValue: $0.defaultQueueType) }
-            ?? configuration.defaultQueueType
+            ?? configuration.queueDefaults.type
     }
 
     /// The type of a queue whose arguments do not name one. `x-max-priority` implies a classic queue, and an argument
@@ -45,7 +45,8 @@ extension BrokerLoop {
         let placement =
             arguments.isTransient
             ? QueuePlacement.transient(owner: node.nodeID, incarnation: node.incarnation, connection: connection)
-            : placeQuorumQueue(size: arguments.groupSize ?? configuration.groupSize, isBalanced: arguments.isBalanced)
+            : placeQuorumQueue(
+                size: arguments.groupSize ?? configuration.queueDefaults.groupSize, isBalanced: arguments.isBalanced)
         var declaration = QueueDeclaration(
             vhost: vhost, name: request.name, durable: request.durable, autoDelete: request.autoDelete,
             arguments: arguments.arguments, placement: placement, user: user)
@@ -61,13 +62,13 @@ extension BrokerLoop {
     /// By default, a stream has a replica on every node.
     private func streamReplicaCount(_ settings: TopologyArguments) -> Int {
         if case .int(let size)? = settings["initial-cluster-size"], size > 0 { return Int(clamping: size) }
-        return max(node.members.count, configuration.groupSize)
+        return max(node.members.count, configuration.queueDefaults.groupSize)
     }
 
     /// How many copies a queue should have.
     package func intendedCopies(of queue: QueueRecord) -> Int {
         if queue.type == .stream { return streamReplicaCount(node.topology.effectiveArguments(of: queue)) }
         if case .int(let size)? = queue.arguments["x-quorum-initial-group-size"] { return Int(clamping: size) }
-        return configuration.groupSize
+        return configuration.queueDefaults.groupSize
     }
 }

@@ -145,13 +145,13 @@ extension ServerConfiguration {
         },
         "quorum_queue.initial_cluster_size": { configuration, value in
             guard let size = Int(value), size > 0 else { return "a number from 1" }
-            configuration.broker.groupSize = min(size, GroupDescriptor.voterLimit)
+            configuration.broker.queueDefaults.groupSize = min(size, GroupDescriptor.voterLimit)
             return nil
         },
         "default_queue_type": { configuration, value in
             guard let type = QueueType.allCases.first(where: { [$0.rawValue, "rabbit_\($0)_queue"].contains(value) })
             else { return "quorum, classic or stream" }
-            configuration.broker.defaultQueueType = type
+            configuration.broker.queueDefaults.type = type
             return nil
         },
         "event_loops": number(\.broker.eventLoops, 1...GatewayID.limit),

@@ -109,7 +109,7 @@ import Topology
 
     @Test func aVirtualHostHasADefaultQueueType() {
         var configuration = BrokerConfiguration()
-        configuration.defaultQueueType = .classic
+        configuration.queueDefaults.type = .classic
         let cluster = FakeCluster(configuration: configuration)
         let client = TestClient.open(cluster)
         func type(_ queue: String) -> TopologyValue? {

@@ -287,7 +287,7 @@ final class StoreClient {
         isCreating = true
         let declaration = QueueDeclaration(
             vhost: host.name, name: QueueRecord.mqttStoreName, durable: true, autoDelete: false,
-            placement: broker.placeQuorumQueue(size: broker.configuration.groupSize, isBalanced: false))
+            placement: broker.placeQuorumQueue(size: broker.configuration.queueDefaults.groupSize, isBalanced: false))
         broker.node.propose(.declareQueue(declaration)) { [self, host] result in
             isCreating = false
             guard group == nil, case .success(let outcome) = result else { return }
