@@ -94,7 +94,9 @@ package struct ClientListeners: Hashable, Sendable {
             }
             listeners += stream.listeners(.stream, tls: tls)
         }
-        if !disabledSections.contains("mqtt") { listeners += mqttListeners(tls: tls) }
+        if disabledSections.isDisjoint(with: ["mqtt", ServerConfiguration.anonymousLoginSection]) {
+            listeners += mqttListeners(tls: tls)
+        }
         return listeners.filter { !closed.contains($0) }
     }
 

@@ -35,7 +35,7 @@ package struct ConfigurationReader {
                 return try resolved(setting, values, beneath: [])
             } catch {
                 guard ServerConfiguration.optionalSection(of: setting.key) == nil else {
-                    // No key of an optional protocol accepts an empty value, so the protocol stays off with a warning.
+                    // No key of an optional section accepts an empty value, so this leads to a warning.
                     return Setting(key: setting.key, value: "", origin: error.description)
                 }
                 problems.append(error)

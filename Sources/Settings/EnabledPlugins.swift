@@ -6,14 +6,12 @@ package enum EnabledPlugins {
         "rabbitmq_stomp", "rabbitmq_web_stomp", "rabbitmq_web_stomp_examples", "rabbitmq_web_amqp", "rabbitmq_stream",
         "rabbitmq_stream_management", "rabbitmq_shovel", "rabbitmq_shovel_management", "rabbitmq_federation",
         "rabbitmq_federation_management", "rabbitmq_mqtt", "rabbitmq_web_mqtt", "rabbitmq_web_mqtt_examples",
+        "rabbitmq_amqp1_0",
     ]
-    /// The plugins whose clients would fail. Most others are built in, or do not affect clients.
-    private static let missing = ["rabbitmq_amqp1_0"]
 
-    /// Returns a warning for a plugin that Warren lacks, or for a misspelt name.
+    /// Returns a warning for a misspelt name. Most other plugins are built in, or do not affect clients.
     static func warning(for name: String) -> String? {
         guard !served.contains(name) else { return nil }
-        guard !missing.contains(name) else { return "the plugin \(name) has no effect: Warren does not support it" }
         return name.nearest(of: served).map { "the plugin \(name) has no effect; did you mean \($0)?" }
     }
 

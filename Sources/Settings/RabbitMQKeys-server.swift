@@ -60,7 +60,7 @@ extension RabbitMQKeys {
         passedOver(
             "it only affects what RabbitMQ displays",
             keys: ["cluster_tags.*", "motd_file", "node_tags.*", "product.*", "reverse_dns_lookups"]),
-        passedOver("Warren has no deprecated features", keys: ["deprecated_features.*"]),
+        passedOver("Warren has no switch for this feature", keys: ["deprecated_features.*"]),
         passedOver("Warren applies its own limit", keys: ["initial_frame_max", "ssl_handshake_timeout"]),
     ]
 
@@ -91,10 +91,9 @@ extension RabbitMQKeys {
                 "auth_cache.*", "auth_http.*", "auth_ldap.*", "auth_oauth2.*", "management.oauth_*", "management.uaa_*",
                 "trust_store.*",
             ]),
-        passedOver(
-            "Warren does not support AMQP 1.0",
-            keys: ["amqp1_0.*", "link_max_per_session", "session_max_per_connection"]
-        ),
+        passedOver("use anonymous_login_user, as in RabbitMQ 4", keys: ["amqp1_0.default_user"]),
+        passedOver("use default_vhost, as in RabbitMQ 4", keys: ["amqp1_0.default_vhost"]),
+        passedOver("like RabbitMQ 4, Warren has no such setting for AMQP 1.0", keys: ["amqp1_0.*"]),
         passedOver("MQTT sessions are always replicated", keys: ["mqtt.durable_queue_type"]),
         passedOver("use mqtt.max_session_expiry_interval_seconds", keys: ["mqtt.subscription_ttl"]),
         passedOver("topics with dots need no setting", keys: ["mqtt.sparkplug"]),

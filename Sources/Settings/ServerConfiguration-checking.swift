@@ -33,6 +33,7 @@ extension ServerConfiguration {
         configuration.settleInheritedVerification(Set(counting.map(\.key)))
         configuration.settleCiphers(\.managementTLS, &problems)
         configuration.settleOptionalTLS()
+        configuration.settleAMQP10(counting)
         configuration.broker.clusterName = configuration.clusterName
         configuration.settle(on: machine, &problems)
         configuration.settlePortClashes()
@@ -97,7 +98,7 @@ extension ServerConfiguration {
         }
         if broker.logins.mechanisms.isEmpty {
             problems.append(
-                located("auth_mechanisms: none of these mechanisms is supported, so no client could log in"))
+                located("auth_mechanisms: only AMQP 1.0 has ANONYMOUS, so no AMQP 0-9-1 client could log in"))
         }
     }
 

@@ -112,20 +112,16 @@ extension ServerConfiguration {
         "listeners.tcp.": { listener(\.listeners.amqp.plain, String($0.dropFirst("listeners.tcp.".count))) },
         "listeners.ssl.": { listener(\.listeners.amqp.encrypted, String($0.dropFirst("listeners.ssl.".count))) },
         // The first of a list takes the place of what holds without one.
-        "auth_mechanisms.": { key in
+        "auth_mechanisms.": { _ in
             { configuration, value in
                 let mechanism = AuthenticationMechanism(rawValue: value)
                 guard mechanism != nil || value == "ANONYMOUS" else {
-                    return AuthenticationMechanism.allCases.map(\.rawValue).joined(separator: ", ")
+                    return AuthenticationMechanism.allCases.map(\.rawValue).joined(separator: ", ") + " or ANONYMOUS"
                 }
                 if !configuration.hasMechanisms { configuration.broker.logins.mechanisms = [] }
                 configuration.hasMechanisms = true
-                guard let mechanism else {
-                    configuration.warnings.append(
-                        "\(key) = ANONYMOUS has no effect: only MQTT clients can log in anonymously")
-                    return nil
-                }
-                configuration.broker.logins.mechanisms.insert(mechanism)
+                // Only AMQP 1.0 has ANONYMOUS, and `settleAMQP10` looks for it.
+                if let mechanism { configuration.broker.logins.mechanisms.insert(mechanism) }
                 return nil
             }
         },

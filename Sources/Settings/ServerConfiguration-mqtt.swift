@@ -10,12 +10,7 @@ extension ServerConfiguration {
         "mqtt.listeners.ssl": noListeners(\.listeners.mqtt.encrypted, "mqtt.listeners.ssl"),
         "mqtt.proxy_protocol": flag(\.listeners.mqtt.expectsProxyHeader),
         "mqtt.allow_anonymous": flag(\.broker.mqtt.allowsAnonymous),
-        "anonymous_login_user": { configuration, value in
-            configuration.broker.mqtt.anonymousUser = value == "none" ? nil : value
-            return value.isEmpty ? "a user name, or none" : nil
-        },
-        "anonymous_login_pass": password { $0.broker.mqtt.anonymousPassword = $1 },
-        // RabbitMQ 3's names for the two keys above.
+        // RabbitMQ 3's names for the anonymous user. They apply only to MQTT.
         "mqtt.default_user": { configuration, value in
             configuration.broker.mqtt.anonymousUser = value
             return value.isEmpty ? "a user name" : nil

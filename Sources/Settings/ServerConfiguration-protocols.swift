@@ -6,28 +6,32 @@ extension ServerConfiguration {
     /// The listeners to open, AMQP's first.
     package var clientListeners: [ConfiguredListener] { listeners.all(tls: tls) }
 
-    /// The sections of optional protocols. Earlier releases ignored their keys, so an invalid value must not stop the
-    /// node. It keeps the protocol's ports closed instead.
+    /// The sections whose keys earlier releases ignored, so that an invalid value must not stop the node, and what such
+    /// a value leads to instead.
     private static let optionalSections = [
-        "stomp": "STOMP", "web_stomp": "Web STOMP", "web_amqp": "Web AMQP", "stream": "the stream protocol",
-        "mqtt": "MQTT", "web_mqtt": "Web MQTT",
+        "stomp": "STOMP stays off", "web_stomp": "Web STOMP stays off", "web_amqp": "Web AMQP stays off",
+        "stream": "the stream protocol stays off", "mqtt": "MQTT stays off", "web_mqtt": "Web MQTT stays off",
+        amqp10Section: "the default applies",
+        anonymousLoginSection: "MQTT stays off, and AMQP 1.0 refuses anonymous clients",
     ]
 
-    /// Returns the section of a key that belongs to an optional protocol.
+    /// Returns the section of a key, if it is one of `optionalSections`.
     static func optionalSection(of key: String) -> String? {
-        let section = key.hasPrefix("anonymous_login_") ? "mqtt" : String(key.prefix { $0 != "." })
+        if amqp10Keys[key] != nil { return amqp10Section }
+        if anonymousLoginKeys[key] != nil { return anonymousLoginSection }
+        let section = String(key.prefix { $0 != "." })
         return optionalSections[section] == nil ? nil : section
     }
 
-    /// Keeps the listeners of an optional protocol closed, and warns about it.
+    /// Records that an optional section has an invalid value, and warns about the consequence.
     mutating func disable(_ section: String, because problem: ConfigurationError) {
         listeners.disabledSections.insert(section)
-        warnings.append("\(problem); \(ServerConfiguration.optionalSections[section] ?? section) stays off")
+        warnings.append("\(problem); \(ServerConfiguration.optionalSections[section] ?? section)")
     }
 
     static let protocolKeys: [String: Parser] = [
         stompKeys, streamKeys, webKeys("web_stomp", \.listeners.webSTOMP), webKeys("web_amqp", \.listeners.webAMQP),
-        mqttKeys, webKeys("web_mqtt", \.listeners.webMQTT),
+        mqttKeys, webKeys("web_mqtt", \.listeners.webMQTT), amqp10Keys, anonymousLoginKeys,
     ].reduce([:]) { $0.merging($1) { $1 } }
 
     private static let stompKeys: [String: Parser] = [

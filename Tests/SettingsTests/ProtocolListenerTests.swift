@@ -67,7 +67,6 @@ import Testing
         ("web_stomp.tcp.port = 15672", ["stomp 61613"], "the Web STOMP listener stays closed"),
         ("enabled_plugins = rabbitmq_stmop, rabbitmq_management", [], "did you mean rabbitmq_stomp?"),
         ("enabled_plugins = rabbitmq_shovel, rabbitmq_federaton", [], "did you mean rabbitmq_federation?"),
-        ("enabled_plugins = rabbitmq_stomp, rabbitmq_amqp1_0", ["stomp 61613"], "rabbitmq_amqp1_0 has no effect"),
         ("stomp.tcp_listen_options.backlog = 9", ["stomp 61613", "web stomp 15674"], "has no effect"),
     ])
     func aBadSettingIsAWarningAndClosesWhatDependsOnIt(line: String, open: [String], warning: String) throws {
