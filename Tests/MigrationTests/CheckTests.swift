@@ -51,14 +51,16 @@ import Testing
     }
 
     @Test func unsupportedItemsBlockUnlessSkipped() throws {
-        let clients = ["AMQP 1-0", "AMQP 0-9-1", "STOMP 1.2", "MQTT 5-0"].map { name in
+        let clients = ["XMPP", "AMQP 1-0", "Web AMQP 1-0", "AMQP 0-9-1", "STOMP 1.2", "MQTT 5-0"].map { name in
             ClientConnection(["vhost": "/", "user": "app", "peer_host": "h", "protocol": .string(name)])
         }
         let source = ClusterSnapshot(definitions: ["users": [["name": "app"]]], connections: clients)
         let blocked = try report(source, skipped: ["shovel 's': amqp://u:s3cret@h is invalid"])
-        #expect(blocked.findings.map(\.code) == ["definitions", "protocols", "listeners"])
-        #expect(blocked.findings[1].objects == ["user 'app' from h in vhost '/' (AMQP 1-0)"])
+        #expect(blocked.findings.map(\.code) == ["definitions", "protocols", "listeners", "amqp10-messages"])
+        #expect(blocked.findings[1].objects == ["user 'app' from h in vhost '/' (XMPP)"])
         #expect(blocked.findings[2].objects.contains { $0.contains("MQTT 5-0") })
+        #expect(blocked.findings[2].objects.filter { $0.contains("AMQP") }.map { $0.contains("Web") } == [true])
+        #expect(blocked.findings[3].objects.count == 2)
         #expect(blocked.isBlocked && blocked.json["blocked"] == true)
         #expect(!blocked.text.contains("s3cret") && !blocked.json.description.contains("s3cret"))
         #expect(try !report(source, skips: true).isBlocked)

@@ -28,7 +28,7 @@ package struct ClusterChecks {
             "event_exchange", "exchange_federation", "federation", "federation_common", "federation_management",
             "federation_prometheus", "management", "management_agent", "prometheus", "queue_federation",
             "random_exchange", "recent_history_exchange", "shovel", "shovel_management", "shovel_prometheus", "stomp",
-            "stream", "stream_management", "web_dispatch", "web_stomp", "mqtt", "web_mqtt",
+            "stream", "stream_management", "web_dispatch", "web_stomp", "mqtt", "web_mqtt", "amqp1_0", "web_amqp",
         ].map { "rabbitmq_\($0)" })
 
     package var findings: [MigrationFinding] { access + definitions + clients }
@@ -144,11 +144,12 @@ package struct ClusterChecks {
     private static func listeners(for name: String) -> [String]? {
         if name.hasPrefix("Web STOMP") { return ["http/web-stomp", "https/web-stomp"] }
         if name.hasPrefix("Web MQTT") { return ["http/web-mqtt", "https/web-mqtt"] }
+        if name.hasPrefix("Web AMQP") { return ["http/web-amqp", "https/web-amqp"] }
         if name.hasPrefix("MQTT") { return ["mqtt", "mqtt/ssl"] }
         if name.hasPrefix("STOMP") { return ["stomp", "stomp/ssl"] }
         if name.lowercased().hasPrefix("stream") { return ["stream", "stream/ssl"] }
         // RabbitMQ names the protocol only after the handshake, and its own plugins connect directly.
-        return name.isEmpty || name.hasPrefix("AMQP 0-") || name.hasPrefix("Direct") ? [] : nil
+        return name.isEmpty || name.hasPrefix("AMQP ") || name.hasPrefix("Direct") ? [] : nil
     }
 
     private var clients: [MigrationFinding] {
@@ -174,6 +175,10 @@ package struct ClusterChecks {
                     let needed = ClusterChecks.listeners(for: client.protocolName) ?? []
                     return !needed.isEmpty && !needed.contains(where: own.has)
                 }, "Warren speaks the protocol of these clients, but its configuration opens no port for it."),
+            MigrationFinding(
+                .warning, "amqp10-messages", lines { $0.protocolName.hasSuffix("AMQP 1-0") },
+                "Queued messages are moved over AMQP 0-9-1, so those of these clients lose the properties that only "
+                    + "AMQP 1.0 has, such as subject. If that matters, let their consumers drain the queues first."),
             MigrationFinding(
                 .note, "client-certificates", lines { $0.mechanism == "EXTERNAL" },
                 "These clients log in with certificates, which needs EXTERNAL in Warren's auth_mechanisms."),
