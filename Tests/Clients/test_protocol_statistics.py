@@ -80,7 +80,7 @@ def test_the_api_names_the_protocol(broker, client):
 
 
 def test_the_api_counts_by_protocol(broker, client):
-    amqp, own = get(broker, "warren", "protocols")
+    amqp, _, own = get(broker, "warren", "protocols")
     assert [(one["protocol"], one["connections"], one["consumers"]) for one in (amqp, own)] == [
         ("amqp091", 1, 0), ("stomp", 1, 1)]
     assert [(one["message_stats"]["publish"], one["message_stats"]["deliver"]) for one in (amqp, own)] == [
@@ -89,7 +89,7 @@ def test_the_api_counts_by_protocol(broker, client):
     # A rate starts at the node's first sample, which may already include the messages above.
     def has_rates():
         client.send("/amq/queue/work", "more")
-        own = get(broker, "warren", "protocols")[1]
+        own = get(broker, "warren", "protocols")[-1]
         return own["publish_rate"] > 0 and own["deliver_rate"] > 0
 
     Management.wait(has_rates)
@@ -133,14 +133,14 @@ def reported(started):
 
 
 def test_a_protocol_with_a_listener_is_reported(broker):
-    assert reported(broker) == {"amqp091", "stomp"}
+    assert reported(broker) == {"amqp091", "amqp10", "stomp"}
 
 
 def test_a_protocol_without_a_listener_is_not_reported(node):
     started = node()
     message = {"routing_key": "nowhere", "payload": "", "properties": {}}
     assert started.ask("POST", "exchanges/%2F/amq.direct/publish", message) == (200, {"routed": False})
-    assert reported(started) == {"amqp091"}
+    assert reported(started) == {"amqp091", "amqp10"}
     assert total(scrape_port(started.http)[0], "rabbitmq_global_messages_received_total", protocol="amqp091") == 1
 
 

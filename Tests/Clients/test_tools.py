@@ -71,7 +71,7 @@ def test_older_health_checks(api):
     for path in ["healthchecks/node"] + [f"healthchecks/node/{node}" for node in nodes]:
         assert api.get(path) == {"status": "ok"}
     assert api.ask("GET", "healthchecks/node/nobody")[0] == 404
-    for names in ("amqp091", "AMQP", "amqp0-9-1,management"):
+    for names in ("amqp091", "amqp10", "AMQP", "amqp0-9-1,management"):
         assert api.get(f"health/checks/protocol-listener/{names}")["status"] == "ok"
 
 

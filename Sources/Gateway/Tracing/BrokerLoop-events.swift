@@ -95,8 +95,13 @@ extension GatewayChannel {
 
 extension GatewayConnection {
     fileprivate var details: FieldTable {
-        let hasName = clientProtocol != .amqp091 && clientProtocol != .http
-        let name = hasName ? adapter?.protocolName ?? clientProtocol.displayName : "{0,9,1}"
+        // RabbitMQ's events name the versions of AMQP as Erlang tuples.
+        let name =
+            switch clientProtocol {
+            case .amqp091, .http: "{0,9,1}"
+            case .amqp10: "{1,0}"
+            case .stomp, .mqtt, .stream: adapter?.protocolName ?? clientProtocol.displayName
+            }
         return [
             "peer_host": .string(endpoints.peerHost), "peer_port": .int32(Int32(clamping: endpoints.peerPort)),
             "host": .string(endpoints.host), "port": .int32(Int32(clamping: endpoints.port)),

@@ -52,9 +52,9 @@ extension NodeTotals {
 }
 
 extension NodeBroker {
-    /// The protocols that statistics list: AMQP 0-9-1, and each other one that has a listener here or was in use.
+    /// The protocols that statistics list: both versions of AMQP, and any other that has a listener or was in use.
     func reportedProtocols(wasInUse: (ClientProtocol) -> Bool) -> [ClientProtocol] {
-        let served = Set((loop?.listeners ?? []).map(\.kind.clientProtocol))
-        return ByProtocol<MessageTraffic>.protocols.filter { $0 == .amqp091 || served.contains($0) || wasInUse($0) }
+        let served = Set((loop?.listeners ?? []).map(\.kind.clientProtocol) + [.amqp091, .amqp10])
+        return ByProtocol<MessageTraffic>.protocols.filter { served.contains($0) || wasInUse($0) }
     }
 }

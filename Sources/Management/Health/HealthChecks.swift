@@ -287,7 +287,7 @@ package struct HealthVerdict: Encodable, ResponseGenerator, Sendable {
     /// What a listener for a protocol is called, which has many names.
     private static func listener(of protocol: String) -> String {
         switch `protocol` {
-        case "amqp091", "amqp0.9.1", "amqp0-9-1", "amqp0_9_1": "amqp"
+        case "amqp091", "amqp0.9.1", "amqp0-9-1", "amqp0_9_1", "amqp10", "amqp1.0", "amqp1-0", "amqp1_0": "amqp"
         case "amqps", "amqp+tls", "amqp+ssl": "amqp/ssl"
         case "stomp10", "stomp11", "stomp12", "stomp1.0", "stomp1.1", "stomp1.2": "stomp"
         case "stomps", "stomp+tls", "stomp+ssl": "stomp/ssl"
