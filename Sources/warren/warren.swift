@@ -5,7 +5,7 @@ import Gateway
 struct Warren: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "warren",
-        abstract: "A message broker in which every durable queue is a Raft-replicated log, for AMQP 0-9-1 clients.",
+        abstract: "A message broker in which every durable queue is a Raft-replicated log, for RabbitMQ's clients.",
         version: NodeBroker.version,
         subcommands: [
             ServerCommand.self, StatusCommand.self, ClusterCommand.self, DrainCommand.self, ReviveCommand.self,
