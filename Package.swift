@@ -104,13 +104,16 @@ let package = Package(
             ]),
         module(
             "QueueHost",
-            ["LogStore", "Primitives", "QueueClient", "QuorumQueue", "Replication", "StreamLog", "Topology"]),
+            [
+                "LogStore", "Messages", "Primitives", "QueueClient", "QuorumQueue", "Replication", "StreamLog",
+                "Topology",
+            ]),
         module("MQTTHost", ["LogStore", "MQTT", "MQTTStore", "Primitives", "QuorumQueue", "Replication"]),
 
         module(
             "Gateway",
             [
-                "AMQP", "CCrypto", "CPlatform", "CRelease", "LogStore", "Messages", "PeerLink", "Primitives",
+                "AMQP", "AMQP10", "CCrypto", "CPlatform", "CRelease", "LogStore", "Messages", "PeerLink", "Primitives",
                 "QueueClient",
                 "QueueHost", "QuorumQueue", "Replication", "StreamLog", "Topology", nioCore, nioHTTP1, nioPosix, nioSSL,
                 nioWebSocket, logging,
@@ -167,7 +170,8 @@ let package = Package(
         .executableTarget(
             name: "warren",
             dependencies: [
-                "AMQPClient", "AMQPServer", "Bench", "CPlatform", "FaultProbes", "Gateway", "Links", "LogStore",
+                "AMQPClient", "AMQPServer", "Bench", "CPlatform", "FaultProbes", "Gateway", "Links",
+                "LogStore",
                 "MQTTHost", "MQTTServer", "MQTTStore", "Management", "ManagementClient", "ManagementFormat",
                 "Migration", "PeerLink", "Primitives", "QueueHost", "QuorumQueue", "Replication", "STOMPServer",
                 "Settings", "SimulatorArguments", "StreamLog", "StreamServer", "Topology", argumentParser, nioCore,

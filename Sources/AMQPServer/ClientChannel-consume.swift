@@ -76,7 +76,7 @@ extension ClientChannel: Subscriber {
             if !cancel.noWait { send(.basicCancelOk(BasicCancelOk(consumerTag: cancel.consumerTag))) }
         }
         if replyTag == Bytes(cancel.consumerTag) {
-            (replyTag, gateway.replyName) = (nil, nil)
+            (replyTag, gateway.replyNames) = (nil, [])
         } else if let subscription = subscriptions[cancel.consumerTag] {
             let token = begin(BasicCancel.id)
             return subscriptions.cancel(subscription) { [self] in finish(token) { () throws(AMQPError) in reply() } }

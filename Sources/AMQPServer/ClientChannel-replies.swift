@@ -25,7 +25,9 @@ extension ClientChannel {
         if !consume.noWait { send(.basicConsumeOk(BasicConsumeOk(consumerTag: tag))) }
     }
 
-    func takeReply(_ reply: MessageView) {
+    func takeReply(_ reply: MessageView) { reply.withAMQP091(writeReply) }
+
+    private func writeReply(_ reply: MessageView) {
         guard let replyTag, output.waitingBytes < ClientChannel.replyBacklog else { return }
         guard let properties = reply.properties(MessageHistory(), room: gateway.connection.propertiesRoom) else {
             return tellLostReply(reply)

@@ -18,4 +18,10 @@ package enum BrokerBug: Sendable {
     case writesReceiptsEarly
     /// A subscription's cumulative acknowledgement also settles the deliveries of the channel's other subscriptions.
     case settlesOtherSubscriptions
+    /// A subscription with credit delivers one message more than its client allows.
+    case ignoresCredit
+    /// The AMQP 1.0 adapter accepts a message without waiting for its confirm.
+    case acceptsEarly
+    /// A drain is completed without asking the queue for its ready messages.
+    case drainsEarly
 }

@@ -122,7 +122,7 @@ extension BrokerLoop {
     }
 
     private func hasRequester(_ channel: UInt64, _ name: String) -> Bool {
-        channels[channel]?.replyName == name
+        channels[channel]?.replyNames.contains(name) ?? false
     }
 
     /// Whether the node is one of the cluster: names come from clients.
@@ -151,16 +151,19 @@ extension BrokerLoop {
 }
 
 extension GatewayChannel {
-    /// Has the channel take direct replies, until `replyName` is nil again.
-    package func takeReplies() {
-        replyName = ReplyAddress(node: broker.node.nodeID, channel: serial).name(secret: broker.node.newSecret())
+    /// Has the channel take direct replies under a new name, until that is removed from `replyNames`.
+    @discardableResult package func takeReplies() -> String {
+        let name = ReplyAddress(node: broker.node.nodeID, channel: serial).name(secret: broker.node.newSecret())
+        replyNames.append(name)
+        return name
     }
 
-    /// A reply for this channel, an envelope, if it has the requester's name for a key.
+    /// Passes a reply to the adapter, if its routing key is one of the channel's names.
     fileprivate func takeReply(_ message: Bytes) {
-        guard let replyName else { return }
         message.withUnsafeBytes { buffer in
-            guard let reply = try? MessageView(buffer), reply.routingKey.elementsEqual(replyName.utf8) else { return }
+            guard let reply = try? MessageView(buffer),
+                replyNames.contains(where: { reply.routingKey.elementsEqual($0.utf8) })
+            else { return }
             adapter?.takeReply(reply)
         }
     }

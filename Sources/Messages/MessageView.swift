@@ -68,9 +68,19 @@ public struct MessageView {
     /// Passes the message in the format of AMQP 0-9-1 to `body`. A message in another format is converted first.
     package func withAMQP091<Value>(_ body: (MessageView) -> Value) -> Value {
         guard format != .amqp091 else { return body(self) }
-        var converted = ByteWriter()
+        return amqp091Envelope().withUnsafeBytes { body((try? MessageView($0)) ?? self) }
+    }
+
+    /// Converts a message in the format of AMQP 1.0.
+    package func amqp091Envelope() -> Bytes {
+        var converted = ByteWriter(capacity: properties.count + body.count + 128)
         MessageConversion.appendAMQP091Envelope(of: self, to: &converted)
-        return converted.withUnsafeBytes { body((try? MessageView($0)) ?? self) }
+        return converted.take()
+    }
+
+    /// The properties by which exchanges route the message; nil if they are malformed.
+    package var routingProperties: BasicProperties? {
+        format == .amqp091 ? decodedProperties : MessageConversion.amqp091Properties(of: self)
     }
 
     /// The decoded properties; nil if they are malformed.

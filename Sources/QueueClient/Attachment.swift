@@ -126,8 +126,13 @@ struct Attachment: Sendable {
                 events.append(.consumerGone(session: session.number, consumer: number))
             }
             for consumer in session.consumers {
-                deliveries += machine.deliveries(
-                    to: ConsumerID(session: id, number: consumer.number), after: consumer.received)
+                let name = ConsumerID(session: id, number: consumer.number)
+                deliveries += machine.deliveries(to: name, after: consumer.received)
+                guard let status = machine.creditStatus(of: name, received: consumer.received) else { continue }
+                events.append(
+                    .creditStatus(
+                        session: session.number, consumer: consumer.number, skippedThrough: status.skippedThrough,
+                        isActive: status.isActive))
             }
             if last > session.answered { applied.append((session.number, last)) }
         }

@@ -12,6 +12,7 @@ extension LeaderEvent {
         case consumerGone = 7
         case held = 8
         case positions = 9
+        case creditStatus = 10
     }
 
     func encode(into writer: inout ByteWriter) {
@@ -47,6 +48,11 @@ extension LeaderEvent {
             LeaderEvent.begin(.positions, session, into: &writer)
             writer.writeVarint(UInt64(consumer))
             writer.write(offset)
+        case .creditStatus(let session, let consumer, let skippedThrough, let isActive):
+            LeaderEvent.begin(.creditStatus, session, into: &writer)
+            writer.writeVarint(UInt64(consumer))
+            writer.writeVarint(skippedThrough)
+            writer.write(UInt8(isActive ? 1 : 0))
         case .held(let session, let consumer, let through):
             LeaderEvent.begin(.held, session, into: &writer)
             writer.writeVarint(UInt64(consumer))
@@ -79,6 +85,11 @@ extension LeaderEvent {
         case .positions:
             guard let consumer = UInt32(exactly: try reader.readVarint()) else { throw .invalid("consumer number") }
             self = .positions(session: session, consumer: consumer, offset: try reader.read())
+        case .creditStatus:
+            guard let consumer = UInt32(exactly: try reader.readVarint()) else { throw .invalid("consumer number") }
+            let (through, flags) = (try reader.readVarint(), try reader.read(UInt8.self))
+            guard through <= CommandLimits.number, flags < 2 else { throw .invalid("credit status") }
+            self = .creditStatus(session: session, consumer: consumer, skippedThrough: through, isActive: flags == 1)
         case .held:
             guard let consumer = UInt32(exactly: try reader.readVarint()) else { throw .invalid("consumer number") }
             let through = try reader.readVarint()

@@ -108,4 +108,7 @@ public enum LeaderEvent: Sendable {
     /// Precedes each `deliver` for a link's consumer: a message's position in the queue is its delivery number plus
     /// `offset`, modulo 2⁶⁴.
     case positions(session: UInt64, consumer: UInt32, offset: UInt64)
+    /// For a consumer with credit: whether it is the single active consumer, and a delivery number up to which nothing
+    /// more is sent (0 if that is not news). Messages that were taken back before they were sent have used up credit.
+    case creditStatus(session: UInt64, consumer: UInt32, skippedThrough: UInt64, isActive: Bool)
 }

@@ -34,6 +34,11 @@ extension LeaderPort {
             case .deliver(let delivery):
                 guard let place = streaming(delivery.consumer.session) else { continue }
                 gateways[place].deliveries.append(delivery)
+            case .activity(let id, let isActive):
+                guard let place = streaming(id.session) else { continue }
+                gateways[place].events.append(
+                    .creditStatus(
+                        session: id.session.number, consumer: id.number, skippedThrough: 0, isActive: isActive))
             case .stays: break
             }
         }

@@ -1,4 +1,4 @@
-import Primitives
+public import Primitives
 public import QuorumQueue
 
 extension QueueClient {
@@ -126,6 +126,36 @@ extension QueueClient {
         settleNow(place)
         let sequence = begin(place, size: 0)
         encoder.return(consumer: consumer, numbers, reason)
+        return sequence
+    }
+
+    /// As `return`, but the messages are ready again at the given time.
+    public mutating func postpone(
+        _ session: SessionID, consumer: UInt32, _ numbers: ClosedRange<UInt64>, _ reason: ReturnReason,
+        until time: WallTime
+    ) {
+        guard let place = open(session) else { return }
+        settleNow(place)
+        _ = begin(place, size: 0)
+        encoder.postpone(consumer: consumer, numbers, reason, until: time)
+    }
+
+    /// Adds annotations to messages that a consumer holds.
+    public mutating func annotate(
+        _ session: SessionID, consumer: UInt32, _ numbers: ClosedRange<UInt64>, _ annotations: [Annotation]
+    ) {
+        guard let place = open(session) else { return }
+        _ = begin(place, size: annotations.size)
+        encoder.annotate(consumer: consumer, numbers, annotations)
+    }
+
+    /// Sets the highest delivery number of a consumer with credit. If it `drains`, the outcome is `drained`.
+    @discardableResult
+    public mutating func setCredit(_ session: SessionID, consumer: UInt32, limit: UInt64, drains: Bool) -> UInt64 {
+        guard let place = open(session) else { return 0 }
+        settleNow(place)
+        let sequence = begin(place, size: 0)
+        encoder.credit(consumer: consumer, limit: limit, drains: drains)
         return sequence
     }
 

@@ -31,12 +31,16 @@ extension QueueClient {
 
     /// Returns the messages that the leader holds back for a paused consumer, so that other consumers can have them.
     /// They count as received from now on, so no leader's late delivery of them reaches the consumer.
-    public mutating func returnHeld(_ session: SessionID, consumer: UInt32) {
-        guard let place = open(session), let slot = sessions[place].consumer(consumer) else { return }
+    ///
+    /// - Returns: the last of their delivery numbers; nil if none is held back.
+    @discardableResult
+    public mutating func returnHeld(_ session: SessionID, consumer: UInt32) -> UInt64? {
+        guard let place = open(session), let slot = sessions[place].consumer(consumer) else { return nil }
         let state = sessions[place].consumers[slot]
-        guard state.isPaused, state.heldThrough > state.received else { return }
+        guard state.isPaused, state.heldThrough > state.received else { return nil }
         sessions[place].consumers[slot].received = state.heldThrough
         `return`(session, consumer: consumer, state.received + 1...state.heldThrough, .unused)
+        return state.heldThrough
     }
 
     mutating func noteHeld(_ consumer: UInt32, of session: UInt64, through: UInt64) {

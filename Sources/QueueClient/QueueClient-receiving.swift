@@ -145,6 +145,8 @@ extension QueueClient {
         case .consumerGone(let number, let consumer): gone(consumer, of: number, into: &events)
         case .positions(let number, let consumer, let offset):
             events.append(.positions(id(number), consumer: consumer, offset: offset))
+        case .creditStatus(let number, let consumer, let through, let isActive):
+            events.append(.creditStatus(id(number), consumer: consumer, skippedThrough: through, isActive: isActive))
         case .held(let number, let consumer, let through): noteHeld(consumer, of: number, through: through)
         }
     }

@@ -14,6 +14,8 @@ public enum QueueClientEvent: Sendable {
         SessionID, consumer: UInt32, firstNumber: UInt64, MessageHistory, bodies: MessageBodies)
     /// The next messages for a link's consumer have the positions of their numbers plus `offset`, modulo 2⁶⁴.
     case positions(SessionID, consumer: UInt32, offset: UInt64)
+    /// See ``LeaderEvent/creditStatus(session:consumer:skippedThrough:isActive:)``.
+    case creditStatus(SessionID, consumer: UInt32, skippedThrough: UInt64, isActive: Bool)
     /// Another consumer has taken this one's place while the node was not heard; what it held went back.
     case consumerGone(SessionID, consumer: UInt32)
     /// The session is gone at the queue, with whatever it had unanswered: its channel has to be closed.

@@ -334,19 +334,3 @@ final class HostedQueue: HostedMachine {
         return table
     }
 }
-
-/// Finds message bodies in the entries in memory, and has the other entries read.
-private struct QueueBodies: MessageBodySource {
-    let queue: HostedQueue
-
-    mutating func bodies(of delivery: Delivery) -> MessageBodies? {
-        guard let entry = queue.replica.entry(at: delivery.index) else {
-            queue.replica.prefetch(from: delivery.index)
-            return nil
-        }
-        let first = Int(delivery.firstOrdinal)
-        return MessageBodies(first..<first + Int(delivery.count), of: queue.table(of: entry), in: entry.bodies)
-    }
-
-    func isGone(_ delivery: Delivery) -> Bool { queue.replica.isGone(delivery.index) }
-}

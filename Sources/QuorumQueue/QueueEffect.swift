@@ -20,6 +20,8 @@ public enum QueueEffect: Hashable, Sendable {
     case sessionClosed(SessionID)
     /// Another consumer has taken the place of this one, whose node was not heard.
     case consumerGone(ConsumerID)
+    /// A consumer with credit has become the single active consumer, or is that no longer.
+    case activity(ConsumerID, isActive: Bool)
     /// The queue was to end as nobody used it, and has consumers (`Command.sealUnused`).
     case stays
 }

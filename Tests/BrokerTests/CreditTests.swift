@@ -32,22 +32,25 @@ import Testing
 
     private func subscribe(credit: UInt64) throws -> Subscription {
         var options = SubscriptionOptions(tag: "c", acknowledgement: .individual)
-        options.credit = credit
+        options.usesCredit = true
         Operations(on: channel) { true }.subscribe(to: "q", options, for: receiver) { _ in }
         cluster.run()
-        return try #require(channel.subscriptions["c"])
+        let subscription = try #require(channel.subscriptions["c"])
+        subscription.credit?.grant(credit)
+        cluster.run()
+        return subscription
     }
 
     @Test func creditIsExactAcrossSettlementsAndFailovers() throws {
         let (subscription, group) = (try subscribe(credit: 0), try #require(cluster.group("q")))
         #expect(receiver.bodies.isEmpty)
-        subscription.setCredit(3)
+        subscription.credit?.grant(3)
         cluster.run()
         channel.subscriptions.settle(tags: 1...3, .settle)
         cluster.run()
-        #expect(receiver.bodies == ["1", "2", "3"] && subscription.remainingCredit == 0)
+        #expect(receiver.bodies == ["1", "2", "3"] && subscription.credit?.remaining == 0)
         cluster.depose(group)
-        subscription.setCredit(7)
+        subscription.credit?.grant(4)
         cluster.elect(NodeID(3), group)
         cluster.run()
         #expect(receiver.bodies == (1...7).map { "\($0)" })
@@ -55,8 +58,8 @@ import Testing
 
     @Test func withdrawnCreditStopsMessagesThatAreOnTheirWay() throws {
         let subscription = try subscribe(credit: 2)
-        subscription.setCredit(9)
-        subscription.setCredit(4)
+        subscription.credit?.grant(7)
+        subscription.credit?.grant(2)
         cluster.run()
         #expect(receiver.bodies == ["1", "2", "3", "4"])
     }

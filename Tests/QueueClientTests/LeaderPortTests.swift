@@ -100,6 +100,8 @@ private func describe(_ event: LeaderEvent) -> String {
     case .deliver(let session, let consumer, let first, let history, let bodies):
         "s\(session) c\(consumer) \(first): " + bodies.map { String(decoding: $0) }.joined(separator: " ")
             + (history.redelivered ? " again" : "")
+    case .creditStatus(let session, let consumer, let through, let isActive):
+        "s\(session) c\(consumer) skipped \(through) active \(isActive)"
     case .consumerGone(let session, let consumer): "s\(session) c\(consumer) gone"
     case .positions(let session, let consumer, let offset): "s\(session) c\(consumer) positions \(offset)"
     case .held(let session, let consumer, let through): "s\(session) c\(consumer) held \(through)"

@@ -168,6 +168,8 @@ func describe(_ event: QueueClientEvent) -> String {
     case .sessionLost(let session, let loss): "lost s\(session.number) \(loss)"
     case .status(let requestID, let ready, let unacknowledged, let consumers):
         "status \(requestID): \(ready) \(unacknowledged) \(consumers)"
+    case .creditStatus(let session, let consumer, let through, let isActive):
+        "s\(session.number) c\(consumer) skipped \(through) active \(isActive)"
     case .consumerGone(let session, let consumer): "s\(session.number) c\(consumer) gone"
     case .positions(let session, let consumer, let offset): "s\(session.number) c\(consumer) positions \(offset)"
     case .queueGone: "gone"

@@ -51,6 +51,10 @@ extension CommandEncoder {
         case .sealUnused: sealUnused()
         case .stream(let embedded), .leaderStream(let embedded): stream(embedded.command, isLeaders: command.isLeaders)
         case .link(let round): link(round)
+        case .credit(let consumer, let limit, let drains): credit(consumer: consumer, limit: limit, drains: drains)
+        case .annotate(let consumer, let numbers, let annotations): annotate(consumer: consumer, numbers, annotations)
+        case .postpone(let consumer, let numbers, let reason, let time):
+            postpone(consumer: consumer, numbers, reason, until: time)
         case .serve: serve()
         case .look(let skipped, let count): look(skipped: skipped, count: count)
         case .reviveDeadLetters: perform(.reviveDeadLetters)

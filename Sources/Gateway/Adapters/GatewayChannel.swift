@@ -8,6 +8,8 @@ import Topology
 package enum Settlement: Sendable {
     case settle
     case requeue(ReturnReason)
+    /// Requeues the message, which is ready again at the given time. It needs the feature `amqp_1_0`.
+    case postpone(ReturnReason, until: WallTime)
     /// Requeues the message. The queue's `x-nack-mode` decides whether that counts as a failed delivery.
     case nack
     case discard
@@ -38,8 +40,8 @@ package final class GatewayChannel {
     var streamSessions: [GroupID: StreamSession] = [:]
     /// The messages that `Operations.take` has taken, oldest first.
     private var held: [(queue: QueueRecord, session: QueueSession, number: UInt64)] = []
-    /// The `reply-to` value of the channel's requests, while it takes direct replies.
-    package var replyName: String?
+    /// The names under which the channel takes direct replies. AMQP 0-9-1 has at most one.
+    package var replyNames: [String] = []
     var traced = TracedMessages()
     /// The traffic that neither the publisher nor a subscription counts any more.
     package var earlierTraffic = MessageTraffic()
@@ -96,6 +98,7 @@ package final class GatewayChannel {
                 earlierTraffic[queue].acknowledged += 1
                 session.settle(0, number...number)
             case .requeue(let reason): session.requeue(0, number...number, reason)
+            case .postpone(let reason, let time): session.postpone(0, number...number, reason, until: time)
             case .nack: session.requeue(0, number...number, broker.nackReason(at: queue))
             case .discard: session.discard(0, number...number)
             }
@@ -125,7 +128,7 @@ package final class GatewayChannel {
         broker.noteEnded(in: access.vhost) { $0.messages += traffic }
         subscriptions.end()
         namedTransactions.end()
-        (adapter, replyName, transaction, streams) = (nil, nil, nil, nil)
+        (adapter, replyNames, transaction, streams) = (nil, [], nil, nil)
         publisher.end()
         let open = sessions.values.sorted { $0.id < $1.id }
         sessions.removeAll()

@@ -16,6 +16,9 @@ package final class GatewayConnection {
         case disconnected
     }
 
+    /// What a client may have sent before it learned that its credit was withdrawn, in bytes.
+    private static let alarmAllowance = 16 << 20
+
     /// Unique on this node in this incarnation.
     package let id: UInt64
     package let broker: BrokerLoop
@@ -54,6 +57,10 @@ package final class GatewayConnection {
     private(set) var readingHolds = 0
     /// The connection is not read because of an alarm.
     package private(set) var isAlarmed = false
+    /// Set by an adapter that stops its publishers by withdrawing their credit. During an alarm the connection is then
+    /// still read, so that its consumers can go on, until it has published `alarmAllowance` more bytes.
+    package var limitsPublishersByCredit = false
+    private var publishedDuringAlarm = 0
     /// The connection is not read because a peer link cannot take its direct replies yet.
     private var waitsForLink = false
     /// The number of channels that are receiving a large body for which memory is reserved.
@@ -152,12 +159,26 @@ package final class GatewayConnection {
     /// Counts a message of a client without a channel, and stops reading from the client during an alarm.
     package func notePublish(bodySize: Int) {
         broker.statistics.messageSizes[clientProtocol].note(UInt64(bodySize))
-        if let alarm = broker.alarms.reason { blockForAlarm(alarm) }
+        if let alarm = broker.alarms.reason { blockForAlarm(alarm, size: bodySize) }
+    }
+
+    /// Whether an alarm keeps publishers from going on.
+    package var isPublishingSuspended: Bool { broker.alarms.reason != nil }
+
+    /// Tells an adapter that limits its publishers by credit that an alarm has begun or ended.
+    func announceAlarm() {
+        guard limitsPublishersByCredit, isOpen else { return }
+        publishedDuringAlarm = 0
+        adapter?.alarmChanged(to: broker.alarms.reason)
     }
 
     /// Stops reading from a connection that has published during an alarm.
-    func blockForAlarm(_ reason: String) {
+    func blockForAlarm(_ reason: String, size: Int) {
         guard !isAlarmed else { return }
+        if limitsPublishersByCredit {
+            publishedDuringAlarm += size
+            guard publishedDuringAlarm > GatewayConnection.alarmAllowance else { return }
+        }
         isAlarmed = true
         holdReading()
         adapter?.alarmChanged(to: reason)

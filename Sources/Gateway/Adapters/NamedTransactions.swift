@@ -1,4 +1,6 @@
+package import Messages
 package import Primitives
+package import QuorumQueue
 
 /// The open transactions of a confirming channel whose protocol names them and lets several be open at a time.
 ///
@@ -6,9 +8,11 @@ package import Primitives
 /// it is the commit that reports a missing permission or an unknown delivery.
 package final class NamedTransactions {
     package enum Step {
-        case publish(exchange: String, key: String, properties: Bytes, body: Bytes)
+        case publish(exchange: String, key: String, properties: Bytes, body: Bytes, format: MessageFormat = .amqp091)
         /// See ``SubscriptionTable/settle(delivery:_:)``.
         case settle(tag: UInt64, Settlement)
+        /// Settles those of the deliveries that are still unsettled at the commit.
+        case settleRange(ClosedRange<UInt64>, Settlement, annotations: [Annotation])
     }
 
     private final class Recording {
@@ -48,10 +52,11 @@ package final class NamedTransactions {
     package func add(_ step: Step, receipt: Bytes?, to name: Bytes) throws(Refusal) {
         guard let recording = open[name] else { return }
         var size = NamedTransactions.overhead
-        if case .publish(let exchange, let key, let properties, let body) = step {
+        if case .settleRange(_, _, let annotations) = step { size += annotations.size }
+        if case .publish(let exchange, let key, let properties, let body, _) = step {
             try channel.publisher.checkSize(UInt64(body.count))
             size += exchange.utf8.count + key.utf8.count + properties.count + body.count
-            if let alarm = channel.broker.alarms.reason { channel.connection.blockForAlarm(alarm) }
+            if let alarm = channel.broker.alarms.reason { channel.connection.blockForAlarm(alarm, size: size) }
         }
         try reserve(size + (receipt?.count ?? 0), in: recording)
         recording.steps.append((step, receipt, size))
@@ -62,20 +67,31 @@ package final class NamedTransactions {
     }
 
     /// Commits an open transaction. All earlier publishes of the channel must be confirmed, and the adapter must not
-    /// use the channel until `done` is called with the receipts of the steps. After a refusal it must end the channel.
+    /// use the channel until `done` is called with the receipts of the steps. After a refusal it must end the channel,
+    /// or call `rollBack`.
     package func commit(_ name: Bytes, _ done: @escaping (Result<[Bytes], Refusal>) -> Void) {
         guard let recording = open[name] else { return done(.success([])) }
         let transaction = channel.beginTransactions()
-        replay(recording) { [self, channel] refusal in
+        replay(recording) { [self] refusal in
             if let refusal { return done(.failure(refusal)) }
             transaction.commit { [self] refusal in
                 if let refusal { return done(.failure(refusal)) }
-                abort(name)
-                channel.transaction = nil
-                channel.publisher.mode = .confirming
+                finish(name)
                 done(.success(recording.receipts))
             }
         }
+    }
+
+    /// Undoes what can be undone of a commit that was refused, so that the channel can go on.
+    package func rollBack(_ name: Bytes) {
+        channel.transaction?.rollBack()
+        finish(name)
+    }
+
+    private func finish(_ name: Bytes) {
+        abort(name)
+        channel.transaction = nil
+        channel.publisher.mode = .confirming
     }
 
     /// Most publishes complete immediately. They are replayed by the loop, because recursion would exhaust the stack.
@@ -86,9 +102,12 @@ package final class NamedTransactions {
             switch step {
             case .settle(let tag, let settlement):
                 do { try channel.subscriptions.settle(delivery: tag, settlement) } catch { return done(error) }
-            case .publish(let exchange, let key, let properties, let body):
+            case .settleRange(let tags, let settlement, let annotations):
+                channel.subscriptions.settle(tags: tags, settlement, annotations: annotations)
+            case .publish(let exchange, let key, let properties, let body, let format):
                 var (isLoopWaiting, isRouted) = (true, false)
-                channel.publisher.publish(body, to: exchange, key: key, properties: properties) { [self] refusal in
+                channel.publisher.publish(body, to: exchange, key: key, properties: properties, format: format) {
+                    [self] refusal in
                     if let refusal { return done(refusal) }
                     if isLoopWaiting { isRouted = true } else { replay(recording, done) }
                 }

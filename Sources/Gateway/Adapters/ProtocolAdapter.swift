@@ -90,7 +90,7 @@ package protocol AdapterChannel: AnyObject {
     func confirmsAreDue()
     /// A mandatory message had no route. Its confirm follows.
     func returned(_ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer)
-    /// Delivers a direct reply.
+    /// Delivers a direct reply, which is in the format that it was published in.
     func takeReply(_ reply: MessageView)
     /// Adds the fields that only the adapter knows.
     func describe(_ snapshot: inout ChannelSnapshot)

@@ -1,47 +1,227 @@
 import Primitives
 import QueueClient
 import QuorumQueue
+import Topology
 
-/// Credit-based flow control: the client names the total number of deliveries that it accepts.
-///
-/// The limit is enforced on the client's node, so it is exact across failovers. The queue's window follows the
-/// remaining credit. A window cannot be zero and takes time to shrink, so a few messages may wait here for more credit.
-struct Credit {
-    /// The value that the subscription's count of deliveries must not exceed.
-    var limit: UInt64
-    /// Messages that arrived without credit, in order.
-    fileprivate var waiting = Ring<(number: UInt64, history: MessageHistory, message: Bytes)>()
-
-    init(limit: UInt64) { self.limit = limit }
+/// The part of an adapter that hears of the state of a subscription with credit.
+package protocol CreditObserver: AnyObject {
+    /// A drain is complete: all messages for it have been delivered, and no credit is left.
+    ///
+    /// - Parameter available: the messages that are still ready, if that is known.
+    func drained(available: UInt64?)
+    /// The subscription has become its queue's single active consumer, or is not that. The first call follows the first
+    /// credit.
+    func activityChanged(isActive: Bool)
 }
 
-extension Subscription {
-    /// The deliveries that the client still allows; nil if the subscription uses a prefetch count.
-    package var remainingCredit: UInt64? { credit.map { $0.limit - min($0.limit, deliveredCount) } }
+/// Credit-based flow control of a subscription: the client says how many more messages it accepts.
+///
+/// The client's credit is enforced here, on its node, so it is exact across failovers. The queue is given the same
+/// credit in steps, as the highest delivery number that it may assign. Messages therefore wait here only if the client
+/// withdraws credit while they are on their way, or while the adapter holds the deliveries.
+package final class Credit {
+    private enum Drain {
+        case none
+        /// The client wants a drain, and the queue has not been asked yet.
+        case wanted
+        /// The queue was asked with this command.
+        case asked(serial: UInt64)
+        /// The queue has assigned messages up to this delivery number. With `hasMore`, it stopped only at its limit.
+        case answered(through: UInt64, ready: UInt64, hasMore: Bool)
 
-    /// Sets the total number of deliveries that the client allows, counted from the start of the subscription.
-    package func setCredit(_ limit: UInt64) {
-        precondition(credit != nil, "the subscription uses a prefetch count")
-        credit?.limit = limit
-        while state == .active, remainingCredit != 0, let next = credit?.waiting.popFirst() {
-            deliver(firstNumber: next.number, next.history, MessageBodies(next.message))
+        var ready: UInt64? { if case .answered(_, let ready, _) = self { ready } else { nil } }
+    }
+
+    /// How long a message waits for credit before other consumers can have it.
+    private static let waitLimit = Interval.milliseconds(500)
+
+    /// Nil once the subscription has ended, which breaks the reference cycles.
+    private var subscription: Subscription?
+    package var observer: (any CreditObserver)?
+    /// The deliveries that the client still allows.
+    package private(set) var remaining: UInt64 = 0
+    /// Whether the subscription is its queue's single active consumer, as last reported to the observer.
+    package private(set) var isActive: Bool?
+
+    /// The highest delivery number that has arrived, or that never will.
+    private var received: UInt64 = 0
+    /// The highest delivery number that the queue may assign.
+    private var granted: UInt64 = 0
+    private var isHeld = false
+    private var waiting = Ring<(number: UInt64, history: MessageHistory, message: Bytes)>()
+    private var waitingBytes = 0
+    /// When the client last had credit while messages were waiting.
+    private var starvedSince: Instant?
+    private var drain = Drain.none
+    private var drainCount: UInt64 = 0
+    /// What the queue last said about the single active consumer.
+    private var isActiveInQueue = false
+    private var hasAskedActivity = false
+
+    init(_ subscription: Subscription) { self.subscription = subscription }
+
+    /// Whether so many bytes wait here that the queue's leader is to hold the rest back.
+    private(set) var isOverfull = false
+
+    /// The messages that a stream may deliver now.
+    var allowance: UInt64 { isHeld || !waiting.isEmpty ? 0 : remaining }
+
+    // MARK: The client's side
+
+    /// Replaces the client's credit.
+    ///
+    /// - Parameter drains: the credit is to be used up now; see ``CreditObserver/drained(available:)``.
+    package func grant(_ count: UInt64, drains: Bool = false) {
+        (remaining, drain) = (count, drains ? .wanted : .none)
+        if count > 0, subscription?.channel.broker.planted(.ignoresCredit) == true { remaining += 1 }
+        resume()
+    }
+
+    /// Keeps further messages here until `release`, because the adapter cannot send them.
+    package func hold() { isHeld = true }
+
+    package func release() {
+        isHeld = false
+        resume()
+    }
+
+    private func resume() {
+        while let subscription, remaining > 0, !isHeld, let next = waiting.popFirst() {
+            waitingBytes -= next.message.count
+            subscription.hand(firstNumber: next.number, next.history, MessageBodies(next.message))
         }
-        updateWindow()
+        subscription?.feed?.wake()
+        update()
     }
 
-    func creditWindow(_ credit: Credit) -> UInt32 {
-        let remaining = min(remainingCredit ?? 0, UInt64(channel.broker.configuration.autoAckWindow))
-        return max(1, UInt32(clamping: outstanding + Int(remaining)))
-    }
+    // MARK: Deliveries
 
-    /// Returns whether there is credit for a message. If not, the message is kept until there is.
-    func hasCredit(for number: UInt64, _ history: MessageHistory, _ message: UnsafeRawBufferPointer) -> Bool {
-        guard remainingCredit == 0 else { return true }
-        credit?.waiting.append((number, history, Bytes(copying: message)))
+    /// Returns whether a message can be delivered now. If not, it is kept until it can.
+    @inline(__always)
+    func admits(_ number: UInt64, _ history: MessageHistory, _ message: UnsafeRawBufferPointer) -> Bool {
+        guard remaining == 0 || isHeld else { return true }
+        waiting.append((number, history, Bytes(copying: message)))
+        waitingBytes += message.count
+        subscription?.channel.connection.wake()
         return false
     }
 
-    func requeueWaitingForCredit() {
-        while let next = credit?.waiting.popFirst() { requeue(next.number...next.number, .unused) }
+    @inline(__always)
+    func spend() { remaining -= 1 }
+
+    /// No delivery up to this number is on its way any more.
+    func noteReceived(through number: UInt64) {
+        received = max(received, number)
+        update()
+    }
+
+    func noteActivity(_ isActive: Bool) {
+        isActiveInQueue = isActive
+        guard self.isActive == !isActive else { return }
+        self.isActive = isActive
+        observer?.activityChanged(isActive: isActive)
+    }
+
+    /// The stream has no further message now.
+    func streamIsExhausted() {
+        if case .wanted = drain, waiting.isEmpty { finishDrain(available: 0) }
+    }
+
+    // MARK: The queue's side
+
+    /// Passes the client's credit on to the queue, and continues a drain.
+    func update() {
+        guard let subscription, subscription.state == .active else { return }
+        if case .none = drain {} else if remaining == 0 { return finishDrain(available: drain.ready) }
+        guard let session = subscription.session else { return }
+        let configuration = subscription.channel.broker.configuration
+        if isOverfull ? waiting.isEmpty : waitingBytes >= configuration.backlogLimit {
+            isOverfull.toggle()
+            subscription.updatePause()
+        }
+        var ahead = min(remaining, UInt64(configuration.autoAckWindow))
+        ahead -= min(ahead, UInt64(waiting.count))
+        let (limit, given) = (received + ahead, max(granted, received))
+        switch drain {
+        case .none:
+            // More credit is passed on in steps, so that it does not cost a command for each message.
+            guard limit < given || (limit > given && 4 * (limit - given) >= ahead) else { return }
+            granted = limit
+            session.setCredit(subscription.consumer, limit: limit)
+        case .wanted:
+            guard waiting.isEmpty, !isHeld, subscription.throttle.flow == .full else { return }
+            if subscription.channel.broker.planted(.drainsEarly) { return finishDrain(available: 0) }
+            askForDrain(limit: limit, in: session, consumer: subscription.consumer)
+        case .asked: return
+        case .answered(let through, let ready, let hasMore):
+            guard received >= through && waiting.isEmpty else { return }
+            guard hasMore else { return finishDrain(available: ready) }
+            drain = .wanted
+            return update()
+        }
+        if !hasAskedActivity { askForActivity(subscription, session) }
+    }
+
+    private func askForDrain(limit: UInt64, in session: QueueSession, consumer: UInt32) {
+        drainCount += 1
+        let serial = drainCount
+        // The queue withdraws the credit that it cannot use.
+        (drain, granted) = (.asked(serial: serial), 0)
+        session.drain(consumer, limit: limit) { [self] through, ready in
+            guard case .asked(serial) = drain else { return }
+            drain = .answered(through: through, ready: ready, hasMore: through >= limit && ready > 0)
+            update()
+        }
+    }
+
+    private func finishDrain(available: UInt64?) {
+        (remaining, drain) = (0, .none)
+        observer?.drained(available: available)
+        update()
+    }
+
+    /// The queue reports only changes, so a consumer that it has not called active after its first credit is not.
+    private func askForActivity(_ subscription: Subscription, _ session: QueueSession) {
+        hasAskedActivity = true
+        guard let queue = subscription.queueRecord,
+            subscription.channel.access.topology.effectiveArguments(of: queue)["single-active-consumer"] == .bool(true)
+        else { return }
+        session.whenCommitted { [self] in
+            isActive = isActiveInQueue
+            observer?.activityChanged(isActive: isActiveInQueue)
+        }
+    }
+
+    // MARK: Giving messages back
+
+    /// Requeues the messages for which the client has withdrawn its credit.
+    ///
+    /// - Returns: whether the next tick is needed.
+    func tick(now: Instant) -> Bool {
+        guard UInt64(waiting.count) > remaining, subscription?.session != nil else {
+            starvedSince = nil
+            return false
+        }
+        let since = starvedSince ?? now
+        starvedSince = since
+        guard now - since >= Credit.waitLimit else { return true }
+        requeueWaiting(keeping: Int(remaining))
+        update()
+        return true
+    }
+
+    private func requeueWaiting(keeping count: Int) {
+        var excess: [UInt64] = []
+        while waiting.count > count, let last = waiting.popLast() {
+            waitingBytes -= last.message.count
+            excess.append(last.number)
+        }
+        for number in excess.reversed() { subscription?.requeue(number...number, .unused) }
+    }
+
+    /// Requeues the waiting messages of a subscription that ends.
+    func end() {
+        requeueWaiting(keeping: 0)
+        (subscription, observer) = (nil, nil)
     }
 }

@@ -17,10 +17,10 @@ struct StreamArguments {
     init(_ options: SubscriptionOptions, for queue: QueueRecord, now: WallTime) throws(Refusal) {
         let resource = TopologyResource.queue(queue.name, vhost: queue.vhost)
         let log = queue.type == .stream ? "stream \(resource)" : "the history of \(resource)"
-        guard options.prefetch > 0 || options.credit != nil else {
+        guard options.prefetch > 0 || options.usesCredit else {
             throw .invalid("consumer prefetch count is not set for \(log)")
         }
-        guard options.acknowledgement != .automatic else {
+        guard options.acknowledgement != .automatic || options.usesCredit else {
             throw .unsupported("automatic acknowledgement not supported by \(log)")
         }
         func invalid(_ argument: String, _ reason: String) -> Refusal {
@@ -58,6 +58,9 @@ struct StreamArguments {
             guard let milliseconds = StreamAge.milliseconds(age) else { return nil }
             return .time(WallTime(milliseconds: now.milliseconds - min(milliseconds, now.milliseconds)))
         case .timestamp(let seconds): return .time(WallTime(milliseconds: min(seconds, 1 << 50) * 1_000))
+        case .table(let time):
+            // A timestamp of AMQP 0-9-1 has only seconds.
+            return time["milliseconds"]?.integer.map { .time(WallTime(milliseconds: UInt64(clamping: $0))) }
         default: return value.integer.map { $0 < 0 ? .first : .offset(UInt64($0)) }
         }
     }

@@ -1,4 +1,5 @@
 import AMQP
+import AMQP10
 import Logging
 import Messages
 import Primitives
@@ -24,6 +25,8 @@ final class StreamFeed {
     let isStream: Bool
     private let cursor: StreamCursor
     private let filter: StreamFilter?
+    private let selection: MessageFilter?
+    private let readsAMQP10: Bool
     /// The routing key of messages from stream protocol clients.
     private let name: Bytes
     /// Nil once the feed is closed, which breaks the reference cycle.
@@ -42,6 +45,8 @@ final class StreamFeed {
     /// Starts to deliver in a later turn.
     init(_ cursor: StreamCursor, filter: StreamFilter?, for subscription: Subscription) {
         (self.cursor, self.filter, self.subscription) = (cursor, filter, subscription)
+        selection = subscription.options.filter.isEmpty ? nil : subscription.options.filter
+        readsAMQP10 = subscription.options.readsAMQP10
         isStream = cursor.queue.type == .stream
         name = Bytes(cursor.queue.name)
         cursor.onChunks = { [self] in wake() }
@@ -88,7 +93,10 @@ final class StreamFeed {
             let allowance = subscription.streamAllowance
             guard allowance > 0 else { return }
             collect(atMost: allowance, for: subscription)
-            guard !lengths.isEmpty else { break }
+            guard !lengths.isEmpty else {
+                if budget > 0 && cursor.position >= cursor.endOffset { subscription.credit?.streamIsExhausted() }
+                break
+            }
             let bodies = MessageBodies(run.take(), lengths: lengths)
             lengths.removeAll(keepingCapacity: true)
             subscription.deliver(firstNumber: subscription.deliveredCount + 1, MessageHistory(), bodies)
@@ -135,17 +143,36 @@ final class StreamFeed {
     private func append(_ record: UnsafeRawBufferPointer, _ format: StreamChunk.Format, offset: UInt64, room: Int) {
         let start = run.count
         if format == .amqp10 {
-            MessageConversion.appendEnvelope(ofAMQP10: record, stream: name, offset: offset, to: &run)
+            guard isSelected(record) else { return }
+            if !readsAMQP10 || !run.appendEnvelope(keeping: record, stream: name, offset: offset) {
+                MessageConversion.appendEnvelope(ofAMQP10: record, stream: name, offset: offset, to: &run)
+            }
         } else if let envelope = try? MessageView(record) {
             if let filter, !filter.matches(envelope.header("x-stream-filter-value")?.stringBytes) { return }
-            MessageConversion.appendEnvelope(envelope, offset: offset, to: &run)
+            guard isSelected(envelope) else { return }
+            let append = { MessageConversion.appendEnvelope($0, offset: offset, to: &self.run) }
+            if readsAMQP10 { append(envelope) } else { envelope.withAMQP091(append) }
         } else {
+            guard selection == nil else { return }
             MessageConversion.appendBareEnvelope(body: record, stream: name, offset: offset, to: &run)
         }
         if run.count - start > room && !propertiesFit(room, ofEnvelopeAt: start) {
             wrap(record, format, offset: offset, replacingEnvelopeAt: start)
         }
         lengths.append(run.count - start)
+    }
+
+    private func isSelected(_ message: UnsafeRawBufferPointer) -> Bool {
+        guard let selection else { return true }
+        let now = subscription.map { Int64(clamping: $0.channel.broker.node.wallTime.milliseconds) }
+        return (try? AMQP10Message(message)).map { selection.matches($0, now: now) } ?? false
+    }
+
+    private func isSelected(_ envelope: MessageView) -> Bool {
+        guard selection != nil, envelope.format == .amqp091 else { return isSelected(envelope.body) }
+        var converted = ByteWriter()
+        MessageConversion.appendAMQP10(of: envelope, to: &converted)
+        return converted.withUnsafeBytes(isSelected)
     }
 
     private func propertiesFit(_ room: Int, ofEnvelopeAt start: Int) -> Bool {
@@ -162,7 +189,7 @@ final class StreamFeed {
     ) {
         var message = ByteWriter()
         if format == .envelopes, let envelope = try? MessageView(record) {
-            MessageConversion.appendAMQP10(of: envelope, to: &message)
+            envelope.appendAMQP10Record(to: &message)
         } else {
             message.write(record)
         }
@@ -188,7 +215,7 @@ final class StreamFeed {
 extension Subscription {
     /// How many more deliveries the client accepts now. Only a global `basic.qos` can remove the prefetch count.
     fileprivate var streamAllowance: Int {
-        if let remainingCredit { return Int(clamping: remainingCredit) }
+        if let credit { return Int(clamping: credit.allowance) }
         return options.prefetch == 0 ? .max : Int(options.prefetch) - outstanding
     }
 }

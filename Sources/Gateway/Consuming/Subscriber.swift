@@ -1,8 +1,9 @@
 package import AMQP
-import Messages
+package import AMQP10
+package import Messages
 import Primitives
 import QueueClient
-import QuorumQueue
+package import QuorumQueue
 
 /// The part of an adapter that encodes a subscription's deliveries.
 package protocol Subscriber: AnyObject {
@@ -36,9 +37,12 @@ package struct SubscriptionOptions {
     package var acknowledgement: Acknowledgement
     /// The most unacknowledged deliveries; 0 leaves the limit to the queue.
     package var prefetch: UInt32 = 0
-    /// Replaces the prefetch count by credit: the total number of deliveries that the client allows so far. See
-    /// ``Subscription/setCredit(_:)``.
-    package var credit: UInt64?
+    /// Replaces the prefetch count by ``Credit``, of which the subscription has none at first.
+    package var usesCredit = false
+    /// Whether the adapter takes messages in their stored format, with ``DeliveryRun/nextStored(sizeLimit:_:)``.
+    package var readsAMQP10 = false
+    /// A consumer of a stream gets only the messages that match. Queues do not apply it.
+    package var filter = MessageFilter()
     package var isExclusive = false
     /// `x-priority` and `x-consumer-timeout` are understood, and so are those of `StreamArguments`.
     package var arguments = FieldTable()
@@ -75,7 +79,7 @@ package struct OutgoingMessage {
 package struct DeliveryRun: ~Copyable {
     package let subscription: Subscription
     package let isRedelivered: Bool
-    private let history: MessageHistory
+    package let history: MessageHistory
     private let bodies: MessageBodies
     private let bytes: UnsafeRawBufferPointer
     private let firstNumber: UInt64
@@ -85,6 +89,8 @@ package struct DeliveryRun: ~Copyable {
     private var offset = 0
     /// Owns the properties of the current delivery, if they differ from the stored ones.
     private var amendedProperties = Bytes()
+    /// Owns the current delivery, if it was converted from another format.
+    private var converted = Bytes()
 
     /// - Parameter bytes: the memory of `bodies`.
     init(
@@ -105,21 +111,10 @@ package struct DeliveryRun: ~Copyable {
     /// failovers. It is nil unless the subscription is a link's.
     package var identity: UInt64? { subscription.positionOffset.map { $0 &+ firstNumber &+ UInt64(index) &- 1 } }
 
-    /// Returns the next delivery, skipping messages that the client must not get now.
+    /// Returns the next delivery in the format of AMQP 0-9-1, skipping messages that the client must not get now.
     package mutating func next() -> OutgoingMessage? {
-        while index < count {
-            let (number, length) = (firstNumber + UInt64(index), bodies.length(of: index))
-            let message = UnsafeRawBufferPointer(rebasing: bytes[offset..<offset + length])
-            index += 1
-            offset += length
-            guard subscription.admits(number, history, message) else { continue }
-            let envelope: MessageView
-            do throws(UnreadableMessage) {
-                envelope = try MessageView(message)
-            } catch {
-                subscription.withhold(number, .unreadable(error))
-                continue
-            }
+        while let (number, stored) = nextAdmitted() {
+            let envelope = stored.format == .amqp091 ? stored : convert(stored)
             var properties = envelope.properties
             if history.acquiredCount > 0 || properties.count > propertiesRoom {
                 guard let amended = envelope.properties(history, room: propertiesRoom) else {
@@ -134,5 +129,40 @@ package struct DeliveryRun: ~Copyable {
                 routingKey: envelope.routingKey, properties: properties, body: envelope.body)
         }
         return nil
+    }
+
+    /// As `next`, but passes the message to `encode` in its stored format, and returns its delivery tag.
+    ///
+    /// - Parameter encode: returns the size of the message for the client. One above `sizeLimit` is withheld.
+    package mutating func nextStored(sizeLimit: Int, _ encode: (MessageView) -> Int) -> UInt64? {
+        while let (number, envelope) = nextAdmitted() {
+            let size = encode(envelope)
+            if size <= sizeLimit { return subscription.record(number, envelope, isRedelivered: isRedelivered) }
+            subscription.withhold(number, .exceedsSizeLimit(size))
+        }
+        return nil
+    }
+
+    @inline(__always)
+    private mutating func nextAdmitted() -> (number: UInt64, envelope: MessageView)? {
+        while index < count {
+            let (number, length) = (firstNumber + UInt64(index), bodies.length(of: index))
+            let message = UnsafeRawBufferPointer(rebasing: bytes[offset..<offset + length])
+            index += 1
+            offset += length
+            guard subscription.admits(number, history, message) else { continue }
+            do throws(UnreadableMessage) {
+                return (number, try MessageView(message))
+            } catch {
+                subscription.withhold(number, .unreadable(error))
+            }
+        }
+        return nil
+    }
+
+    @inline(never)
+    private mutating func convert(_ envelope: MessageView) -> MessageView {
+        converted = envelope.amqp091Envelope()
+        return converted.withUnsafeBytes { (try? MessageView($0)) ?? envelope }
     }
 }

@@ -62,7 +62,7 @@ extension Subscription {
         throttle.isPaused = true
         throttle.pauseCount &+= 1
         let pause = throttle.pauseCount
-        session.setPaused(consumer, true)
+        updatePause()
         output.throttled.append(self)
         // A queue with a length limit would drop or refuse the messages that it can no longer assign.
         guard queueArguments.map({ !Subscription.isLimited($0) }) ?? false else { return }
@@ -84,7 +84,7 @@ extension Subscription {
                 guard let counts = answer.counts, counts.ready == 0, counts.consumers > 1, mayRequeue else {
                     return awaitIdleConsumers(during: pause)
                 }
-                session?.returnHeld(consumer)
+                if let last = session?.returnHeld(consumer) { credit?.noteReceived(through: last) }
             }
         }
     }
@@ -132,10 +132,16 @@ extension Subscription {
         guard state == .active || state == .attaching else { return }
         if let feed { return feed.resume() }
         precondition(throttle.isPaused || throttle.flow == .narrow, "only a throttled consumer waits for its client")
-        if throttle.isPaused { session?.setPaused(consumer, false) }
-        throttle.isPaused = false
+        if throttle.isPaused {
+            throttle.isPaused = false
+            updatePause()
+        }
         guard throttle.flow == .narrow else { return }
         throttle.flow = .full
         updateWindow()
+        credit?.update()
     }
+
+    /// Tells the queue's leader whether to hold the deliveries back.
+    func updatePause() { session?.setPaused(consumer, throttle.isPaused || credit?.isOverfull == true) }
 }

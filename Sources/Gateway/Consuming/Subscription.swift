@@ -45,7 +45,8 @@ package final class Subscription: QueueConsumer {
     var state: State
     var throttle = Throttle()
     var withheld = WithheldDeliveries()
-    var credit: Credit?
+    /// Set if the client grants credit instead of setting a prefetch count.
+    package private(set) var credit: Credit?
     /// The limit in force without a prefetch count; nil where the queue's fixed limit applies. See `slideLimit`.
     var slidingLimit: UInt32?
     /// Completes the pending `Operations.subscribe`.
@@ -77,16 +78,21 @@ package final class Subscription: QueueConsumer {
         isAutoAck = options.acknowledgement == .automatic
         isClassic = queue.hasClassicRules
         nackReason = channel.broker.nackReason(at: queue)
-        credit = options.credit.map { Credit(limit: $0) }
-        if queue.declaredType != .quorum && credit == nil { slidingLimit = Subscription.headroom }
+        if queue.declaredType != .quorum && !options.usesCredit { slidingLimit = Subscription.headroom }
         self.timeout = timeout
         self.state = state
+        if options.usesCredit { credit = Credit(self) }
     }
+
+    package var hasUnsettled: Bool { outstanding > 0 }
+
+    /// Whether the subscription reads a stream, or the history of a queue.
+    package var readsLog: Bool { feed != nil }
 
     /// How many messages the queue may send before they are settled; 0 leaves the limit to the queue.
     var outstandingLimit: UInt32 {
-        if let credit { return creditWindow(credit) }
         if isAutoAck { return channel.broker.configuration.autoAckWindow }
+        if options.usesCredit { return UInt32(Int32.max) }
         return options.prefetch != 0 ? options.prefetch : slidingLimit ?? 0
     }
 
@@ -100,6 +106,12 @@ package final class Subscription: QueueConsumer {
 
     func deliver(firstNumber: UInt64, _ history: MessageHistory, _ bodies: MessageBodies) {
         if state == .attaching { activate() }
+        hand(firstNumber: firstNumber, history, bodies)
+        credit?.noteReceived(through: firstNumber + UInt64(bodies.endIndex) - 1)
+    }
+
+    /// Hands messages to the adapter.
+    func hand(firstNumber: UInt64, _ history: MessageHistory, _ bodies: MessageBodies) {
         guard state == .active, let subscriber else {
             for number in firstNumber..<firstNumber + UInt64(bodies.endIndex) { requeue(number...number, .unused) }
             return
@@ -120,7 +132,7 @@ package final class Subscription: QueueConsumer {
     func admits(_ number: UInt64, _ history: MessageHistory, _ message: UnsafeRawBufferPointer) -> Bool {
         if output.bytes.count >= ConnectionOutput.spillSize { output.spill() }
         if (output.isBackedUp || throttle.flow != .full) && requeuesExcess(number) { return false }
-        return credit == nil || hasCredit(for: number, history, message)
+        return !options.usesCredit || credit?.admits(number, history, message) == true
     }
 
     /// Records a delivery to a consumer, and returns its tag.
@@ -128,6 +140,7 @@ package final class Subscription: QueueConsumer {
     func record(_ number: UInt64, _ envelope: MessageView, isRedelivered: Bool) -> UInt64 {
         let tag = track(number)
         deliveredCount &+= 1
+        if options.usesCredit { credit?.spend() }
         if isRedelivered { redeliveredCount &+= 1 }
         if envelope.hasHeaders || channel.broker.tracing.isCopying {
             channel.noteDelivery(envelope, from: queue, tag: isAutoAck ? nil : tag, redelivered: isRedelivered)
@@ -157,7 +170,6 @@ package final class Subscription: QueueConsumer {
     func settleWritten() {
         guard let numbers = written, !output.hasLostSocket else { return }
         written = nil
-        if credit != nil { updateWindow() }
         session?.settle(consumer, numbers)
         if state == .getting { table.free(self) }
     }
@@ -167,13 +179,12 @@ package final class Subscription: QueueConsumer {
     /// Sends the client's decision about deliveries to the queue.
     func apply(_ settlement: Settlement, to numbers: ClosedRange<UInt64>) {
         outstanding -= numbers.count
-        // The window shrinks first, or the queue would refill it beyond the credit.
-        if credit != nil { updateWindow() }
         switch settlement {
         case .settle:
             acknowledgedCount &+= UInt64(numbers.count)
             session?.settle(consumer, numbers)
         case .requeue(let reason): requeue(numbers, reason)
+        case .postpone(let reason, let time): session?.postpone(consumer, numbers, reason, until: time)
         case .nack: requeue(numbers, nackReason)
         case .discard: session?.discard(consumer, numbers)
         }
@@ -199,6 +210,11 @@ package final class Subscription: QueueConsumer {
     func updateWindow() {
         if let feed { return feed.wake() }
         if throttle.flow == .full && state != .cancelled { session?.setPrefetch(consumer, window) {} }
+    }
+
+    func creditStatus(skippedThrough: UInt64, isActive: Bool) {
+        credit?.noteActivity(isActive)
+        credit?.noteReceived(through: skippedThrough)
     }
 
     // MARK: Ending

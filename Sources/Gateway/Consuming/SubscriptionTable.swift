@@ -1,6 +1,6 @@
 import Logging
 import Primitives
-import QuorumQueue
+package import QuorumQueue
 import StreamLog
 import Topology
 
@@ -20,7 +20,7 @@ package final class SubscriptionTable {
     private let broker: BrokerLoop
     var unacked = UnackedRing()
     /// The subscriptions that are active or have unsettled deliveries, by slot.
-    private var slots: [Subscription?] = []
+    private(set) var slots: [Subscription?] = []
     private var freeSlots: [UInt32] = []
     private var byTag: [String: Subscription] = [:]
     /// Scratch memory, kept so that an acknowledgement allocates nothing.
@@ -62,6 +62,7 @@ package final class SubscriptionTable {
             prefetch: subscription.outstandingLimit, autoAck: subscription.isAutoAck, exclusive: options.isExclusive,
             priority: priority, tag: options.tag)
         if topology.isEnabled(.links) { consumer.link = options.link }
+        consumer.usesCredit = options.usesCredit
         let session = channel.session(for: queue.group)
         subscription.session = session
         subscription.consumer = session.attach(subscription, consumer) { [self, channel] result in
@@ -117,7 +118,7 @@ package final class SubscriptionTable {
         return subscription
     }
 
-    private var topology: Topology { broker.node.topology }
+    var topology: Topology { broker.node.topology }
 
     private func exclusiveUse(of queue: String) -> Refusal {
         .forbidden("queue '\(queue)' in vhost '\(channel.access.vhost)' in exclusive use")
@@ -172,6 +173,16 @@ package final class SubscriptionTable {
 
     // MARK: Settling
 
+    /// The tag of the next delivery.
+    package var nextTag: UInt64 { unacked.next }
+
+    package func hasUnsettled(in tags: ClosedRange<UInt64>) -> Bool { unacked.hasOutstanding(in: tags) }
+
+    /// Returns the subscription of an unsettled delivery, unless that has timed out.
+    package func subscription(ofDelivery tag: UInt64) -> Subscription? {
+        unacked.source(of: tag).flatMap { self[slot: $0] }
+    }
+
     /// Settles the delivery `tag`. With `multiple`, it settles all of the channel's deliveries up to it, or all for 0.
     package func settle(tag: UInt64, multiple: Bool, _ settlement: Settlement) throws(Refusal) {
         // The runs are collected first, because applying one may change the ring.
@@ -185,12 +196,20 @@ package final class SubscriptionTable {
 
     /// Settles the deliveries in a range of tags that are not settled yet.
     ///
-    /// - Parameter subscription: limits the settlement to its deliveries.
-    package func settle(tags: ClosedRange<UInt64>, of subscription: Subscription? = nil, _ settlement: Settlement) {
+    /// - Parameters:
+    ///   - subscription: limits the settlement to its deliveries.
+    ///   - annotations: are added to the messages first. They need the feature `amqp_1_0`.
+    package func settle(
+        tags: ClosedRange<UInt64>, of subscription: Subscription? = nil, _ settlement: Settlement,
+        annotations: [Annotation] = []
+    ) {
         unacked.take(tags: tags, of: subscription?.slot, isHeld: channel.transaction != nil) { slot, numbers in
             runs.append(AcknowledgedRun(slot: slot, numbers: numbers))
         }
         channel.noteSettlement(settlement) { tags.contains($0) && unacked.source(of: $0) == nil }
+        for run in runs where !annotations.isEmpty {
+            if channel.transaction?.annotations.append((run, annotations)) == nil { annotate(run, annotations) }
+        }
         applyToRuns(settlement)
     }
 
@@ -199,7 +218,7 @@ package final class SubscriptionTable {
     /// - Returns: the subscription, or nil if the delivery had already timed out.
     @discardableResult
     package func settle(delivery tag: UInt64, _ settlement: Settlement) throws(Refusal) -> Subscription? {
-        let subscription = unacked.source(of: tag).flatMap { self[slot: $0] }
+        let subscription = subscription(ofDelivery: tag)
         guard let subscription, subscription.options.acknowledgement == .cumulative else {
             try settle(tag: tag, multiple: false, settlement)
             return subscription
@@ -228,6 +247,11 @@ package final class SubscriptionTable {
         self[slot: run.slot]?.apply(settlement, to: run.numbers)
     }
 
+    func annotate(_ run: AcknowledgedRun, _ annotations: [Annotation]) {
+        guard let subscription = self[slot: run.slot] else { return }
+        subscription.session?.annotate(subscription.consumer, run.numbers, annotations)
+    }
+
     /// Requeues all unsettled deliveries immediately, also in transaction mode.
     package func recover() {
         let all = takeAll()
@@ -235,7 +259,7 @@ package final class SubscriptionTable {
         for run in all { apply(.requeue(.unused), to: run) }
     }
 
-    private func takeAll() -> [AcknowledgedRun] {
+    func takeAll() -> [AcknowledgedRun] {
         var all: [AcknowledgedRun] = []
         unacked.takeAll { all.append(AcknowledgedRun(slot: $0, numbers: $1)) }
         return all
@@ -275,12 +299,11 @@ package final class SubscriptionTable {
         session.detach(subscription.consumer, finish)
     }
 
-    private func stop(_ subscription: Subscription) {
+    func stop(_ subscription: Subscription) {
         remove(subscription)
         channel.announce("consumer.deleted", subscription.snapshot)
         subscription.settleWritten()
         subscription.requeueWithheld()
-        subscription.requeueWaitingForCredit()
         subscription.session?.detach(subscription.consumer) {}
         if subscription.outstanding == 0 { free(subscription) }
     }
@@ -289,6 +312,7 @@ package final class SubscriptionTable {
         if byTag[subscription.tag] === subscription { byTag[subscription.tag] = nil }
         (subscription.state, subscription.subscriber) = (.cancelled, nil)
         subscription.feed?.close()
+        subscription.credit?.end()
     }
 
     /// Ends a subscription on the broker's behalf, and tells its adapter.
@@ -333,6 +357,7 @@ package final class SubscriptionTable {
             subscription.pace.look(
                 at: now, delivered: subscription.deliveredCount, acknowledged: subscription.acknowledgedCount,
                 held: subscription.outstanding)
+            if subscription.credit?.tick(now: now) == true { isActive = true }
             if !subscription.withheld.isEmpty || subscription.pace.rate > 0 { isActive = true }
         }
         for (_, pending) in cancellations.sorted(by: { $0.key < $1.key }) where now > pending.deadline {
@@ -379,48 +404,6 @@ package final class SubscriptionTable {
     }
 
     // MARK: The end of the channel
-
-    /// Requeues the unsettled deliveries of a channel that ends. The client was working on each message of a get and on
-    /// the oldest message of each consumer, so these count as failed deliveries.
-    ///
-    /// A consumer's other messages are requeued by one command. One command for each run would fill several log
-    /// entries, and the queue would deliver the first ones to this channel again.
-    ///
-    /// - Parameter isOrderly: the client or an operator closed the channel. That is no failure in a queue whose owner
-    ///   asked neither for a quorum queue nor for a delivery limit.
-    func requeueAll(isOrderly: Bool) {
-        unacked.giveHeldBack()
-        var handled: Set<UInt32> = []
-        var forgiving: [String: Bool] = [:]
-        func isForgiven(_ subscription: Subscription) -> Bool {
-            guard isOrderly else { return false }
-            let isSo = forgiving[subscription.queue] ?? hasOnlyDefaultLimit(subscription.queueRecord)
-            forgiving[subscription.queue] = isSo
-            return isSo
-        }
-        for case let subscription? in slots where subscription.state != .getting {
-            subscription.requeueWaitingForCredit()
-            guard isForgiven(subscription) else { continue }
-            // This includes messages that are still on their way, which the queue would count when the session closes.
-            handled.insert(subscription.slot)
-            subscription.requeue(1...CommandLimits.number, .unused)
-        }
-        for run in takeAll() {
-            guard let subscription = self[slot: run.slot] else { continue }
-            if subscription.state == .getting {
-                subscription.apply(.requeue(isForgiven(subscription) ? .unused : .failed), to: run.numbers)
-            } else if handled.insert(run.slot).inserted {
-                let oldest = run.numbers.lowerBound
-                subscription.requeue(oldest...oldest, .failed)
-                subscription.requeue(oldest + 1...CommandLimits.number, .unused)
-            }
-        }
-    }
-
-    private func hasOnlyDefaultLimit(_ queue: QueueRecord?) -> Bool {
-        guard let queue, !queue.hasClassicRules else { return false }
-        return queue.declaredType != .quorum && topology.effectiveArguments(of: queue)["delivery-limit"] == nil
-    }
 
     /// Drops all subscriptions, and with them the reference cycles through the channel.
     func end() {

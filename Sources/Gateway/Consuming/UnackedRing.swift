@@ -99,6 +99,14 @@ package struct UnackedRing: Sendable {
     /// Returns the source of an outstanding delivery.
     package func source(of tag: UInt64) -> UInt32? { isOutstanding(tag) ? self[held: tag] : nil }
 
+    /// Whether any delivery in a range of tags is outstanding.
+    package func hasOutstanding(in tags: ClosedRange<UInt64>) -> Bool {
+        let end = min(tags.upperBound, next - 1) + 1
+        guard tags.lowerBound < end else { return false }
+        return (olderPlace(of: tags.lowerBound)..<olderPlace(of: end)).contains { !older[$0].item.isTaken }
+            || (max(tags.lowerBound, base)..<max(end, base)).contains { !items[Int($0 - base)].isTaken }
+    }
+
     /// Takes out everything.
     package mutating func takeAll(_ emit: (_ source: UInt32, _ numbers: ClosedRange<UInt64>) -> Void) {
         _ = take(tag: 0, multiple: true, emit)

@@ -66,6 +66,15 @@ struct DeadLetter {
         return writer.take()
     }
 
+    /// The properties by which exchanges route the letter made from `envelope`.
+    func routingProperties(of envelope: MessageView) -> BasicProperties {
+        guard envelope.format != .amqp091, var converted = envelope.routingProperties else { return properties }
+        var headers = converted.headers ?? FieldTable()
+        for field in story.fields { headers[field.name] = field.value }
+        converted.headers = headers
+        return converted
+    }
+
     private mutating func set(_ header: String, _ value: FieldValue) {
         if properties.headers == nil { properties.headers = FieldTable() }
         properties.headers?[header] = value

@@ -133,7 +133,7 @@ final class DeadLetterPublisher {
             let keys = letter.routingKeys(override: override)
             // What no message can carry was stored before it was refused.
             guard exchange.utf8.count <= 255, keys[0].count <= 255 else { return noteIncomplete(id) }
-            let way = route(letter, keys, to: exchange, vhost: record.vhost)
+            let way = route(letter, of: envelope, keys, to: exchange, vhost: record.vhost)
             if known.takers.isEmpty {
                 guard isSure || !way.queues.isEmpty && source.unsure.isEmpty else { return publishWhenSure(id) }
                 if source.mayMove(topology: broker.node.topology.generation) { return noteIncomplete(id) }
@@ -151,7 +151,8 @@ final class DeadLetterPublisher {
                 keys[0].withUnsafeBytes { key in
                     head.begin(
                         exchange: exchange, routingKey: key, deaths: isMarked ? letter.ownDeaths : 0,
-                        furtherKeys: hasFurtherKeys ? letter.furtherKeys(override: override) : nil)
+                        furtherKeys: hasFurtherKeys ? letter.furtherKeys(override: override) : nil,
+                        format: envelope.format)
                 }
             }
             letter.encodedProperties(from: envelope).withUnsafeBytes { head.finish(properties: $0) }
@@ -217,10 +218,10 @@ final class DeadLetterPublisher {
 
     /// Routes a letter. A queue to which it would return in an endless cycle is left out and named in `circle`.
     private func route(
-        _ letter: DeadLetter, _ keys: [Bytes], to exchange: String, vhost: String
+        _ letter: DeadLetter, of envelope: MessageView, _ keys: [Bytes], to exchange: String, vhost: String
     ) -> (queues: [GroupID], histories: [GroupID], circle: String?) {
         let routing = broker.routeInternally(to: exchange, in: vhost, key: keys[0], otherKeys: Array(keys[1...])) {
-            letter.properties
+            letter.routingProperties(of: envelope)
         }
         guard let routing else { return ([], [], nil) }
         var groups = routing.reachesBridge ? [DeadLetterPublisher.bridge] : []

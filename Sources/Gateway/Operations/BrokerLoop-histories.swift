@@ -50,7 +50,7 @@ extension BrokerLoop {
         case .queue(let name): return topology.queue(name, vhost: vhost).map { [$0.group] } ?? []
         case .exchange(let name):
             return message.withUnsafeBytes { bytes in
-                guard let envelope = try? MessageView(bytes), let properties = envelope.decodedProperties else {
+                guard let envelope = try? MessageView(bytes), let properties = envelope.routingProperties else {
                     return []
                 }
                 let key = Bytes(copying: envelope.routingKey)

@@ -14,7 +14,10 @@ package struct GotMessage {
     package let remaining: UInt64
     /// Flags and list as the client is to have them.
     package let properties: Bytes
+    /// The envelope in the format of AMQP 0-9-1.
     fileprivate let message: Bytes
+    /// The envelope as it is stored, if that is in another format.
+    fileprivate let original: Bytes?
 
     package func withEnvelope(_ body: (MessageView) -> Void) {
         message.withUnsafeBytes { if let envelope = try? MessageView($0) { body(envelope) } }
@@ -31,6 +34,8 @@ package struct TakenMessage: Sendable {
     package let redelivered: Bool
     /// Messages that wait behind it.
     package let remaining: UInt64
+    /// The envelope as it is stored, if the other parts were converted from it.
+    let original: Bytes?
 }
 
 // Taking messages one by one, which needs a channel.
@@ -66,7 +71,7 @@ extension Operations {
                 let taken = TakenMessage(
                     exchange: Bytes(copying: envelope.exchange), routingKey: Bytes(copying: envelope.routingKey),
                     properties: got.properties, body: Bytes(copying: envelope.body), redelivered: got.redelivered,
-                    remaining: got.remaining)
+                    remaining: got.remaining, original: got.original)
                 answer(.success(taken))
             }
         }
@@ -86,8 +91,12 @@ extension Operations {
             case .empty:
                 session.channel.earlierTraffic[record].emptyGets += 1
                 end(nil, passed: passed)
-            case .message(let number, let history, let message, let remaining):
+            case .message(let number, let history, let stored, let remaining):
                 guard isAwaited() else { return (passed + [number]).forEach { session.requeue(0, $0...$0, .unused) } }
+                let converted = stored.withUnsafeBytes { bytes in
+                    (try? MessageView(bytes)).flatMap { $0.format == .amqp091 ? nil : $0.amqp091Envelope() }
+                }
+                let message = converted ?? stored
                 guard let properties = readable(message, history, from: record, session) else {
                     let passed = passed + [number]
                     guard passed.count < Operations.passLimit else { return end(nil, passed: passed) }
@@ -96,7 +105,8 @@ extension Operations {
                 session.channel.earlierTraffic[record].countGet(autoAck: autoAck, redelivered: history.redelivered)
                 let got = GotMessage(
                     queue: record, session: session, number: number, redelivered: history.redelivered,
-                    remaining: remaining, properties: properties, message: message)
+                    remaining: remaining, properties: properties, message: message,
+                    original: converted == nil ? nil : stored)
                 end(got, passed: passed)
             }
         }

@@ -92,7 +92,7 @@ extension Publisher {
     /// A large body of `size` bytes begins.
     func takeRoom(_ size: Int) {
         // Under an alarm not even the rest of the message is read.
-        if let alarm = broker.alarms.reason { connection.blockForAlarm(alarm) }
+        if let alarm = broker.alarms.reason { connection.blockForAlarm(alarm, size: 0) }
         if connection.bodiesWithRoom > 0 {
             // Whoever waits keeps the connection from being read, and the body that has room from being finished.
             broker.largeBodies.force(size)

@@ -1,4 +1,5 @@
 import AMQP
+package import Messages
 import Primitives
 
 // Publishing for adapters that have a whole message in their input buffer.
@@ -17,9 +18,11 @@ extension Publisher {
     /// - Parameters:
     ///   - exchange: at most 255 bytes, like `key`.
     ///   - properties: the encoded AMQP 0-9-1 properties.
+    ///   - age: when the message arrived; nil for now.
     /// - Returns: nil if the next message may follow immediately. Otherwise the adapter must call the continuation.
     package func publishInPlace(
-        _ body: UnsafeRawBufferPointer, to exchange: String, key: String, properties: UnsafeRawBufferPointer
+        _ body: UnsafeRawBufferPointer, to exchange: String, key: String, properties: UnsafeRawBufferPointer,
+        format: MessageFormat = .amqp091, age: MetadataAge? = nil
     ) throws(Refusal) -> Continuation? {
         var (exchange, key) = (exchange, key)
         try exchange.withUTF8 { exchange in
@@ -27,14 +30,14 @@ extension Publisher {
                 Result { () throws(Refusal) in
                     try begin(
                         exchange: UnsafeRawBufferPointer(exchange), routingKey: UnsafeRawBufferPointer(key),
-                        mandatory: false)
+                        mandatory: false, format: format)
                 }
             }
         }.get()
         try checkSize(UInt64(body.count))
         try checkSize(ofProperties: properties.count)
         try describe(try PropertyScan(checking: properties), properties, bodySize: body.count)
-        guard try finish(body, age: nil) else {
+        guard try finish(body, age: age) else {
             let copy = Bytes(copying: body)
             return { [self] done in finishWhenSure(copy, done) }
         }

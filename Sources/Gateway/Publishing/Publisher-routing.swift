@@ -34,10 +34,18 @@ extension Publisher {
         // A link that names one queue moves a message that has been routed already.
         let isMoved = linkRound != nil && head.withParts { exchange, _, _ in exchange.isEmpty }
         let extraKeys = isMoved ? [] : try Publisher.extraKeys(headers)
+        // An AMQP 1.0 message is decoded only for an exchange that looks at its headers or properties.
+        let isAMQP10 = head.format == .amqp10
+        var decoded: BasicProperties?
+        func properties() -> BasicProperties? {
+            if decoded == nil { decoded = routingProperties(body) }
+            return decoded
+        }
         let routing = try head.withParts { exchange, key, _ throws(Refusal) in
             try broker.route(
                 to: String(decoding: exchange, as: UTF8.self), in: vhost, key: key, otherKeys: extraKeys,
-                checking: access, headers: { headers?[$0] }, properties: { self.property($0) })
+                checking: access, headers: { (isAMQP10 ? properties()?.headers : headers)?[$0] },
+                properties: { properties()?[$0] })
         }
         broker.flushing.turn.charge(routing.work + (head.count + routing.queues.count) / 64)
         // A message that will be routed again keeps its `BCC` header.
@@ -59,11 +67,11 @@ extension Publisher {
         return targets
     }
 
-    /// A property of the message as an exchange hashes it.
-    private func property(_ property: HashedProperty) -> TopologyValue? {
-        guard let all = try? head.withParts({ _, _, raw throws(Refusal) in try BasicProperties(checking: raw) })
-        else { return nil }
-        return all[property]
+    private func routingProperties(_ body: UnsafeRawBufferPointer) -> BasicProperties? {
+        guard head.format == .amqp091 else {
+            return head.message(body: body).withUnsafeBytes { (try? MessageView($0))?.routingProperties }
+        }
+        return try? head.withParts { _, _, raw throws(Refusal) in try BasicProperties(checking: raw) }
     }
 
     private func headerTable() throws(Refusal) -> FieldTable? {

@@ -1,5 +1,5 @@
 package import AMQP
-import Messages
+package import Messages
 package import Primitives
 import QuorumQueue
 import Replication
@@ -90,7 +90,7 @@ package final class Publisher {
     ///   - done: called when it is on its way or refused; the next one must not come before.
     package func publish(
         _ body: Bytes, to exchange: String, key: String, properties: Bytes, mandatory: Bool = false,
-        _ done: @escaping (Refusal?) -> Void
+        format: MessageFormat = .amqp091, _ done: @escaping (Refusal?) -> Void
     ) {
         // Such an adapter has one message under way at a time, which bounds its memory.
         pace.forgetOverdraft()
@@ -100,7 +100,7 @@ package final class Publisher {
             }
             try Bytes(exchange).withUnsafeBytes { exchange throws(Refusal) in
                 try Bytes(key).withUnsafeBytes { key throws(Refusal) in
-                    try begin(exchange: exchange, routingKey: key, mandatory: mandatory)
+                    try begin(exchange: exchange, routingKey: key, mandatory: mandatory, format: format)
                 }
             }
             try checkSize(UInt64(body.count))
@@ -118,11 +118,12 @@ package final class Publisher {
 
     /// Both names have at most 255 bytes.
     package func begin(
-        exchange: UnsafeRawBufferPointer, routingKey: UnsafeRawBufferPointer, mandatory: Bool
+        exchange: UnsafeRawBufferPointer, routingKey: UnsafeRawBufferPointer, mandatory: Bool,
+        format: MessageFormat = .amqp091
     ) throws(Refusal) {
         if broker.needsTextCheck { try TextCheck.check(routingKey: routingKey) }
         publish.mandatory = mandatory
-        head.begin(exchange: exchange, routingKey: routingKey)
+        head.begin(exchange: exchange, routingKey: routingKey, format: format)
     }
 
     package func checkSize(_ size: UInt64) throws(Refusal) {
@@ -183,7 +184,7 @@ package final class Publisher {
         guard scan.flags.contains(.replyTo), properties[scan.replyTo].elementsEqual(ReplyAddress.queue.utf8) else {
             return head.finish(properties: properties)
         }
-        guard let name = channel.replyName else { throw .invalid("fast reply consumer does not exist") }
+        guard let name = channel.replyNames.first else { throw .invalid("fast reply consumer does not exist") }
         var named = ByteWriter()
         scan.write(properties, replacingReplyTo: name, into: &named)
         named.withUnsafeBytes { head.finish(properties: $0) }
@@ -204,7 +205,7 @@ package final class Publisher {
     /// - Returns: false when this node knows no way, and there may be one: the adapter calls `finishWhenSure`.
     package func finish(_ body: UnsafeRawBufferPointer, age: MetadataAge?) throws(Refusal) -> Bool {
         publishedCount &+= 1
-        if let alarm = broker.alarms.reason { connection.blockForAlarm(alarm) }
+        if let alarm = broker.alarms.reason { connection.blockForAlarm(alarm, size: head.count + body.count) }
         // A body that is being distributed keeps its room until the last queue has it.
         defer { if publish.bodySize >= LargeBodies.least && pace.distribution == nil { giveRoomBack() } }
         let generation = broker.topologyGeneration

@@ -47,7 +47,7 @@ extension BrokerLoop {
     ) {
         head.message(body: body).withUnsafeBytes { bytes in
             guard let bridge, let message = try? MessageView(bytes) else { return done(.unroutable) }
-            bridge.publish(message, in: vhost, from: connection, done: done)
+            message.withAMQP091 { bridge.publish($0, in: vhost, from: connection, done: done) }
         }
     }
 }

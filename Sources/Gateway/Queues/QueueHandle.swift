@@ -162,6 +162,8 @@ final class QueueHandle {
         case .delivered(let id, let consumer, let firstNumber, let history, let bodies):
             users[id.number]?.delivered(consumer: consumer, firstNumber: firstNumber, history, bodies)
         case .positions(let id, let consumer, let offset): users[id.number]?.locate(consumer, offset: offset)
+        case .creditStatus(let id, let consumer, let through, let isActive):
+            users[id.number]?.creditStatus(of: consumer, skippedThrough: through, isActive: isActive)
         case .sessionLost(let id, let loss): users.removeValue(forKey: id.number)?.ended(.lost(loss))
         case .consumerGone(let id, let consumer): users[id.number]?.consumerGone(consumer)
         case .status(let request, let ready, let unacknowledged, let consumers):

@@ -11,6 +11,8 @@ protocol QueueConsumer: AnyObject {
     func deliver(firstNumber: UInt64, _ history: MessageHistory, _ bodies: MessageBodies)
     /// For a link's consumer: a message's position in the queue is its delivery number plus this, modulo 2⁶⁴.
     var positionOffset: UInt64? { get set }
+    /// See `LeaderEvent.creditStatus`.
+    func creditStatus(skippedThrough: UInt64, isActive: Bool)
     /// The queue was deleted, or has given the consumer up.
     func endedByQueue()
 }
@@ -155,9 +157,26 @@ final class QueueSession: QueueUser {
     }
 
     /// Returns the messages that the queue's leader holds back for a paused consumer.
-    func returnHeld(_ consumer: UInt32) {
-        handle.client.returnHeld(id, consumer: consumer)
+    ///
+    /// - Returns: the last of their delivery numbers; nil if there are none.
+    func returnHeld(_ consumer: UInt32) -> UInt64? {
+        defer { handle.markDirty() }
+        return handle.client.returnHeld(id, consumer: consumer)
+    }
+
+    /// Sets the highest delivery number of a consumer with credit.
+    func setCredit(_ consumer: UInt32, limit: UInt64) {
+        handle.client.setCredit(id, consumer: consumer, limit: limit, drains: false)
         handle.markDirty()
+    }
+
+    /// As `setCredit`, but the queue withdraws the credit that it cannot use at once.
+    ///
+    /// - Parameter done: gets the consumer's last delivery number and the ready messages, unless the consumer is gone.
+    func drain(_ consumer: UInt32, limit: UInt64, _ done: @escaping (_ through: UInt64, _ ready: UInt64) -> Void) {
+        wait(for: handle.client.setCredit(id, consumer: consumer, limit: limit, drains: true)) {
+            if case .outcome(.drained(let through, let ready)) = $0 { done(through, ready) }
+        }
     }
 
     /// Calls `done` when everything that the session has said so far is committed, or the queue is deleted. If the
@@ -204,6 +223,16 @@ final class QueueSession: QueueUser {
 
     func requeue(_ consumer: UInt32, _ numbers: ClosedRange<UInt64>, _ reason: ReturnReason) {
         handle.client.return(id, consumer: consumer, numbers, reason)
+        handle.markDirty()
+    }
+
+    func postpone(_ consumer: UInt32, _ numbers: ClosedRange<UInt64>, _ reason: ReturnReason, until time: WallTime) {
+        handle.client.postpone(id, consumer: consumer, numbers, reason, until: time)
+        handle.markDirty()
+    }
+
+    func annotate(_ consumer: UInt32, _ numbers: ClosedRange<UInt64>, _ annotations: [Annotation]) {
+        handle.client.annotate(id, consumer: consumer, numbers, annotations)
         handle.markDirty()
     }
 
@@ -283,6 +312,10 @@ final class QueueSession: QueueUser {
         consumers[consumer]?.positionOffset = offset &+ handle.group.rawValue &* 0x9E37_79B9_7F4A_7C15
     }
 
+    func creditStatus(of consumer: UInt32, skippedThrough: UInt64, isActive: Bool) {
+        consumers[consumer]?.creditStatus(skippedThrough: skippedThrough, isActive: isActive)
+    }
+
     func consumerGone(_ consumer: UInt32) { consumers.removeValue(forKey: consumer)?.endedByQueue() }
 
     func ended(_ end: SessionEnd) {
@@ -337,6 +370,8 @@ final class QueueSession: QueueUser {
     enum Obstacle {
         /// It has so many bytes of properties, which is more than `GatewayConnection.propertiesRoom`.
         case tooLarge(Int)
+        /// It has so many bytes, which is more than the consumer accepts.
+        case exceedsSizeLimit(Int)
         /// It was stored by a newer release, or is damaged.
         case unreadable(UnreadableMessage)
     }
@@ -355,6 +390,10 @@ final class QueueSession: QueueUser {
             metadata["frame_max"] = "\(connection.snapshot.frameMax)"
             broker.logger.warning(
                 "a message stays in its queue: its headers exceed this client's frame_max", metadata: metadata)
+        case .exceedsSizeLimit(let size):
+            metadata["size"] = "\(size) bytes"
+            broker.logger.warning(
+                "a message stays in its queue: it exceeds a link's max-message-size", metadata: metadata)
         case .unreadable(let failure):
             broker.logger.error("a message stays in its queue: it cannot be read: \(failure)", metadata: metadata)
         }

@@ -12,6 +12,8 @@ protocol QueueUser: AnyObject {
     func delivered(consumer: UInt32, firstNumber: UInt64, _ history: MessageHistory, _ bodies: MessageBodies)
     /// See `QueueClientEvent.positions`.
     func locate(_ consumer: UInt32, offset: UInt64)
+    /// See `LeaderEvent.creditStatus`.
+    func creditStatus(of consumer: UInt32, skippedThrough: UInt64, isActive: Bool)
     /// Another consumer has taken the place of this one.
     func consumerGone(_ consumer: UInt32)
     /// The session is over without being asked to; nothing follows.
@@ -22,6 +24,7 @@ extension QueueUser {
     func applied(through: UInt64) {}
     func delivered(consumer: UInt32, firstNumber: UInt64, _ history: MessageHistory, _ bodies: MessageBodies) {}
     func locate(_ consumer: UInt32, offset: UInt64) {}
+    func creditStatus(of consumer: UInt32, skippedThrough: UInt64, isActive: Bool) {}
     func consumerGone(_ consumer: UInt32) {}
 }
 

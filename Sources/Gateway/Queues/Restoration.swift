@@ -61,6 +61,8 @@ extension RestoredMessage {
         }
     }
 
+    fileprivate var isAMQP10: Bool { message.withUnsafeBytes { (try? MessageView($0))?.format == .amqp10 } }
+
     /// The message with the mark that its sender keeps it if the queue is full.
     fileprivate var asKept: RestoredMessage {
         var kept = self
@@ -73,15 +75,25 @@ extension RestoredMessage {
 package struct MovedMessage: Sendable {
     package let envelope: Bytes
 
-    /// - Parameters:
-    ///   - properties: flags and list, as they were delivered.
-    ///   - queue: its name has to fit into a short string.
-    package init(_ properties: Bytes, _ body: Bytes, to queue: String) {
-        var head = EnvelopeHead()
-        let nowhere = UnsafeRawBufferPointer(start: nil, count: 0)
-        Bytes(queue).withUnsafeBytes { head.begin(exchange: nowhere, routingKey: $0) }
-        properties.withUnsafeBytes { head.finish(properties: $0) }
-        envelope = body.withUnsafeBytes { head.message(body: $0) }
+    /// - Parameter queue: its name has to fit into a short string.
+    package init(_ taken: TakenMessage, to queue: String) {
+        func moved(_ properties: UnsafeRawBufferPointer, _ body: UnsafeRawBufferPointer, _ format: MessageFormat)
+            -> Bytes
+        {
+            var head = EnvelopeHead()
+            let nowhere = UnsafeRawBufferPointer(start: nil, count: 0)
+            Bytes(queue).withUnsafeBytes { head.begin(exchange: nowhere, routingKey: $0, format: format) }
+            head.finish(properties: properties)
+            return head.message(body: body)
+        }
+        let original = taken.original?.withUnsafeBytes { bytes in
+            (try? MessageView(bytes)).map { moved($0.properties, $0.body, $0.format) }
+        }
+        envelope =
+            original
+            ?? taken.properties.withUnsafeBytes { properties in
+                taken.body.withUnsafeBytes { moved(properties, $0, .amqp091) }
+            }
     }
 }
 
@@ -142,6 +154,9 @@ extension BrokerLoop {
         let knowsDeaths = node.topology.isEnabled(.returningStores)
         let isCurrent = node.topology.isEnabled(.deadLettersBeforeDeletion)
         if !isCurrent, let format = messages.compactMap(\.unknownFormat).first { return answer(.unknownFormat(format)) }
+        guard node.topology.isEnabled(.amqp10) || !messages.contains(where: \.isAMQP10) else {
+            return answer(.unknownFormat(MessageFormat.amqp10.rawValue))
+        }
         let messages = messages.map { isCurrent ? $0.asKept : $0.older(knowsDeaths: knowsDeaths) }
         let limit = configuration.maxMessageSize
         guard messages.allSatisfy({ $0.bodyLength <= limit }) else { return answer(.tooLarge(limit: limit)) }

@@ -109,9 +109,13 @@ extension BrokerLoop {
     /// - Parameter reason: nil when publishing may go on.
     func setAlarm(_ reason: String?) {
         guard alarms.reason != reason else { return }
+        let wasRaised = alarms.reason != nil
         alarms.reason = reason
-        guard reason == nil else { return }
-        for connection in connections.values.sorted(by: { $0.id < $1.id }) { connection.alarmCleared() }
+        guard wasRaised != (reason != nil) else { return }
+        for connection in connections.values.sorted(by: { $0.id < $1.id }) {
+            if reason == nil { connection.alarmCleared() }
+            connection.announceAlarm()
+        }
     }
 
     var clientMemory: ClientMemory { connectionCount.memory }
@@ -135,7 +139,8 @@ extension BrokerLoop {
             channel.publisher.held.countedBytes + channel.namedTransactions.countedBytes
         }
         let blocked = channels.values.filter {
-            $0.connection.isAlarmed && size($0) > 0 && $0.publisher.pace.distribution == nil
+            ($0.connection.isAlarmed || $0.connection.limitsPublishersByCredit) && size($0) > 0
+                && $0.publisher.pace.distribution == nil
         }
         var wanted = configuration.resourceLimits.alarmRelief / max(1, configuration.eventLoops)
         guard blocked.reduce(0, { $0 + size($1) }) >= wanted else { return }

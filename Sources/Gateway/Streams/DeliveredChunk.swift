@@ -46,7 +46,7 @@ enum DeliveredChunk {
             envelope.withUnsafeBytes { bytes in
                 // An unreadable envelope becomes an empty data section, so that the following offsets stay correct.
                 guard let message = try? MessageView(bytes) else { return writer.write([0, 0x53, 0x75, 0xA0, 0]) }
-                MessageConversion.appendAMQP10(of: message, to: &writer)
+                message.appendAMQP10Record(to: &writer)
             }
             writer.overwrite(at: start, with: UInt32(writer.count - start - 4).byteSwapped)
         }

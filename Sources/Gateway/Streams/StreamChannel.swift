@@ -91,7 +91,7 @@ package final class StreamChannel {
     }
 
     func beganBatch(_ publisher: StreamPublisher) {
-        if let alarm = channel.broker.alarms.reason { channel.connection.blockForAlarm(alarm) }
+        if let alarm = channel.broker.alarms.reason { channel.connection.blockForAlarm(alarm, size: 0) }
         if collecting.last !== publisher { collecting.append(publisher) }
         channel.connection.markDirty()
     }

@@ -14,9 +14,11 @@ extension GatewayChannel {
         let name = String(decoding: envelope.exchange, as: UTF8.self)
         // What is got from a queue of copies is not copied again.
         guard name != GatewayConnection.traceExchange else { return }
-        connection.copy(
-            "deliver." + queue, name, envelope.routingKey, envelope.properties, envelope.body,
-            ["redelivered": .int32(redelivered ? 1 : 0)], channel: number)
+        envelope.withAMQP091 { envelope in
+            connection.copy(
+                "deliver." + queue, name, envelope.routingKey, envelope.properties, envelope.body,
+                ["redelivered": .int32(redelivered ? 1 : 0)], channel: number)
+        }
     }
 }
 
@@ -27,9 +29,13 @@ extension GatewayConnection {
         _ head: borrowing EnvelopeHead, _ body: UnsafeRawBufferPointer, to queues: [GroupID], channel: UInt16
     ) {
         let names = queues.compactMap { broker.node.topology.queue(group: $0).map { FieldValue.string($0.name) } }
-        head.withParts { exchange, key, properties in
-            let name = String(decoding: exchange, as: UTF8.self)
-            copy("publish." + name, name, key, properties, body, ["routed_queues": .array(names)], channel: channel)
+        head.message(body: body).withUnsafeBytes { bytes in
+            (try? MessageView(bytes))?.withAMQP091 { message in
+                let name = String(decoding: message.exchange, as: UTF8.self)
+                copy(
+                    "publish." + name, name, message.routingKey, message.properties, message.body,
+                    ["routed_queues": .array(names)], channel: channel)
+            }
         }
     }
 

@@ -100,7 +100,7 @@ extension GatewayChannel {
         let step: TraceStep =
             switch settlement {
             case .settle: .acknowledged
-            case .requeue, .nack: .returned
+            case .requeue, .postpone, .nack: .returned
             case .discard: .rejected
             }
         for (place, delivery) in traced.deliveries.enumerated() where isSettled(delivery.tag) {

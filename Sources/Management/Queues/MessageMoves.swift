@@ -49,7 +49,7 @@ struct MessageMoves {
             while Instant.now < deadline {
                 guard let taken = try await channel.ask({ $0.take(from: source, $1) }) else { break }
                 do {
-                    try await store(MovedMessage(taken.properties, taken.body, to: destination), in: queue)
+                    try await store(MovedMessage(taken, to: destination), in: queue)
                 } catch {
                     // It was not tried to work on the message: that must not count as a failure.
                     try await channel.settle(.requeue(.unused))

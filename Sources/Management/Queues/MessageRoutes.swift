@@ -193,7 +193,7 @@ package struct ShownMessage: ResponseEncodable, Sendable {
     /// Nil for a stored message that cannot be read.
     init?(envelope message: Bytes, _ wish: MessageRequest) {
         let parts = message.withUnsafeBytes { buffer in
-            (try? MessageView(buffer)).map { envelope in
+            (try? MessageView(buffer))?.withAMQP091 { envelope in
                 (
                     exchange: String(decoding: envelope.exchange, as: UTF8.self),
                     key: String(decoding: envelope.routingKey, as: UTF8.self),

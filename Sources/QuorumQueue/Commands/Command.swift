@@ -22,6 +22,9 @@ enum CommandTag: UInt8 {
     case look = 17
     case stream = 18
     case link = 19
+    case credit = 20
+    case annotate = 21
+    case postpone = 22
     case gatewayDown = 32
     case gatewayUp = 33
     case gatewayExpired = 34
@@ -76,6 +79,14 @@ public enum Command: Hashable, Sendable {
     case stream(EmbeddedStreamCommand)
     /// The session publishes for a link from here on. All nodes have to know the feature `links`.
     case link(LinkRound)
+    /// The consumer may get deliveries up to the number `limit`. With `drains`, it is served at once and then gives up
+    /// its remaining credit (``Outcome/drained(through:ready:)``). This and the next two commands need the feature
+    /// `amqp_1_0`.
+    case credit(consumer: UInt32, limit: UInt64, drains: Bool)
+    /// Messages that the consumer holds have these annotations in their later deliveries.
+    case annotate(consumer: UInt32, ClosedRange<UInt64>, [Annotation])
+    /// As `return`, but the messages are ready again at a given time, whatever the queue's delayed retry says.
+    case postpone(consumer: UInt32, ClosedRange<UInt64>, ReturnReason, until: WallTime)
     case gatewayDown(NodeID)
     case gatewayUp(NodeID, Incarnation)
     case gatewayExpired(NodeID)

@@ -135,6 +135,33 @@ public struct CommandEncoder: ~Copyable, Sendable {
         write(consumer, numbers)
     }
 
+    /// As `return`, but the messages are ready again at the given time.
+    public mutating func postpone(
+        consumer: UInt32, _ numbers: ClosedRange<UInt64>, _ reason: ReturnReason, until time: WallTime
+    ) {
+        sessionCommand(.postpone)
+        headers.write(reason.rawValue)
+        write(consumer, numbers)
+        headers.writeVarint(time.milliseconds)
+    }
+
+    /// Adds annotations, at least one and within ``Annotation/sizeLimit``, to messages that the consumer holds.
+    public mutating func annotate(consumer: UInt32, _ numbers: ClosedRange<UInt64>, _ annotations: [Annotation]) {
+        precondition(consumer != 0 && !annotations.isEmpty && annotations.size <= Annotation.sizeLimit)
+        sessionCommand(.annotate)
+        write(consumer, numbers)
+        annotations.encode(into: &headers)
+    }
+
+    /// Sets the highest delivery number of a consumer with credit.
+    public mutating func credit(consumer: UInt32, limit: UInt64, drains: Bool) {
+        precondition(consumer != 0 && limit <= CommandLimits.number)
+        sessionCommand(.credit)
+        headers.writeVarint(UInt64(consumer))
+        headers.writeVarint(limit)
+        headers.write((drains ? 1 : 0) as UInt8)
+    }
+
     /// The messages with these delivery numbers are rejected for good.
     public mutating func discard(consumer: UInt32, _ numbers: ClosedRange<UInt64>) {
         sessionCommand(.discard)

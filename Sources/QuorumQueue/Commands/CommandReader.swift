@@ -31,10 +31,13 @@ public struct CommandReader {
         case .settle:
             let consumer = try reader.readVarint32("consumer number")
             return .settle(consumer: consumer, try readNumbers())
-        case .return:
-            guard let reason = ReturnReason(rawValue: try reader.read()) else { throw .invalid("reason of a return") }
-            let consumer = try reader.readVarint32("consumer number")
-            return .return(consumer: consumer, try readNumbers(), reason)
+        case .return, .postpone: return try readReturn(tag)
+        case .credit:
+            let (consumer, limit) = (try readConsumer(), try reader.readVarint())
+            guard limit <= CommandLimits.number else { throw .invalid("credit") }
+            return .credit(consumer: consumer, limit: limit, drains: try readFlag())
+        case .annotate:
+            return .annotate(consumer: try readConsumer(), try readNumbers(), try [Annotation](decoding: &reader))
         case .discard:
             let consumer = try reader.readVarint32("consumer number")
             return .discard(consumer: consumer, try readNumbers())
@@ -75,6 +78,13 @@ public struct CommandReader {
         let lowWater = try reader.readVarint()
         guard first >= 1 && max(first, lowWater) <= CommandLimits.number else { throw .invalid("sequence") }
         return .session(id, firstSequence: first, lowWater: lowWater)
+    }
+
+    private mutating func readReturn(_ tag: CommandTag) throws(DecodingFailure) -> Command {
+        guard let reason = ReturnReason(rawValue: try reader.read()) else { throw .invalid("reason of a return") }
+        let (consumer, numbers) = (try reader.readVarint32("consumer number"), try readNumbers())
+        guard tag == .postpone else { return .return(consumer: consumer, numbers, reason) }
+        return .postpone(consumer: consumer, numbers, reason, until: WallTime(milliseconds: try reader.readVarint()))
     }
 
     private mutating func readEnqueue() throws(DecodingFailure) -> EnqueueRun {

@@ -19,6 +19,8 @@ public struct ConsumerOptions: Hashable, Sendable {
     /// The shovel or federation link that consumes; 0 for other consumers. The consumer replaces earlier ones of the
     /// same link, and is told the positions of its messages. All nodes have to know the feature `links`.
     public var link: UInt64 = 0
+    /// The consumer gets messages only as far as `credit` commands allow. It needs the feature `amqp_1_0`.
+    public var usesCredit = false
 
     /// Options; one that is left out has its default.
     public init(
@@ -33,8 +35,11 @@ public struct ConsumerOptions: Hashable, Sendable {
         self.takesDeadLetters = takesDeadLetters
     }
 
-    /// As they stand in a command header: 1 autoAck, 2 exclusive, 4 takesDeadLetters, 32 link.
-    var flags: UInt8 { (autoAck ? 1 : 0) | (exclusive ? 2 : 0) | (takesDeadLetters ? 4 : 0) | (link != 0 ? 32 : 0) }
+    /// As they stand in a command header: 1 autoAck, 2 exclusive, 4 takesDeadLetters, 32 link, 64 usesCredit.
+    var flags: UInt8 {
+        let basic: UInt8 = (autoAck ? 1 : 0) | (exclusive ? 2 : 0) | (takesDeadLetters ? 4 : 0)
+        return basic | (link != 0 ? 32 : 0) | (usesCredit ? 64 : 0)
+    }
 }
 
 extension ConsumerOptions {
@@ -51,13 +56,14 @@ extension ConsumerOptions {
     /// - Throws: when the bytes end early, a flag is unknown or the tag is too long.
     public init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         let flags = try reader.read(UInt8.self)
-        guard flags & ~32 < 8 else { throw .invalid("consumer flags") }
+        guard flags & ~(32 | 64) < 8 else { throw .invalid("consumer flags") }
         let prefetch = try reader.readVarint32("prefetch")
         let priority = try reader.read(Int32.self)
         let tag = try reader.readString(limit: CommandLimits.tag)
         self.init(
             prefetch: prefetch, autoAck: flags & 1 != 0, exclusive: flags & 2 != 0, priority: priority, tag: tag,
             takesDeadLetters: flags & 4 != 0)
+        usesCredit = flags & 64 != 0
         if flags & 32 != 0 { try readLink(from: &reader) }
     }
 

@@ -19,6 +19,8 @@ public enum Outcome: Hashable, Sendable {
     case shown(count: UInt64, remaining: UInt64)
     /// It goes on, as it still has these: messages that are ready, others that wait or are worked on, and consumers.
     case inUse(ready: UInt64, others: UInt64, consumers: UInt64)
+    /// The consumer's last delivery has the number `through`, and it has no credit left. `ready` messages remain.
+    case drained(through: UInt64, ready: UInt64)
 }
 
 /// Why a queue did not take a message.
@@ -53,7 +55,7 @@ extension Outcome {
     /// Writes a tag (u8) and the fields as varints: 1 rejected(reason), 2 purged(count), 3 getEmpty, 4 got(number,
     /// remaining),
     /// 5 consumerRefused(reason), 6 sealed(ready), 7 inUse(ready, others, consumers),
-    /// 8 shown(count, remaining).
+    /// 8 shown(count, remaining), 9 drained(through, ready).
     public func encode(into writer: inout ByteWriter) {
         switch self {
         case .rejected(let reason):
@@ -78,6 +80,10 @@ extension Outcome {
             writer.write(UInt8(8))
             writer.writeVarint(count)
             writer.writeVarint(remaining)
+        case .drained(let through, let ready):
+            writer.write(UInt8(9))
+            writer.writeVarint(through)
+            writer.writeVarint(ready)
         case .inUse(let ready, let others, let consumers):
             writer.write(UInt8(7))
             writer.writeVarint(ready)
@@ -108,6 +114,7 @@ extension Outcome {
         case 8:
             let count = try reader.readVarint()
             self = .shown(count: count, remaining: try reader.readVarint())
+        case 9: self = .drained(through: try reader.readVarint(), ready: try reader.readVarint())
         default: throw .invalid("outcome")
         }
     }

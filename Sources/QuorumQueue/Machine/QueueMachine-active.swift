@@ -7,6 +7,11 @@ extension QueueMachine {
         while hasMessage(), let slot = activate(), consumers[slot].credit > 0, !isOutranked(slot) {
             assign(to: slot, limit: consumers[slot].credit, into: &effects)
         }
+        // Consumers with credit are told who is active, so for them the choice cannot wait for a message.
+        guard activeCreditConsumer != nil || firstEligible.map({ consumers[$0].options.usesCredit }) == true else {
+            return
+        }
+        _ = activate()
     }
 
     /// The node of the active consumer is not heard, and another consumer can take over: first what the old one holds
@@ -42,9 +47,15 @@ extension QueueMachine {
     var nextActiveSlot: Int? {
         guard rules.singleActiveConsumer else { return nil }
         if let slot = activeSlot, consumers[slot].unsettled.count > 0 || !isOutranked(slot) { return slot }
-        var waiting = service
-        while let next = waiting.popFirst() {
-            if consumers[Int(next.slot)].isEligible { return Int(next.slot) }
+        return firstEligible
+    }
+
+    /// The first consumer in the rotation that can be served.
+    private var firstEligible: Int? {
+        for level in service.levels {
+            for turn in 0..<level.slots.count where consumers[Int(level.slots[turn])].isEligible {
+                return Int(level.slots[turn])
+            }
         }
         return nil
     }

@@ -27,10 +27,27 @@ extension QueueMachine {
                 putBack(reason)
                 tidy(slot)
             }
+        case .postpone(let number, let numbers, let reason, let time):
+            if let slot = sessions[place].slot(of: number) {
+                take(numbers, from: slot, reason)
+                putBack(reason, until: time)
+                tidy(slot)
+            }
+        case .annotate(let number, let numbers, let new):
+            guard let slot = sessions[place].slot(of: number) else { break }
+            for run in consumers[slot].unsettled.runs(in: numbers) { annotations.add(new, to: run) }
+        case .credit(let number, let limit, let drains):
+            setCredit(limit, drains: drains, of: number, at: place, sequence: sequence, into: &effects)
         case .get(let autoAck):
             get(autoAck: autoAck, at: place, sequence: sequence, into: &effects)
         case .purge:
             let count = ready.count + delayed.count
+            if !annotations.isEmpty {
+                // Only messages that were delivered before can have annotations.
+                var runs = delayed.unordered.map(\.run)
+                ready.returned.forEach { runs.append($0) }
+                for run in runs { annotations.remove(run) }
+            }
             ready.removeAll()
             delayed = DelayedMessages()
             notePurged(count)
@@ -40,6 +57,7 @@ extension QueueMachine {
             if command == .reviveDeadLetters {
                 reviveDeadLetters()
             } else {
+                while !annotations.isEmpty, let run = deadLetters.popFirst(limit: .max) { annotations.remove(run) }
                 deadLetters = DeadLetters()
                 notePurged(count)
             }
@@ -173,6 +191,9 @@ extension QueueMachine {
 
     private mutating func settle(_ slot: Int, _ numbers: ClosedRange<UInt64>) {
         let before = consumers[slot].unsettled.count
+        if !annotations.isEmpty {
+            for run in consumers[slot].unsettled.runs(in: numbers) { annotations.remove(run) }
+        }
         if keepsHistory && slot != deadLetterSlot {
             settleIntoHistory(slot, numbers)
         } else {
@@ -193,11 +214,11 @@ extension QueueMachine {
     private mutating func discard(_ slot: Int, _ numbers: ClosedRange<UInt64>) {
         var rejected: [MessageRun] = []
         let before = consumers[slot].unsettled.count
-        consumers[slot].unsettled.remove(numbers) { run in
-            if run.messages.state.death == nil { rejected.append(run.messages) }
-        }
+        consumers[slot].unsettled.remove(numbers) { rejected.append($0.messages) }
         unsettledCount -= before - consumers[slot].unsettled.count
-        for run in rejected { deadLetter(run, .rejected) }
+        for run in rejected {
+            if run.state.death == nil { deadLetter(run, .rejected) } else { annotations.remove(run) }
+        }
         tidy(slot)
     }
 

@@ -8,7 +8,7 @@ extension QueueMachine {
         traffic.ended += UInt64(run.count)
         guard rules.hasDeadLetterExchange || reason == .deliveryLimit && !rules.dropsFailed else {
             traffic.endings.dropped[reason] += UInt64(run.count)
-            return
+            return annotations.remove(run)
         }
         traffic.endings.deadLettered[reason] += UInt64(run.count)
         var run = run

@@ -29,6 +29,7 @@ extension QueueMachine {
         try restorePublishers(&reader)
         if version >= 2 { isSealed = try reader.readFlags(below: 2) != 0 }
         try publishers.links.restore(&reader)
+        try annotations.restore(&reader)
         try restoreStream(&reader)
         try checkPositions()
         guard summary == head else { throw .invalid("totals") }
@@ -96,7 +97,7 @@ extension QueueMachine {
         let id = ConsumerID(session: session.id, number: try reader.readVarint32("consumer number"))
         var consumer = Consumer(id: id, options: ConsumerOptions(), prefetch: 1, isAttached: false)
         if id.number != 0 {
-            let flags = try reader.readFlags(below: 64)
+            let flags = try reader.readFlags(below: 128)
             consumer.options.autoAck = flags & 1 != 0
             consumer.options.exclusive = flags & 2 != 0
             consumer.options.takesDeadLetters = flags & 4 != 0
@@ -114,6 +115,9 @@ extension QueueMachine {
             // A tag that was not UTF-8 had each of its bytes replaced by a character of three.
             consumer.options.tag = try reader.readString(limit: CommandLimits.tag * 3)
             if flags & 32 != 0 { try consumer.options.readLink(from: &reader) }
+            consumer.options.usesCredit = flags & 64 != 0
+            if consumer.options.usesCredit { consumer.creditLimit = try reader.readVarint() }
+            guard consumer.creditLimit <= CommandLimits.number else { throw .invalid("credit") }
         }
         consumer.isSuspended = session.isSuspended
         consumer.nextNumber = try reader.readVarint()

@@ -149,7 +149,10 @@ extension QueueMachine {
 
     /// Puts the runs in `scratch.returning` back. Dead letters and messages that have failed too often go to the dead
     /// letters, and the others to their old positions, at once or after a delay.
-    mutating func putBack(_ reason: ReturnReason) {
+    ///
+    /// - Parameter due: replaces the queue's delayed retry.
+    mutating func putBack(_ reason: ReturnReason, until due: WallTime? = nil) {
+        let asked = due.map { $0.milliseconds - min($0.milliseconds, time.milliseconds) }
         var kept: [MessageRun] = []
         swap(&kept, &scratch.returning)
         var dead: [MessageRun] = []
@@ -158,7 +161,7 @@ extension QueueMachine {
                 dead.append(run)
             } else if let limit = rules.deliveryLimit, run.state.deliveryCount > limit {
                 deadLetter(run, .deliveryLimit)
-            } else if let delay = retryDelay(run.state, reason) {
+            } else if asked != 0, let delay = asked ?? retryDelay(run.state, reason) {
                 delayed.insert(run, due: after(delay))
             } else {
                 return false

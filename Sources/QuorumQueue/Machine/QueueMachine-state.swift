@@ -43,6 +43,7 @@ extension QueueMachine {
         encodePublishers(into: &writer)
         if version >= 2 { writer.write((isSealed ? 1 : 0) as UInt8) }
         publishers.links.encode(into: &writer)
+        annotations.encode(into: &writer)
         encodeStream(into: &writer)
     }
 
@@ -74,6 +75,7 @@ extension QueueMachine {
             writer.write(options.priority)
             writer.writeLengthPrefixed(options.tag)
             if options.link != 0 { writer.write(options.link) }
+            if options.usesCredit { writer.writeVarint(consumer.creditLimit) }
         }
         writer.writeVarint(consumer.nextNumber)
         writer.writeVarint(UInt64(consumer.unsettled.runCount))
@@ -170,7 +172,7 @@ extension QueueMachine {
     /// Costs time in proportion to sessions and consumers.
     public var approximateSnapshotSize: Int {
         var size = 48 + nodes.count * 6 + gateways.count * 11 + publishers.records.count * 16
-        size += (stream?.approximateSnapshotSize ?? 0) + publishers.links.approximateSnapshotSize
+        size += (stream?.approximateSnapshotSize ?? 0) + publishers.links.approximateSnapshotSize + annotations.size / 2
         size += (ready.returned.storedRunCount + delayed.runCount + deadLetters.runCount) * 9
         ready.forEachLevel { size += 3 + $1.storedRunCount * 6 + $1.states.runCount * 6 }
         for session in sessions {

@@ -29,6 +29,7 @@ public struct QueueMachine: Sendable {
     var ready = ReadySet()
     var delayed = DelayedMessages()
     var deadLetters = DeadLetters()
+    package internal(set) var annotations = MessageAnnotations()
     var publishers = Publishers()
     var service = ServiceQueue()
     /// Ascending by id.
@@ -112,12 +113,14 @@ public struct QueueMachine: Sendable {
         time = max(time, min(entry.header.timestamp, QueueMachine.latestTime))
         stream?.begin(time: time, term: entry.term)
         guard entry.header.kind == .commands else { return }
+        let formerlyActive = activeCreditConsumer
         wake()
         entry.headers.withUnsafeBytes { apply($0, of: entry, into: &effects) }
         for touch in touched { effects.append(.applied(touch.session, through: touch.through)) }
         touched.removeAll(keepingCapacity: touched.capacity <= 64)
         settleArrivals(into: &effects)
         serveDeadLetters(into: &effects)
+        reportActivity(formerly: formerlyActive, into: &effects)
     }
 
     /// What has come is delivered, expires or is dropped.

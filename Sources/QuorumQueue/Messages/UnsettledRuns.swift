@@ -73,6 +73,14 @@ struct UnsettledRuns: Sendable {
         tidy()
     }
 
+    /// Returns the messages with these delivery numbers, as far as they are here.
+    func runs(in numbers: ClosedRange<UInt64>) -> [MessageRun] {
+        let end = numbers.upperBound + 1
+        return runs[lastRun(upTo: numbers.lowerBound)...].prefix { $0.number < end }
+            .filter { $0.count > 0 && $0.end > numbers.lowerBound }
+            .map { $0.part(max($0.number, numbers.lowerBound)..<min($0.end, end)).messages }
+    }
+
     /// Cuts `taken` out of the run at `at`; the next place to look at.
     private mutating func cut(_ taken: UnsettledRun, from at: Int) -> Int {
         let run = runs[at]

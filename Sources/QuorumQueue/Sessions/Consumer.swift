@@ -8,6 +8,8 @@ struct Consumer: Sendable {
     var prefetch: UInt32
     /// The number of the next delivery; never goes back.
     var nextNumber: UInt64 = 1
+    /// The highest delivery number that it may get, if `options.usesCredit` is set.
+    var creditLimit: UInt64 = 0
     /// Never more than the prefetch was when they were delivered; of number 0 without bound.
     var unsettled = UnsettledRuns()
     /// False once detached; number 0 never is.
@@ -28,7 +30,11 @@ struct Consumer: Sendable {
     }
 
     /// Messages it may still be given.
-    var credit: Int { max(0, Int(prefetch) - unsettled.count) }
+    var credit: Int {
+        let room = max(0, Int(prefetch) - unsettled.count)
+        guard options.usesCredit else { return room }
+        return min(room, Int(creditLimit + 1 - min(creditLimit + 1, nextNumber)))
+    }
     /// Whether it can be served now.
     var isEligible: Bool { isAttached && !isSuspended && credit > 0 }
 

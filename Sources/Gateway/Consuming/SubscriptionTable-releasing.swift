@@ -1,0 +1,76 @@
+import Primitives
+import QuorumQueue
+import Topology
+
+// Giving back the unsettled deliveries of a subscription or a channel that ends.
+extension SubscriptionTable {
+    /// Ends a subscription at once, and requeues its unsettled deliveries without counting a failure.
+    ///
+    /// - Parameter kept: ranges of tags that open transactions are going to settle. The caller repeats the call when
+    ///   those have ended.
+    package func release(_ subscription: Subscription, keeping kept: [ClosedRange<UInt64>]) {
+        if subscription.state == .active { stop(subscription) }
+        // Nobody can settle the deliveries that have timed out any more.
+        unacked.take(tags: 1...UInt64.max, of: UnackedRing.expired) { _, _ in }
+        guard self[slot: subscription.slot] === subscription else { return }
+        var runs: [ClosedRange<UInt64>] = []
+        for tags in (1...unacked.next).subtracting(kept) {
+            unacked.take(tags: tags, of: subscription.slot) { runs.append($1) }
+        }
+        for numbers in runs { subscription.apply(.requeue(.unused), to: numbers) }
+    }
+
+    /// Requeues the unsettled deliveries of a channel that ends. The client was working on each message of a get and on
+    /// the oldest message of each consumer, so these count as failed deliveries.
+    ///
+    /// A consumer's other messages are requeued by one command. One command for each run would fill several log
+    /// entries, and the queue would deliver the first ones to this channel again.
+    ///
+    /// - Parameter isOrderly: the client or an operator closed the channel. That is no failure in a queue whose owner
+    ///   asked neither for a quorum queue nor for a delivery limit.
+    func requeueAll(isOrderly: Bool) {
+        unacked.giveHeldBack()
+        var handled: Set<UInt32> = []
+        var forgiving: [String: Bool] = [:]
+        func isForgiven(_ subscription: Subscription) -> Bool {
+            guard isOrderly else { return false }
+            let isSo = forgiving[subscription.queue] ?? hasOnlyDefaultLimit(subscription.queueRecord)
+            forgiving[subscription.queue] = isSo
+            return isSo
+        }
+        for case let subscription? in slots where subscription.state != .getting {
+            subscription.credit?.end()
+            guard isForgiven(subscription) else { continue }
+            // This includes messages that are still on their way, which the queue would count when the session closes.
+            handled.insert(subscription.slot)
+            subscription.requeue(1...CommandLimits.number, .unused)
+        }
+        for run in takeAll() {
+            guard let subscription = self[slot: run.slot] else { continue }
+            if subscription.state == .getting {
+                subscription.apply(.requeue(isForgiven(subscription) ? .unused : .failed), to: run.numbers)
+            } else if handled.insert(run.slot).inserted {
+                let oldest = run.numbers.lowerBound
+                subscription.requeue(oldest...oldest, .failed)
+                subscription.requeue(oldest + 1...CommandLimits.number, .unused)
+            }
+        }
+    }
+
+    private func hasOnlyDefaultLimit(_ queue: QueueRecord?) -> Bool {
+        guard let queue, !queue.hasClassicRules else { return false }
+        return queue.declaredType != .quorum && topology.effectiveArguments(of: queue)["delivery-limit"] == nil
+    }
+}
+
+extension ClosedRange<UInt64> {
+    /// Returns the parts of this range of tags that are in none of the others, in ascending order.
+    package func subtracting(_ others: [ClosedRange<UInt64>]) -> [ClosedRange<UInt64>] {
+        var (parts, first) = ([ClosedRange<UInt64>](), lowerBound)
+        for other in others.filter(overlaps).sorted(by: { $0.lowerBound < $1.lowerBound }) {
+            if first < other.lowerBound { parts.append(first...other.lowerBound - 1) }
+            first = Swift.max(first, other.upperBound + 1)
+        }
+        return first <= upperBound ? parts + [first...upperBound] : parts
+    }
+}

@@ -1,0 +1,51 @@
+package import Primitives
+package import Topology
+
+// What protocols with links ask once for a link, before its first message.
+extension Operations {
+    /// Succeeds if the user may publish to an exchange, and the exchange exists. For the default exchange, the queue or
+    /// the requester that the key names must exist too.
+    ///
+    /// - Parameter key: nil if each message has its own.
+    package func checkPublishing(to exchange: String, key: String?, _ answer: @escaping Answer<Void>) {
+        attempt(answer) { () throws(Refusal) in
+            let name = access.plain(exchange: exchange)
+            try access.check(.write, exchange: name)
+            if !name.isEmpty {
+                guard let record = topology.exchange(name, vhost: vhost) else {
+                    throw .missing(.exchange(name, vhost: vhost))
+                }
+                guard !record.isInternal else {
+                    throw .reserved("cannot publish to internal exchange '\(name)' in vhost '\(vhost)'")
+                }
+                if let key { try access.check(.write, key: key, of: record) }
+            } else if let key, ReplyAddress(name: key) == nil, !access.hasQueue(named: access.plain(queue: key)) {
+                throw .missing(.queue(key, vhost: vhost))
+            }
+            answer(.success(()))
+        }
+    }
+
+    /// Lists the bindings between an exchange and a destination that have this key.
+    package func findBindings(
+        from source: String, to destination: BindingDestination, key: Bytes, _ answer: @escaping Answer<[Binding]>
+    ) {
+        attempt(answer) { () throws(Refusal) in
+            try access.checkAny(source, .exchange(source, vhost: vhost))
+            try checkCurrent()
+            let all = topology.bindings(destination: destination, vhost: vhost)
+            answer(.success(all.filter { $0.source == source && $0.routingKey == key }))
+        }
+    }
+
+    /// Shows ready messages of a queue without taking them, if the user may read it.
+    package func browse(_ name: String, skipping skipped: Int, count: Int, _ answer: @escaping Answer<[SeenMessage]>) {
+        withQueue(name, .read, answer) { record, ifGone throws(Refusal) in
+            try Operations.checkNotStream(record, for: "browsing")
+            broker.look(at: record, skipping: skipped, count: count) { seen in
+                guard isAwaited() else { return }
+                if let seen { answer(.success(seen)) } else { ifGone() }
+            }
+        }
+    }
+}

@@ -1,0 +1,31 @@
+/// Bounds the memory of a connection's incomplete messages, for a protocol that does not announce their sizes and may
+/// interleave their frames.
+package struct PartialMessages {
+    /// The connection may hold this many messages of the largest size, or `leastLimit` bytes.
+    private static let limitInMessages = 2
+    private static let leastLimit = 32 << 20
+
+    private var bytes = 0
+
+    package init() {}
+
+    /// Counts a further part of a message. Once the connection holds much, the channel reserves its share of the memory
+    /// for large messages, which may stop the reading until there is room.
+    ///
+    /// - Throws: if the messages together would be too large. The part is not counted then.
+    package mutating func add(_ count: Int, on channel: GatewayChannel) throws(Refusal) {
+        let (publisher, largest) = (channel.publisher, channel.broker.configuration.maxMessageSize)
+        let limit = max(PartialMessages.leastLimit, PartialMessages.limitInMessages * largest)
+        guard bytes + count <= limit else {
+            throw .notAllowed("the incomplete messages of this connection exceed \(limit) bytes")
+        }
+        bytes += count
+        if bytes >= LargeBodies.least, case .none = publisher.room { publisher.takeRoom(largest) }
+    }
+
+    /// A message is complete, or has been abandoned.
+    package mutating func remove(_ size: Int, on channel: GatewayChannel) {
+        bytes -= size
+        channel.publisher.giveRoomBack()
+    }
+}

@@ -1,0 +1,131 @@
+import AMQP
+import AMQP10
+package import Primitives
+
+/// The fields that the broker acts on in an AMQP 1.0 message from a publisher. They are read in place, without decoding
+/// the rest, and an ordinary message allocates nothing.
+package struct ArrivedMessage {
+    /// The annotations and application properties that become headers of the broker's properties.
+    private static let directives: Set = [
+        "x-delay", "x-trace", "x-publishing-id", "x-publisher-name", "x-stream-filter-value",
+    ]
+
+    /// The property `to`, which addresses a message on a link without a target address.
+    package private(set) var to: UnsafeRawBufferPointer?
+    /// The property `subject`, which some version 1 addresses use as the routing key.
+    package private(set) var subject: UnsafeRawBufferPointer?
+    /// The annotations `x-exchange` and `x-routing-key`, if they fit into an envelope.
+    private(set) var exchange: UnsafeRawBufferPointer?
+    private(set) var routingKey: UnsafeRawBufferPointer?
+    private var isDurable = false
+    private var priority: UInt8?
+    private var ttl: UInt32?
+    private var creationTime: Int64?
+    private var userID: UnsafeRawBufferPointer?
+    private var headers: FieldTable?
+
+    /// Checks the structure of the message, so that it can later be delivered section by section.
+    ///
+    /// - Parameter now: the time from which `x-opt-delivery-time` counts.
+    package init(_ message: UnsafeRawBufferPointer, now: @autoclosure () -> WallTime) throws(DecodingFailure) {
+        var previous: MessageSection?
+        try MessageSection.forEach(in: message) { section, value, _ throws(DecodingFailure) in
+            guard section.mayFollow(previous) else { throw .invalid("order of sections") }
+            previous = section
+            switch section {
+            case .header:
+                try value.forEachItem { position, item throws(DecodingFailure) in try readHeaderField(position, item) }
+            case .properties:
+                try value.forEachItem { position, item throws(DecodingFailure) in try readProperty(position, item) }
+            case .messageAnnotations, .applicationProperties:
+                try value.forEachPair { key, value throws(DecodingFailure) in
+                    guard let name = key.contents, name.starts(with: "x-".utf8) else { return }
+                    try readDirective(String(decoding: name, as: UTF8.self), value, in: section, now: now)
+                }
+            case .data: guard value.bytes[0] & 0xEF == 0xA0 else { throw .invalid("section: not binary") }
+            case .deliveryAnnotations, .sequence, .value, .footer: break
+            }
+        }
+    }
+
+    private mutating func readHeaderField(_ position: Int, _ value: EncodedValue) throws(DecodingFailure) {
+        switch (HeaderField(rawValue: position), try value.decoded()) {
+        case (.durable?, .boolean(let flag)): isDurable = flag
+        case (.priority?, let number): priority = number.integer.map { UInt8(clamping: $0) }
+        case (.ttl?, let number): ttl = number.integer.map { UInt32(clamping: $0) }
+        default: break
+        }
+    }
+
+    private mutating func readProperty(_ position: Int, _ value: EncodedValue) throws(DecodingFailure) {
+        switch PropertyField(rawValue: position) {
+        case .to?: to = value.contents
+        case .subject?: subject = value.contents
+        case .creationTime?: creationTime = try value.decoded().integer
+        case .userID?:
+            // Some clients send an empty value for none.
+            userID = value.contents?.isEmpty == false ? value.contents : nil
+            guard userID?.count ?? 0 <= 255 else { throw .invalid("user-id: longer than 255 bytes") }
+        default: break
+        }
+    }
+
+    /// Annotations come first and take precedence. A message that is published again has the broker's marks there.
+    private mutating func readDirective(
+        _ name: String, _ value: EncodedValue, in section: MessageSection, now: () -> WallTime
+    ) throws(DecodingFailure) {
+        let isAnnotation = section == .messageAnnotations
+        var (header, replaces) = (FieldTable.Field(name, .void), isAnnotation)
+        switch name {
+        case _ where ArrivedMessage.directives.contains(name): header.value = FieldValue(try value.decoded())
+        case "x-exchange" where isAnnotation: return exchange = value.contents.flatMap { $0.count <= 255 ? $0 : nil }
+        case "x-routing-key" where isAnnotation:
+            return routingKey = value.contents.flatMap { $0.count <= 255 ? $0 : nil }
+        case "x-cc" where isAnnotation: header = FieldTable.Field("CC", FieldValue(try value.decoded()))
+        case "x-opt-delivery-delay" where isAnnotation, "x-opt-delivery-time" where isAnnotation:
+            guard let number = try value.decoded().integer else { throw .invalid("\(name): not a number") }
+            let start = name == "x-opt-delivery-time" ? Int64(clamping: now().milliseconds) : 0
+            guard number > start else { return }
+            (header, replaces) = (FieldTable.Field("x-delay", .int64(number - start)), false)
+        default: return
+        }
+        if headers == nil { headers = FieldTable() }
+        if replaces || headers?[header.name] == nil { headers?[header.name] = header.value }
+    }
+
+    /// Appends the broker's properties for the message's envelope. See ``MessageFormat/amqp10``.
+    package func appendBrokerProperties(to writer: inout ByteWriter) {
+        var flags: PropertyFlags = []
+        if headers != nil { flags.insert(.headers) }
+        if isDurable { flags.insert(.deliveryMode) }
+        if priority != nil { flags.insert(.priority) }
+        if ttl != nil { flags.insert(.expiration) }
+        if creationTime != nil { flags.insert(.timestamp) }
+        if userID != nil { flags.insert(.userID) }
+        writer.writeBigEndian(flags.rawValue)
+        if let headers { writer.writeFieldTable(headers) }
+        if isDurable { writer.write(UInt8(2)) }
+        if let priority { writer.write(priority) }
+        if let ttl {
+            let digits = String(ttl)
+            writer.write(UInt8(digits.utf8.count))
+            writer.write(utf8: digits)
+        }
+        if let creationTime { writer.writeBigEndian(UInt64(clamping: creationTime / 1_000)) }
+        if let userID {
+            writer.write(UInt8(userID.count))
+            writer.write(userID)
+        }
+    }
+}
+
+extension MessageSection {
+    /// Sections have a fixed order. Only `data` and `sequence` repeat, and a body has sections of one type.
+    fileprivate func mayFollow(_ previous: MessageSection?) -> Bool {
+        guard let previous else { return true }
+        if previous.rawValue >= MessageSection.data.rawValue && self != .footer {
+            return self == previous && self != .value
+        }
+        return rawValue > previous.rawValue
+    }
+}

@@ -1,0 +1,119 @@
+import AMQP
+import AMQP10
+package import Primitives
+
+// A stored message of either format, as a consumer of AMQP 1.0 receives it.
+extension MessageView {
+    /// Appends the message's sections. The header and the annotations are the broker's; the bare message and the footer
+    /// of an AMQP 1.0 message are copied unchanged.
+    ///
+    /// - Parameter failures: how many earlier deliveries of the message have failed.
+    package func appendAMQP10(isFirstDelivery: Bool, failures: UInt32, to writer: inout ByteWriter) {
+        let scan = try? PropertyScan(properties)
+        appendHeader(scan, isFirstDelivery: isFirstDelivery, failures: failures, to: &writer)
+        guard format == .amqp10 else {
+            var converted = ByteWriter(capacity: properties.count + body.count + 256)
+            MessageConversion.appendAMQP10(of: self, to: &converted)
+            return converted.withUnsafeBytes { message in
+                try? MessageSection.forEach(in: message) { section, _, bytes in
+                    if section != .header { writer.write(bytes) }
+                }
+            }
+        }
+        var hasAnnotations = false
+        do throws(DecodingFailure) {
+            try MessageSection.forEach(in: body) { section, value, bytes in
+                guard section != .header && section != .deliveryAnnotations else { return }
+                if !hasAnnotations { appendAnnotations(section == .messageAnnotations ? value : nil, to: &writer) }
+                hasAnnotations = true
+                if section != .messageAnnotations { writer.write(bytes) }
+            }
+        } catch {
+            // Publishers' messages are checked, so this is a damaged one. Its consumer can still reject it.
+            hasAnnotations = true
+        }
+        if !hasAnnotations { appendAnnotations(nil, to: &writer) }
+    }
+
+    /// Appends the message's sections for a client of the stream protocol.
+    package func appendAMQP10Record(to writer: inout ByteWriter) {
+        guard format == .amqp10 else { return MessageConversion.appendAMQP10(of: self, to: &writer) }
+        appendAMQP10(isFirstDelivery: false, failures: 0, to: &writer)
+    }
+
+    private func appendHeader(
+        _ scan: PropertyScan?, isFirstDelivery: Bool, failures: UInt32, to writer: inout ByteWriter
+    ) {
+        let ttl = scan.flatMap { $0.flags.contains(.expiration) ? try? $0.expirationMilliseconds(in: properties) : nil }
+        writer.writeAMQP10Descriptor(.header)
+        let list = writer.beginAMQP10List()
+        writer.writeAMQP10(.boolean(scan?.deliveryMode == 2))
+        writer.writeAMQP10(scan.flatMap { $0.flags.contains(.priority) ? .ubyte($0.priority) : nil } ?? .null)
+        writer.writeAMQP10(ttl.map { .uint(UInt32(clamping: $0)) } ?? .null)
+        writer.writeAMQP10(.boolean(isFirstDelivery))
+        writer.writeAMQP10(.uint(failures))
+        writer.endAMQP10(list, itemCount: 5)
+    }
+
+    /// Appends the message's address, the broker's headers, and those of the publisher's annotations that they do not
+    /// replace.
+    private func appendAnnotations(_ published: EncodedValue?, to writer: inout ByteWriter) {
+        let (exchangeName, keyName): (StaticString, StaticString) = ("x-exchange", "x-routing-key")
+        let own = hasHeaders ? MessageConversion.annotations(ofBrokerHeaders: properties) : []
+        writer.writeAMQP10Descriptor(.messageAnnotations)
+        let map = writer.beginAMQP10Map()
+        writer.writeAMQP10(symbol: exchangeName.bytes)
+        writer.writeTextOrBinary(exchange)
+        writer.writeAMQP10(symbol: keyName.bytes)
+        writer.writeTextOrBinary(routingKey)
+        for pair in own {
+            writer.writeAMQP10(pair.key)
+            writer.writeAMQP10(pair.value)
+        }
+        var count = 2 + own.count
+        try? published?.forEachPair { key, value in
+            if let name = key.contents {
+                if name.elementsEqual(exchangeName.bytes) || name.elementsEqual(keyName.bytes) { return }
+                if own.contains(where: { $0.key.text?.utf8.elementsEqual(name) == true }) { return }
+            }
+            writer.write(key.bytes)
+            writer.write(value.bytes)
+            count += 1
+        }
+        writer.endAMQP10(map, itemCount: 2 * count)
+    }
+}
+
+extension ByteWriter {
+    fileprivate mutating func writeTextOrBinary(_ bytes: UnsafeRawBufferPointer) {
+        let isText = bytes.allSatisfy { $0 < 0x80 } || String(validating: bytes, as: UTF8.self) != nil
+        if isText { writeAMQP10(string: bytes) } else { writeAMQP10(binary: bytes) }
+    }
+
+    /// Appends an envelope that holds an AMQP 1.0 message from a stream protocol client.
+    ///
+    /// - Parameter stream: the routing key of a message whose annotations name none.
+    /// - Returns: false, without appending anything, if the bytes are not a well-formed message.
+    package mutating func appendEnvelope(
+        keeping message: UnsafeRawBufferPointer, stream: Bytes, offset: UInt64
+    ) -> Bool {
+        guard let arrived = try? ArrivedMessage(message, now: WallTime(milliseconds: .max)) else { return false }
+        var head = EnvelopeHead()
+        var properties = ByteWriter()
+        arrived.appendBrokerProperties(to: &properties)
+        stream.withUnsafeBytes {
+            head.begin(
+                exchange: arrived.exchange ?? .init(start: nil, count: 0), routingKey: arrived.routingKey ?? $0,
+                format: .amqp10)
+        }
+        var marked = ByteWriter()
+        properties.withUnsafeBytes { raw in
+            try? PropertyScan(raw).write(
+                raw, settingHeaders: [("x-stream-offset", Int64(clamping: offset))], into: &marked)
+        }
+        marked.withUnsafeBytes { head.finish(properties: $0) }
+        head.withUnsafeBytes { write($0) }
+        write(message)
+        return true
+    }
+}

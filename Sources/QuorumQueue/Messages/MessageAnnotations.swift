@@ -1,0 +1,114 @@
+public import Primitives
+
+/// A value that a consumer attaches to a message which it gives back. Both parts are opaque to the queue.
+public struct Annotation: Hashable, Sendable {
+    /// The most bytes that one message's annotations can have, as counted by `size`.
+    public static let sizeLimit = 8 << 10
+
+    /// An annotation replaces an earlier one with the same key.
+    public let key: Bytes
+    /// The encoded value.
+    public let value: Bytes
+
+    /// Creates an annotation.
+    public init(key: Bytes, value: Bytes) { (self.key, self.value) = (key, value) }
+
+    /// An estimate of the memory that it takes.
+    public var size: Int { 128 + key.count + value.count }
+}
+
+extension [Annotation] {
+    /// The sum of the annotations' sizes.
+    public var size: Int { reduce(0) { $0 + $1.size } }
+
+    /// Writes a varint count, then each key and value with its length as a varint.
+    func encode(into writer: inout ByteWriter) {
+        writer.writeVarint(UInt64(count))
+        for annotation in self {
+            writer.writeLengthPrefixed(annotation.key)
+            writer.writeLengthPrefixed(annotation.value)
+        }
+    }
+
+    init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+        self = []
+        var size = 0
+        for _ in 0..<(try reader.readVarint()) {
+            let key = Bytes(copying: try reader.readLengthPrefixed(limit: Annotation.sizeLimit))
+            append(
+                Annotation(key: key, value: Bytes(copying: try reader.readLengthPrefixed(limit: Annotation.sizeLimit))))
+            size += self[count - 1].size
+            guard size <= Annotation.sizeLimit else { throw .invalid("size of annotations") }
+        }
+        guard !isEmpty else { throw .invalid("number of annotations") }
+    }
+}
+
+/// The annotations of a queue's messages. The log entry of a message cannot change, so they are part of the state, and
+/// the leader adds them to each delivery.
+package struct MessageAnnotations: Sendable {
+    /// The most bytes of annotations in one queue. Beyond it, messages keep the annotations that they have.
+    static let sizeLimit = 64 << 20
+    /// Starts their part of a snapshot.
+    private static let marker: UInt8 = 0x41
+
+    /// It is iterated only in sorted order.
+    private var byMessage: [Position: [Annotation]] = [:]
+    private(set) var size = 0
+
+    package var isEmpty: Bool { byMessage.isEmpty }
+
+    package subscript(position: Position) -> [Annotation]? { byMessage[position] }
+
+    /// Adds annotations to each message of a run. A message's oldest ones make room if it has too many.
+    mutating func add(_ new: [Annotation], to run: MessageRun) {
+        for offset in 0..<Int(run.count) {
+            let position = run.first.advanced(by: offset)
+            let old = byMessage[position] ?? []
+            var merged = old.filter { known in !new.contains { $0.key == known.key } } + new
+            while merged.size > Annotation.sizeLimit { merged.removeFirst() }
+            guard size + merged.size - old.size <= MessageAnnotations.sizeLimit else { continue }
+            size += merged.size - old.size
+            byMessage[position] = merged
+        }
+    }
+
+    /// Forgets the annotations of messages that have left the queue.
+    mutating func remove(_ run: MessageRun) {
+        guard !isEmpty else { return }
+        for offset in 0..<Int(run.count) {
+            size -= byMessage.removeValue(forKey: run.first.advanced(by: offset))?.size ?? 0
+        }
+        if isEmpty { byMessage = [:] }
+    }
+
+    /// Writes nothing if there are none, so that earlier releases can read the snapshot.
+    func encode(into writer: inout ByteWriter) {
+        guard !isEmpty else { return }
+        writer.write(MessageAnnotations.marker)
+        writer.writeVarint(UInt64(byMessage.count))
+        var previous: UInt64 = 0
+        for (position, annotations) in byMessage.sorted(by: { $0.key < $1.key }) {
+            writer.writeVarint(position.rawValue - previous)
+            previous = position.rawValue
+            annotations.encode(into: &writer)
+        }
+    }
+
+    mutating func restore(_ reader: inout ByteReader) throws(DecodingFailure) {
+        var ahead = reader
+        guard !ahead.isAtEnd, try ahead.read(UInt8.self) == MessageAnnotations.marker else { return }
+        reader = ahead
+        var position: UInt64 = 0
+        for _ in 0..<(try reader.readVarint()) {
+            let step = try reader.readVarint()
+            guard step >= 1, step <= UInt64.max - position else { throw .invalid("order of annotations") }
+            position += step
+            let annotations = try [Annotation](decoding: &reader)
+            size += annotations.size
+            guard size <= MessageAnnotations.sizeLimit else { throw .invalid("size of annotations") }
+            byMessage[Position(rawValue: position)] = annotations
+        }
+        guard !isEmpty else { throw .invalid("number of annotations") }
+    }
+}
