@@ -121,6 +121,9 @@ let package = Package(
         module(
             "AMQPServer",
             ["AMQP", "Gateway", "Messages", "Primitives", "QueueClient", "QuorumQueue", "Topology", logging]),
+        module(
+            "AMQP10Server",
+            ["AMQP", "AMQP10", "Gateway", "Messages", "Primitives", "QuorumQueue", "Topology", logging]),
         module("STOMPServer", ["AMQP", "CCrypto", "Gateway", "Messages", "Primitives", "STOMP", "Topology", logging]),
         module(
             "MQTTServer",
@@ -170,7 +173,7 @@ let package = Package(
         .executableTarget(
             name: "warren",
             dependencies: [
-                "AMQPClient", "AMQPServer", "Bench", "CPlatform", "FaultProbes", "Gateway", "Links",
+                "AMQP10Server", "AMQPClient", "AMQPServer", "Bench", "CPlatform", "FaultProbes", "Gateway", "Links",
                 "LogStore",
                 "MQTTHost", "MQTTServer", "MQTTStore", "Management", "ManagementClient", "ManagementFormat",
                 "Migration", "PeerLink", "Primitives", "QueueHost", "QuorumQueue", "Replication", "STOMPServer",

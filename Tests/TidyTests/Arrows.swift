@@ -6,7 +6,7 @@ enum Arrows {
         "Messages", "STOMP",
         "Raft", "StreamLog", "StreamProtocol",
         "QuorumQueue", "QueueClient", "MQTTStore", "Topology", "LogStore", "PeerLink", "Replication", "QueueHost",
-        "MQTTHost", "Gateway", "AMQPServer", "STOMPServer", "MQTTServer", "StreamServer", "Links",
+        "MQTTHost", "Gateway", "AMQPServer", "AMQP10Server", "STOMPServer", "MQTTServer", "StreamServer", "Links",
         "Settings", "History", "CConsoleFiles", "ManagementFormat", "Management",
         "ManagementClient", "Migration", "AMQPClient", "Bench", "FaultProbes", "SimulatorArguments", "warren",
         "Simulation", "Simulator",
@@ -31,7 +31,8 @@ enum Arrows {
     static let pure: Set = [
         "Primitives", "AMQP", "AMQP10", "Messages", "STOMP", "Raft", "QuorumQueue", "QueueClient", "Topology",
         "QueueHost", "MQTT", "MQTTStore", "MQTTHost", "MQTTServer",
-        "AMQPServer", "STOMPServer", "Settings", "History", "StreamLog", "StreamProtocol", "StreamServer",
+        "AMQPServer", "AMQP10Server", "STOMPServer", "Settings", "History", "StreamLog", "StreamProtocol",
+        "StreamServer",
     ]
     /// Pure but for the files in their `Shell` folder.
     static let pureCore: Set = ["LogStore", "PeerLink", "Replication", "Gateway", "Links", "Migration"]
@@ -43,6 +44,7 @@ enum Arrows {
         "Replication": ["HeapModule"],
         "Gateway": ["Logging"],
         "AMQPServer": ["Logging"],
+        "AMQP10Server": ["Logging"],
         "STOMPServer": ["Logging"],
         "MQTTServer": ["Logging"],
         "MQTTStore": ["HeapModule"],

@@ -1,3 +1,4 @@
+import AMQP10Server
 import AMQPServer
 import Gateway
 import Logging
@@ -49,7 +50,8 @@ struct ServerCertificates {
                 case .stream: StreamConnection.self
                 case .amqp091, .amqp10, .http: ClientConnection.self
                 }
-            var description = ListenerDescription(listener.address, adapter)
+            let others: [any ProtocolAdapter.Type] = listener.clientProtocol == .amqp091 ? [AMQP10Connection.self] : []
+            var description = ListenerDescription(listener.address, adapter, sharedWith: others)
             description.expectsProxyHeader = listener.expectsProxyHeader
             description.webSocket = listener.webSocket
             description.certificates = listener.tls.flatMap { clients[$0.section] }

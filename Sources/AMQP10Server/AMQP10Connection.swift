@@ -1,0 +1,305 @@
+import AMQP10
+package import Gateway
+import Logging
+package import Primitives
+
+/// The AMQP 1.0 adapter of one client connection. It cuts the input into frames, passes them to the `Handshake` or to a
+/// `Session`, and ends the connection.
+package final class AMQP10Connection: ProtocolAdapter {
+    private enum State {
+        case handshake
+        case open
+        /// The client has closed the connection or its socket, and sessions are finishing what it sent before.
+        case leaving(since: Instant)
+        /// The sessions have ended, and the answer to the client's `close` waits for its exclusive queues.
+        case closing(since: Instant)
+        case closed
+    }
+
+    package static let clientProtocol = ClientProtocol.amqp10
+    package var protocolName: String { "AMQP 1-0" }
+
+    package let gateway: GatewayConnection
+    let writer: FrameWriter
+    let input: SerialInput
+    var partialMessages = PartialMessages()
+    private var handshake: Handshake
+    private var state = State.handshake
+    /// Whether the client has sent `close`, as opposed to dropping its socket.
+    private var hasClosedInOrder = false
+    private var sessions: [UInt16: Session] = [:]
+    /// The session of the previous frame, which saves a lookup for each message.
+    private var recent: Session?
+    /// The channels on which the server has sent `end`, and discards frames until the client's `end`.
+    private var endingChannels: Set<UInt16> = []
+    /// The sessions that have confirms to write.
+    var confirming: [Session] = []
+
+    package init(_ gateway: GatewayConnection) {
+        self.gateway = gateway
+        writer = FrameWriter(gateway)
+        input = SerialInput(gateway)
+        handshake = Handshake(gateway, writer)
+        gateway.limitsPublishersByCredit = true
+    }
+
+    private var sessionsInOrder: [Session] { sessions.values.sorted { $0.number < $1.number } }
+
+    // MARK: Input
+
+    package static func recognizes(_ firstBytes: UnsafeRawBufferPointer) -> Bool? {
+        let headers = [AMQP10ProtocolHeader.sasl.bytes, AMQP10ProtocolHeader.amqp.bytes]
+        if headers.contains(where: { firstBytes.starts(with: $0) }) { return true }
+        return headers.contains { $0.starts(with: firstBytes) } ? nil : false
+    }
+
+    package func consume(_ buffer: UnsafeRawBufferPointer) -> Int {
+        input.take(buffer, parse)
+        return buffer.count
+    }
+
+    package func wanted(after rest: UnsafeRawBufferPointer) -> Int { 1 }
+
+    package func resume() {
+        input.take(UnsafeRawBufferPointer(start: nil, count: 0), parse)
+        if gateway.output.hasLostSocket && input.isDrained { leave() }
+    }
+
+    private func parse(_ bytes: UnsafeRawBufferPointer) -> (consumed: Int, nextSize: Int) {
+        var offset = 0
+        while input.isReady {
+            let rest = UnsafeRawBufferPointer(rebasing: bytes[offset...])
+            do throws(AMQP10Error) {
+                let size = try handshake.expectsHeader ? takeHeader(rest) : takeFrame(rest)
+                guard size > 0 else { break }
+                offset += size
+            } catch {
+                fail(error)
+            }
+        }
+        return (offset, handshake.frameLimit)
+    }
+
+    /// - Returns: the bytes consumed; 0 if more are needed.
+    private func takeHeader(_ bytes: UnsafeRawBufferPointer) -> Int {
+        guard bytes.count >= AMQP10ProtocolHeader.size else { return 0 }
+        perform(handshake.receive(header: UnsafeRawBufferPointer(rebasing: bytes[..<AMQP10ProtocolHeader.size])))
+        return AMQP10ProtocolHeader.size
+    }
+
+    /// - Returns: the bytes consumed; 0 if more are needed.
+    @inline(__always)
+    private func takeFrame(_ bytes: UnsafeRawBufferPointer) throws(AMQP10Error) -> Int {
+        let size: Int?
+        do { size = try AMQP10Frame.size(in: bytes) } catch { throw AMQP10Error(.framingError, error.reason) }
+        guard let size else { return 0 }
+        guard size <= handshake.frameLimit else {
+            throw AMQP10Error(.framingError, "a frame of \(size) bytes exceeds the limit of \(handshake.frameLimit)")
+        }
+        guard size <= bytes.count else { return 0 }
+        let raw = UnsafeRawBufferPointer(rebasing: bytes[..<size])
+        let frame: AMQP10Frame
+        do { frame = try AMQP10Frame(raw) } catch { throw AMQP10Error(.decodeError, error.reason) }
+        guard case .open = state else {
+            if case .handshake = state { perform(try handshake.receive(frame)) }
+            return size
+        }
+        switch frame {
+        case .transfer(_, _, let channel): try session(on: channel)?.receive(frame, raw)
+        case .performative(.begin(let begin), let channel): try self.begin(begin, on: channel)
+        case .performative(.close(let error), _): closeByClient(error)
+        case .performative(.open, _), .sasl: throw AMQP10Error(.illegalState, "the connection is already open")
+        case .performative(.end, let channel) where endingChannels.contains(channel): endingChannels.remove(channel)
+        case .performative(_, let channel): try session(on: channel)?.receive(frame, raw)
+        case .heartbeat: break
+        }
+        return size
+    }
+
+    private func perform(_ action: Handshake.Action) {
+        switch action {
+        case .none: break
+        case .opened: state = .open
+        case .close: finish()
+        case .logIn(let credentials):
+            input.pause()
+            let done = { [self] (refusal: Refusal?) in
+                guard input.isPaused else { return }
+                input.unpause()
+                perform(handshake.loggedIn(refusal))
+                resume()
+            }
+            if let credentials { gateway.logIn(credentials, done) } else { gateway.logInByCertificate(done) }
+        }
+    }
+
+    // MARK: Sessions
+
+    /// Returns nil for a session that the server has ended.
+    @inline(__always)
+    private func session(on channel: UInt16) throws(AMQP10Error) -> Session? {
+        if let recent, recent.number == channel { return recent }
+        recent = sessions[channel]
+        guard recent != nil || endingChannels.contains(channel) else {
+            throw AMQP10Error(.illegalState, "channel \(channel) has no session")
+        }
+        return recent
+    }
+
+    /// The server uses the client's channel number for its own side of the session.
+    private func begin(_ begin: Performative.Begin, on channel: UInt16) throws(AMQP10Error) {
+        guard channel <= handshake.channelLimit else {
+            throw AMQP10Error(
+                .framingError,
+                "channel \(channel) exceeds the limit of \(handshake.channelLimit); see session_max_per_connection")
+        }
+        guard begin.remoteChannel == nil, sessions[channel] == nil, !endingChannels.contains(channel) else {
+            throw AMQP10Error(.illegalState, "channel \(channel) already has a session")
+        }
+        let answer = Session.answer(begin, on: channel, gateway.broker.configuration.amqp10)
+        writer.send(.begin(answer), on: channel)
+        do throws(Refusal) {
+            sessions[channel] = Session(
+                try gateway.openChannel(number: channel), begin, handleLimit: answer.handleMaximum, connection: self)
+        } catch {
+            endSession(on: channel, AMQP10Error(.resourceLimitExceeded, error.text))
+        }
+    }
+
+    /// Ends a session: with an error on the server's behalf, or without one in answer to the client's `end`.
+    func endSession(on channel: UInt16, _ error: AMQP10Error?) {
+        let session = sessions.removeValue(forKey: channel)
+        recent = nil
+        // The client may have sent its `end` already, and will then send no other.
+        if error != nil && session?.hasDeferredEnd != true { endingChannels.insert(channel) }
+        session?.end(isOrderly: error == nil, keepsConnection: true)
+        if let error { gateway.log("session \(channel) ended: \(error.text)", level: .warning) }
+        writer.send(.end(error), on: channel)
+        sessionBecameIdle()
+    }
+
+    func sessionBecameIdle() { if case .leaving = state { leave() } }
+
+    // MARK: Calls of the gateway
+
+    package func flush() {
+        while let session = confirming.popLast() { session.publishing.takeConfirms() }
+    }
+
+    package func writeHeartbeat() { gateway.output.bytes.write(AMQP10Frame.heartbeat) }
+
+    package func alarmChanged(to reason: String?) {
+        for session in sessionsInOrder { session.alarmChanged() }
+    }
+
+    package func describe(_ snapshot: inout ConnectionSnapshot) {
+        snapshot.channels = sessions.count
+        snapshot.frameMax = UInt32(handshake.frameLimit)
+        snapshot.channelMax = handshake.channelLimit
+        snapshot.heartbeat = gateway.broker.configuration.heartbeatSeconds
+    }
+
+    package func tick(now: Instant) -> Bool {
+        let timeout = gateway.broker.configuration.closeTimeout
+        switch state {
+        case .handshake, .closed: return false
+        case .open: break
+        case .leaving(let since):
+            // Publishes that are held back get more time: while the client is there, or while they make progress.
+            let publishers = sessions.values.map(\.channel.publisher).filter(\.isWaiting)
+            let isPatient = !publishers.isEmpty && !gateway.output.hasLostSocket
+            if !isPatient && now - publishers.reduce(since, { max($0, $1.lastProgress) }) > timeout { confirmClose() }
+        case .closing(let since): if now - since > timeout { answerClose() }
+        }
+        var isActive = writer.releaseIdleMemory()
+        for session in sessionsInOrder where session.tick(now: now) { isActive = true }
+        if case .open = state { return isActive }
+        return true
+    }
+
+    package func timedOut(_ timeout: ConnectionTimeout) {
+        switch timeout {
+        case .handshake: close(AMQP10Error(.resourceLimitExceeded, "the client did not open the connection in time"))
+        case .heartbeat: close(AMQP10Error(.resourceLimitExceeded, "the client was idle for too long"))
+        case .unreadReplies: close(AMQP10Error(.resourceLimitExceeded, "the client does not read from its socket"))
+        }
+    }
+
+    package func shutDown(_ reason: String) { fail(AMQP10Error(.connectionForced, reason), isOrderly: true) }
+
+    /// Many clients send settled messages and close without waiting, so the frames that were read are still executed.
+    package func socketClosed() {
+        switch state {
+        case .open:
+            resume()
+            if case .open = state, !input.isDrained { leave() }
+        case .leaving: break
+        case .handshake, .closing, .closed: finish()
+        }
+    }
+
+    // MARK: Ending
+
+    private func closeByClient(_ error: AMQP10Error?) {
+        gateway.log("connection closed by its client\(error.map { ": " + $0.text.prefix(300) } ?? "")")
+        state = .leaving(since: gateway.broker.now)
+        (gateway.deadlines.heartbeatAfter, gateway.deadlines.silenceLimit) = (nil, nil)
+        hasClosedInOrder = true
+        leave()
+    }
+
+    /// Goes on with the end of the connection, unless a session is still executing what the client has sent.
+    private func leave() {
+        if case .open = state {
+            gateway.log("client unexpectedly closed its socket", level: .warning)
+            state = .leaving(since: gateway.broker.now)
+        }
+        guard case .leaving = state else { return }
+        if sessions.values.contains(where: \.isBusy) { gateway.markDirty() } else { confirmClose() }
+    }
+
+    /// Once the client has the answer, it may declare its exclusive queues again.
+    private func confirmClose() {
+        state = .closing(since: gateway.broker.now)
+        endSessions(isOrderly: hasClosedInOrder)
+        guard !gateway.output.hasLostSocket else { return finish() }
+        gateway.close { [self] in answerClose() }
+    }
+
+    private func answerClose() {
+        guard case .closing = state else { return }
+        writer.send(.close(nil), on: 0)
+        finish()
+    }
+
+    /// Logs an error, sends it to the client and closes the connection.
+    func fail(_ error: AMQP10Error, isOrderly: Bool = false) {
+        if case .closed = state { return }
+        gateway.log("connection closed: \(error.text)", level: .warning)
+        close(error, isOrderly: isOrderly)
+    }
+
+    private func close(_ error: AMQP10Error, isOrderly: Bool = false) {
+        if case .closed = state { return }
+        state = .closed
+        endSessions(isOrderly: isOrderly)
+        if handshake.prepareForClose() { writer.send(.close(error), on: 0) }
+        finish()
+    }
+
+    private func endSessions(isOrderly: Bool) {
+        input.close()
+        let ended = sessionsInOrder
+        (sessions, recent, confirming) = ([:], nil, [])
+        for session in ended { session.end(isOrderly: isOrderly, keepsConnection: false) }
+    }
+
+    /// The client's answer to a `close` is not needed, so its remaining input is discarded.
+    private func finish() {
+        state = .closed
+        input.close()
+        guard !gateway.output.hasLostSocket else { return gateway.disconnected() }
+        gateway.close()
+        gateway.output.finish(afterClient: true)
+    }
+}

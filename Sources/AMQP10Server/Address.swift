@@ -1,0 +1,106 @@
+import AMQP10
+
+/// Where a message is published.
+struct PublishAddress {
+    var exchange: String
+    var key: String
+}
+
+/// The address of a terminus, or the property `to` of a message, in one of RabbitMQ's two versions.
+enum Address {
+    /// `/queues/NAME`, or `/amq/queue/NAME` in version 1: a queue that must exist.
+    case queue(String)
+    /// `/queue/NAME` or `NAME` in version 1: a queue that is declared if it is missing.
+    case declaredQueue(String)
+    /// `/exchanges/NAME[/KEY]`, which can only be a target.
+    case exchange(String, key: String)
+    /// `/exchange/NAME[/KEY]`, `/topic/KEY` or `/queue` in version 1. Without a key, each message's subject is its key.
+    /// A receiver gets a queue of its own that is bound to the exchange.
+    case oldExchange(String, key: String?)
+
+    static let management = "/management"
+    private static let topicExchange = "amq.topic"
+
+    /// - Parameter isTopic: the terminus has the capability `topic`, as those of JMS topics do.
+    init(_ text: String, acceptsV1: Bool, isTopic: Bool = false) throws(AMQP10Error) {
+        func invalid(_ reason: String) -> AMQP10Error {
+            AMQP10Error(.invalidField, "invalid address '\(text.prefix(120))': \(reason)")
+        }
+        func name(_ part: Substring.UTF8View, isEncoded: Bool = true, mayBeEmpty: Bool = false) throws(AMQP10Error)
+            -> String
+        {
+            guard let name = isEncoded ? String(percentEncoded: part) : String(part) else {
+                throw invalid("it is not percent-encoded UTF-8")
+            }
+            guard name.utf8.count <= 255, mayBeEmpty || !name.isEmpty else {
+                throw invalid("a name must be 1 to 255 bytes long")
+            }
+            return name
+        }
+        let parts = text[...].utf8.split(separator: UInt8(ascii: "/"), maxSplits: 4, omittingEmptySubsequences: false)
+        let kind = parts.count > 1 && parts[0].isEmpty ? String(parts[1]) : nil
+        switch (kind, parts.count) {
+        case ("queues", 3): self = .queue(try name(parts[2]))
+        case ("exchanges", 3...4):
+            let exchange = try name(parts[2], mayBeEmpty: true)
+            guard !exchange.isEmpty, exchange != "amq.default" else { throw invalid("use '/queues/NAME' for a queue") }
+            self = .exchange(exchange, key: parts.count == 4 ? try name(parts[3], mayBeEmpty: true) : "")
+        case _ where !acceptsV1, ("queues", _), ("exchanges", _):
+            throw invalid("expected '/queues/NAME' or '/exchanges/NAME/KEY', with a slash in a name written as %2F")
+        case (nil, _):
+            let plain = try name(text[...].utf8, isEncoded: false)
+            self = isTopic ? .oldExchange(Address.topicExchange, key: plain) : .declaredQueue(plain)
+        case ("queue", 2): self = .oldExchange("", key: nil)
+        case ("queue", 3): self = .declaredQueue(try name(parts[2]))
+        case ("amq", 4) where String(parts[2]) == "queue": self = .queue(try name(parts[3]))
+        case ("topic", 3): self = .oldExchange(Address.topicExchange, key: try name(parts[2]))
+        case ("exchange", 3...4):
+            let key = parts.count == 4 ? try name(parts[3], mayBeEmpty: true) : nil
+            self = .oldExchange(try name(parts[2], mayBeEmpty: true), key: key)
+        default: throw invalid("expected '/queues/NAME', '/exchanges/NAME/KEY' or the name of a queue")
+        }
+    }
+
+    /// The exchange, and the routing key unless each message has its own.
+    var route: (exchange: String, key: String?) {
+        switch self {
+        case .queue(let name), .declaredQueue(let name): ("", name)
+        case .exchange(let exchange, let key): (exchange, key)
+        case .oldExchange(let exchange, let key): (exchange, key)
+        }
+    }
+
+    static func text(ofQueue name: String) -> String { "/queues/" + name.percentEncoded }
+}
+
+extension String {
+    /// Decodes the escapes of RFC 3986. Returns nil for an invalid escape, or if the result is not UTF-8.
+    ///
+    /// - Parameter isQuery: a plus sign stands for a space.
+    init?(percentEncoded text: some Collection<UInt8>, isQuery: Bool = false) {
+        var (rest, bytes) = (text[...], [UInt8]())
+        while let byte = rest.popFirst() {
+            guard byte == UInt8(ascii: "%") else {
+                bytes.append(isQuery && byte == UInt8(ascii: "+") ? UInt8(ascii: " ") : byte)
+                continue
+            }
+            let digits = [rest.popFirst(), rest.popFirst()].compactMap {
+                $0.flatMap { Character(.init($0)).hexDigitValue }
+            }
+            guard digits.count == 2 else { return nil }
+            bytes.append(UInt8(digits[0] << 4 | digits[1]))
+        }
+        self.init(validating: bytes, as: UTF8.self)
+    }
+
+    /// The text with all but the unreserved characters of RFC 3986 escaped.
+    var percentEncoded: String {
+        utf8.map { byte in
+            let character = Character(Unicode.Scalar(byte))
+            if character.isASCII && (character.isLetter || character.isNumber || "-._~".contains(character)) {
+                return String(character)
+            }
+            return (byte < 16 ? "%0" : "%") + String(byte, radix: 16, uppercase: true)
+        }.joined()
+    }
+}

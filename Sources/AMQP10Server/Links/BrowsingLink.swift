@@ -1,0 +1,65 @@
+import AMQP10
+import Gateway
+import Messages
+import Primitives
+import QuorumQueue
+
+/// A link with the distribution mode `copy`, which shows the ready messages of a queue and leaves them there.
+final class BrowsingLink: BufferedLink {
+    /// The most messages of one request to the queue. Their sizes are not known beforehand.
+    private static let pageSize = 16
+
+    private var queue = ""
+    private var shownCount = 0
+    /// Whether the link waits for the socket to take the previous page.
+    private var isThrottled = false
+
+    override func start() throws(AMQP10Error) {
+        guard let source = request.source else { throw AMQP10Error(.notFound, "the link has no source") }
+        var inForce = SourceTerminus(source.terminus)
+        inForce.distributionMode = "copy"
+        let check = { [self, inForce] in
+            require({ $0.browse(queue, skipping: 0, count: 0, $1) }) { [self] _ in accept(inForce, isSettled: true) }
+        }
+        switch try parse(source.terminus) {
+        case .queue(let name)?:
+            queue = name
+            check()
+        case .declaredQueue(let name)?:
+            queue = name
+            declareIfMissing(name, then: check)
+        default: throw AMQP10Error(.invalidField, "only a queue can be browsed")
+        }
+    }
+
+    override func wantsMore() {
+        guard !isPending, !isThrottled else { return }
+        guard session.connection.gateway.output.waitingBytes == 0 else {
+            isThrottled = true
+            return session.broker.node.schedule(after: .milliseconds(50)) { [self] in
+                isThrottled = false
+                if !hasEnded { resume() }
+            }
+        }
+        let count = min(Int(allowance.remaining), BrowsingLink.pageSize)
+        require({ $0.browse(queue, skipping: shownCount, count: count, $1) }) { [self] page in
+            guard !page.isEmpty else { return drains ? finishDrain(available: 0) : () }
+            for seen in page {
+                guard show(seen) else { break }
+                shownCount += 1
+            }
+            resume()
+        }
+    }
+
+    /// - Returns: false if the message has to be asked for again. One that the client cannot read is skipped.
+    private func show(_ seen: SeenMessage) -> Bool {
+        var message = ByteWriter(capacity: seen.message.count + 256)
+        seen.message.withUnsafeBytes {
+            try? MessageView($0).appendAMQP10(
+                isFirstDelivery: !seen.history.redelivered, failures: seen.history.deliveryCount, to: &message)
+        }
+        let fits = request.maximumMessageSize == 0 || message.count <= request.maximumMessageSize
+        return message.isEmpty || !fits || enqueue(message.take())
+    }
+}

@@ -1,0 +1,155 @@
+import AMQP10
+import Gateway
+import Primitives
+
+/// What the first frame of a message says about its settlement.
+struct IncomingDelivery {
+    var id: UInt32
+    var isSettled: Bool
+    /// The client settles first, after it has seen the outcome.
+    var settlesSecond: Bool
+}
+
+/// A link on which the client sends. It grants credit, and joins the frames of each message.
+class IncomingLink: Link {
+    /// The messages that count against the link's credit until they have been dealt with.
+    var unconfirmed = 0
+    private var deliveryCount: UInt32 = 0
+    /// The credit that the client has once it has seen all `flow`s.
+    private var credit = 0
+    /// The same without withdrawals, which may cross messages on their way.
+    private var toleratedCredit = 0
+    private var partial: (delivery: IncomingDelivery, transaction: Bytes?)?
+    private var partialBytes = ByteWriter()
+
+    /// The most messages that the client may have unconfirmed or credit for.
+    var window: Int { 8 }
+
+    /// Takes a whole message.
+    ///
+    /// - Parameter transaction: the ID of the transaction that the message belongs to.
+    func receive(message: UnsafeRawBufferPointer, _ delivery: IncomingDelivery, transaction: Bytes?) {}
+
+    /// Attaches the link with the target that is in force, and grants the first credit.
+    func accept(_ target: TargetTerminus?, properties: [AMQP10Value.Pair] = []) {
+        var attach = refusal
+        (attach.target, attach.extensions.properties) = (target, properties)
+        attach.maximumMessageSize = UInt64(session.broker.configuration.maxMessageSize)
+        deliveryCount = request.initialDeliveryCount ?? 0
+        if answer(attach) { updateCredit() }
+    }
+
+    // MARK: Credit
+
+    /// Tops the client's credit up in steps of a quarter of the window, or withdraws it.
+    func updateCredit() {
+        guard isAttached, !hasEnded else { return }
+        let window = window
+        let wanted = max(0, window - unconfirmed)
+        guard wanted > credit ? 4 * (wanted - credit) >= window || credit == 0 : window == 0 && credit > 0 else {
+            return
+        }
+        (credit, toleratedCredit) = (wanted, max(toleratedCredit, wanted))
+        sendFlow()
+    }
+
+    private func sendFlow() {
+        var flow = Performative.Flow.Link(handle: handle)
+        (flow.deliveryCount, flow.credit) = (deliveryCount, UInt32(credit))
+        session.sendFlow(flow)
+    }
+
+    override func receive(_ flow: Performative.Flow.Link, wantsEcho: Bool) {
+        if wantsEcho && isAttached { sendFlow() }
+    }
+
+    // MARK: Transfers
+
+    final func receive(_ transfer: Transfer, _ payload: UnsafeRawBufferPointer) {
+        do throws(AMQP10Error) {
+            var (delivery, transaction) = if let partial { partial } else { try begin(transfer) }
+            if transfer.isSettled { delivery.isSettled = true }
+            guard partial != nil || transfer.hasMore || transfer.isAborted else {
+                try checkSize(payload.count)
+                return finish(payload, delivery, transaction: transaction)
+            }
+            if case .transactional(let id, _)? = transfer.state { transaction = id }
+            guard transfer.deliveryID ?? delivery.id == delivery.id else {
+                throw AMQP10Error(.invalidField, "a message begins before the previous one is complete")
+            }
+            partial = (delivery, transaction)
+            if !transfer.isAborted { try append(payload) }
+            guard transfer.isAborted || !transfer.hasMore else { return }
+            let message = takePartial()
+            if transfer.isAborted {
+                finish(nil, delivery, transaction: nil)
+            } else {
+                message.withUnsafeBytes { finish($0, delivery, transaction: transaction) }
+            }
+        } catch {
+            fail(error)
+        }
+    }
+
+    private func begin(_ transfer: Transfer) throws(AMQP10Error) -> (delivery: IncomingDelivery, transaction: Bytes?) {
+        guard toleratedCredit > 0 else { throw AMQP10Error(.transferLimitExceeded, "the link has no credit") }
+        guard let id = transfer.deliveryID else { throw AMQP10Error(.invalidField, "a transfer has no delivery-id") }
+        guard transfer.messageFormat ?? 0 == 0 else {
+            throw AMQP10Error(.notImplemented, "only the message format 0 is supported")
+        }
+        let delivery = IncomingDelivery(
+            id: id, isSettled: request.senderSettleMode == .settled,
+            settlesSecond: transfer.receiverSettleMode ?? request.receiverSettleMode == .second)
+        guard case .transactional(let transaction, _)? = transfer.state else { return (delivery, nil) }
+        return (delivery, transaction)
+    }
+
+    /// A message counts when its last frame has arrived, as it does for a sender that streams it.
+    ///
+    /// - Parameter message: nil if the client has aborted it.
+    private func finish(_ message: UnsafeRawBufferPointer?, _ delivery: IncomingDelivery, transaction: Bytes?) {
+        (deliveryCount, credit, toleratedCredit) = (deliveryCount &+ 1, max(0, credit - 1), toleratedCredit - 1)
+        let unconfirmedBefore = unconfirmed
+        if let message { receive(message: message, delivery, transaction: transaction) }
+        if unconfirmed <= unconfirmedBefore { updateCredit() }
+    }
+
+    private func checkSize(_ size: Int) throws(AMQP10Error) {
+        do { try session.channel.publisher.checkSize(UInt64(size)) } catch {
+            throw AMQP10Error(.messageSizeExceeded, error.text)
+        }
+    }
+
+    private func append(_ payload: UnsafeRawBufferPointer) throws(AMQP10Error) {
+        try checkSize(partialBytes.count + payload.count)
+        do { try session.connection.partialMessages.add(payload.count, on: session.channel) } catch {
+            throw AMQP10Error(.resourceLimitExceeded, error.text)
+        }
+        partialBytes.write(payload)
+    }
+
+    private func takePartial() -> Bytes {
+        if partial != nil { session.connection.partialMessages.remove(partialBytes.count, on: session.channel) }
+        partial = nil
+        return partialBytes.take()
+    }
+
+    override func didEnd() { _ = takePartial() }
+
+    // MARK: Outcomes
+
+    /// Tells the client the outcome of consecutive messages, unless it has settled them.
+    final func answer(_ first: IncomingDelivery, count: UInt32 = 1, _ state: DeliveryState) {
+        guard !first.isSettled, !hasEnded else { return }
+        session.send(
+            .disposition(
+                Performative.Disposition(
+                    role: .receiver, first: first.id, last: first.id &+ count &- 1, isSettled: !first.settlesSecond,
+                    state: state)))
+    }
+
+    /// Rejects a message. A client that has settled it would not notice that, so its link is detached instead.
+    final func reject(_ delivery: IncomingDelivery, _ error: AMQP10Error) {
+        if delivery.isSettled { fail(error) } else { answer(delivery, .rejected(error)) }
+    }
+}

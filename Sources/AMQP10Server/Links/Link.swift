@@ -1,0 +1,181 @@
+import AMQP10
+import Gateway
+import Logging
+import Primitives
+import QuorumQueue
+import Topology
+
+/// The server's end of a link: attaching, detaching, and the operations that only this link waits for.
+///
+/// Its subclasses are the `IncomingLink`s, on which the client sends, and the `OutgoingLink`s.
+class Link {
+    /// The session and its links hold each other until the link is detached or the session ends.
+    let session: Session
+    let request: Performative.Attach
+    let handle: UInt32
+    /// Whether the server has answered the client's `attach`.
+    private(set) var isAttached = false
+    private(set) var hasEnded = false
+    /// When the pending operation began; nil if there is none.
+    private var pendingSince: Instant?
+    /// Tells the pending operation from those that have timed out.
+    private var operationCount = 0
+    /// The exclusive queue that is deleted with the link.
+    private var ownQueue: String?
+
+    required init(_ request: Performative.Attach, in session: Session) {
+        (self.request, self.session, handle) = (request, session, request.handle)
+    }
+
+    /// Creates the kind of link that the client's terminus asks for.
+    static func make(_ request: Performative.Attach, in session: Session) -> Link {
+        let source = request.source
+        let kind: Link.Type =
+            switch (request.role, request.target) {
+            case (.sender, .coordinator?): CoordinatorLink.self
+            case (.sender, .node(let target)?) where target.address == Address.management: ManagementRequestLink.self
+            case (.sender, _): PublishingLink.self
+            case _ where source?.terminus.address == Address.management: ManagementResponseLink.self
+            case _ where source?.terminus.capabilities.contains(DirectReplyLink.capability) == true:
+                DirectReplyLink.self
+            case _ where source?.distributionMode == "copy": BrowsingLink.self
+            default: ConsumingLink.self
+            }
+        return kind.init(request, in: session)
+    }
+
+    // MARK: For subclasses to override
+
+    /// Sets the link up, and calls `accept` or `fail`, now or later.
+    func start() throws(AMQP10Error) {}
+
+    /// Takes the link's part of a `flow`.
+    func receive(_ flow: Performative.Flow.Link, wantsEcho: Bool) {}
+
+    /// Releases what the link holds. If the session has ended too, its channel is about to end.
+    func didEnd() {}
+
+    /// The pending operation has taken too long, and its answer will be ignored.
+    func operationTimedOut(_ refusal: Refusal) { fail(AMQP10Error(refusal)) }
+
+    // MARK: Operations
+
+    var isPending: Bool { pendingSince != nil }
+
+    /// Starts the link's one pending operation.
+    ///
+    /// - Parameter done: gets the result, unless the link has ended or the operation has timed out by then.
+    func perform<Value>(
+        _ operation: (Operations, @escaping Operations.Answer<Value>) -> Void,
+        _ done: @escaping Operations.Answer<Value>
+    ) {
+        operationCount += 1
+        pendingSince = session.broker.now
+        session.connection.gateway.markDirty()
+        let isAwaited = { [self, serial = operationCount] in !hasEnded && serial == operationCount }
+        operation(Operations(on: session.channel, age: session.frameAge, while: isAwaited)) { [self] result in
+            guard isAwaited() else { return }
+            pendingSince = nil
+            done(result)
+        }
+    }
+
+    /// As `perform`, but a refusal detaches the link.
+    func require<Value>(
+        _ operation: (Operations, @escaping Operations.Answer<Value>) -> Void, then next: @escaping (Value) -> Void
+    ) {
+        perform(operation) { [self] result in
+            switch result {
+            case .success(let value): next(value)
+            case .failure(let refusal): fail(AMQP10Error(refusal))
+            }
+        }
+    }
+
+    func tick(now: Instant) {
+        guard let since = pendingSince, now - since > session.broker.configuration.operationTimeout else { return }
+        (pendingSince, operationCount) = (nil, operationCount + 1)
+        operationTimedOut(
+            .unavailable("the queue or the metadata has no leader, or the leader did not respond in time"))
+    }
+
+    /// Declares an exclusive queue that is deleted with the link, and passes its name on.
+    func declareOwnQueue(then next: @escaping (String) -> Void) {
+        require({ $0.declare(QueueRequest("", durable: false, exclusive: true), $1) }) { [self] queue in
+            ownQueue = queue.record.name
+            next(queue.record.name)
+        }
+    }
+
+    /// Declares a durable queue for a version 1 address, unless the queue exists.
+    func declareIfMissing(_ name: String, then next: @escaping () -> Void) {
+        guard !session.channel.access.hasQueue(named: name), ReplyAddress(name: name) == nil else { return next() }
+        perform({ $0.declare(QueueRequest(name, durable: true), $1) }) { [self] result in
+            // The queue may have been declared differently through another node. Using it then checks the rest.
+            guard case .failure(let refusal) = result, !session.channel.access.hasQueue(named: name) else {
+                return next()
+            }
+            fail(AMQP10Error(refusal))
+        }
+    }
+
+    func parse(_ terminus: Terminus) throws(AMQP10Error) -> Address? {
+        guard let text = terminus.address, !text.isEmpty else { return nil }
+        return try Address(
+            text, acceptsV1: session.broker.configuration.amqp10.acceptsV1Addresses,
+            isTopic: terminus.capabilities.contains("topic"))
+    }
+
+    // MARK: Attaching and detaching
+
+    /// An answer to the client's `attach` that has the client's own terminus, but not the server's.
+    var refusal: Performative.Attach {
+        var answer = Performative.Attach(
+            name: request.name, handle: handle, role: request.role == .sender ? .receiver : .sender)
+        (answer.senderSettleMode, answer.receiverSettleMode) = (request.senderSettleMode, request.receiverSettleMode)
+        if request.role == .sender {
+            answer.source = request.source
+        } else {
+            (answer.target, answer.initialDeliveryCount) = (request.target, 0)
+        }
+        return answer
+    }
+
+    /// Answers the client's `attach`.
+    ///
+    /// - Returns: false if the answer is too large for the client, which ends the connection.
+    @discardableResult
+    func answer(_ attach: Performative.Attach) -> Bool {
+        isAttached = true
+        guard session.connection.writer.fits(.attach(attach)) else {
+            session.connection.fail(AMQP10Error(.frameSizeTooSmall, "an attach frame exceeds the max-frame-size"))
+            return false
+        }
+        session.send(.attach(attach))
+        return true
+    }
+
+    /// Detaches the link on the server's behalf.
+    func fail(_ error: AMQP10Error) {
+        guard !hasEnded else { return }
+        session.connection.gateway.log("link '\(request.name.prefix(120))' detached: \(error.text)", level: .warning)
+        detach(isClosed: true, error)
+    }
+
+    /// - Parameter error: nil to answer the client's `detach`.
+    func detach(isClosed: Bool, _ error: AMQP10Error?) {
+        guard isAttached || answer(refusal) else { return }
+        session.remove(self, awaitsClient: error != nil)
+        end(deletesOwnQueue: true)
+        session.send(.detach(handle: handle, isClosed: isClosed, error))
+    }
+
+    func end(deletesOwnQueue: Bool) {
+        (hasEnded, pendingSince) = (true, nil)
+        didEnd()
+        guard deletesOwnQueue, let ownQueue else { return }
+        // If this fails, the queue is deleted with its connection.
+        let gateway = session.connection.gateway
+        Operations(on: session.channel) { gateway.isOpen }.deleteQueue(ownQueue, [], isCounted: false) { _ in }
+    }
+}

@@ -1,0 +1,65 @@
+import AMQP10
+import Gateway
+import Primitives
+
+/// The property with which both links of a pair are attached.
+private let paired = [AMQP10Value.Pair(.symbol("paired"), .boolean(true))]
+
+/// The link on which the client receives the responses to the requests on the link of the same name.
+final class ManagementResponseLink: BufferedLink {
+    override func start() throws(AMQP10Error) {
+        accept(request.source.map { SourceTerminus($0.terminus) }, isSettled: true, properties: paired)
+    }
+}
+
+/// The link on which the client sends management requests. They are executed one after another.
+final class ManagementRequestLink: IncomingLink {
+    /// The first one is being executed.
+    private var requests = Ring<ManagementRequest>()
+
+    override func start() throws(AMQP10Error) { accept(request.target, properties: paired) }
+
+    override func receive(message: UnsafeRawBufferPointer, _ delivery: IncomingDelivery, transaction: Bytes?) {
+        do throws(AMQP10Error) {
+            guard message.count <= ManagementRequest.sizeLimit else {
+                throw AMQP10Error(
+                    .messageSizeExceeded, "a request can have at most \(ManagementRequest.sizeLimit) bytes")
+            }
+            requests.append(try decoding { () throws(DecodingFailure) in try ManagementRequest(message) })
+        } catch {
+            return reject(delivery, error)
+        }
+        answer(delivery, .accepted)
+        unconfirmed += 1
+        if requests.count == 1 { executeNext() }
+    }
+
+    /// The link's credit bounds the requests that wait, and with them the depth of the recursion.
+    private func executeNext() {
+        guard let next = requests.first else { return }
+        let gateway = session.connection.gateway
+        perform({ ManagementNode(operations: $0, gateway: gateway, answer: $1).execute(next) }) { [self] result in
+            switch result {
+            case .success(let response): respond(response)
+            case .failure(let refusal): respond(ManagementResponse(refusal))
+            }
+        }
+    }
+
+    override func operationTimedOut(_ refusal: Refusal) { respond(ManagementResponse(refusal)) }
+
+    private func respond(_ response: ManagementResponse) {
+        guard let answered = requests.popFirst() else { return }
+        let pair = session.links.values.compactMap { $0 as? ManagementResponseLink }.sorted { $0.handle < $1.handle }
+            .first { $0.request.name == request.name }
+        guard let pair else {
+            return fail(AMQP10Error(.preconditionFailed, "the link has no receiver of the same name for its responses"))
+        }
+        guard pair.enqueue(response.encoded(answering: answered)) else {
+            return fail(AMQP10Error(.resourceLimitExceeded, "the client does not receive its responses"))
+        }
+        unconfirmed -= 1
+        updateCredit()
+        executeNext()
+    }
+}

@@ -1,0 +1,225 @@
+import AMQP10
+import Gateway
+import Logging
+import Messages
+import Primitives
+
+/// One session, on one gateway channel. It passes the client's frames to its links, in order.
+///
+/// While a publish or a commit has to wait, the session keeps its further frames back. Other sessions go on.
+final class Session: AdapterChannel {
+    /// Links and the gateway bound the memory of transfers, so the session's own windows never close.
+    private static let window = UInt32(Int32.max)
+
+    let number: UInt16
+    let channel: GatewayChannel
+    let connection: AMQP10Connection
+    let outbox: TransferOutbox
+    private(set) lazy var publishing = SessionPublisher(self)
+    private(set) lazy var transactions = SessionTransactions(self)
+    private(set) var links: [UInt32: Link] = [:]
+    private(set) var hasEnded = false
+    /// When the frame that is being executed arrived; nil for now.
+    private(set) var frameAge: MetadataAge?
+    private let handleLimit: UInt32
+    /// The link of the previous transfer, which saves a lookup for each message.
+    private var recent: IncomingLink?
+    /// The handles of links that the server has detached. Their frames are discarded until the client's `detach`.
+    private var detaching: Set<UInt32> = []
+    private var nextIncomingID: UInt32
+    /// When the pending publish or commit began; nil if there is none.
+    private var pausedSince: Instant?
+    private var deferred = Ring<(frame: Bytes, age: MetadataAge)>()
+    private var deferredBytes = 0
+    private var isReplaying = false
+    private var holdsReading = false
+    /// Whether the client's `end` is among the deferred frames.
+    private(set) var hasDeferredEnd = false
+
+    static func answer(_ begin: Performative.Begin, on channel: UInt16, _ options: AMQP10Options) -> Performative.Begin
+    {
+        var answer = Performative.Begin(nextOutgoingID: 0, incomingWindow: window, outgoingWindow: window)
+        answer.remoteChannel = channel
+        // The server uses the client's handle for its own side of a link.
+        answer.handleMaximum = min(begin.handleMaximum, options.linksPerSession - 1)
+        return answer
+    }
+
+    init(_ channel: GatewayChannel, _ begin: Performative.Begin, handleLimit: UInt32, connection: AMQP10Connection) {
+        (self.channel, self.connection, self.handleLimit) = (channel, connection, handleLimit)
+        number = channel.number
+        nextIncomingID = begin.nextOutgoingID
+        outbox = TransferOutbox(connection.writer, channel: channel.number, window: begin.incomingWindow)
+        channel.publisher.mode = .confirming
+        channel.publisher.refusesForDeletedTransientQueues = false
+        channel.adapter = self
+    }
+
+    var broker: BrokerLoop { connection.gateway.broker }
+    private var linksInOrder: [Link] { links.values.sorted { $0.handle < $1.handle } }
+
+    // MARK: Frames from the client
+
+    var isBusy: Bool { pausedSince != nil || isReplaying }
+
+    /// - Parameter raw: the bytes of `frame`.
+    @inline(__always)
+    func receive(_ frame: AMQP10Frame, _ raw: UnsafeRawBufferPointer) {
+        guard pausedSince != nil else { return execute(frame) }
+        if case .performative(.end, _) = frame { hasDeferredEnd = true }
+        deferred.append((Bytes(copying: raw), broker.metadataAge))
+        deferredBytes += raw.count
+        updateReading()
+    }
+
+    private func execute(_ frame: AMQP10Frame) {
+        do throws(AMQP10Error) {
+            switch frame {
+            case .transfer(let transfer, let payload, _):
+                nextIncomingID &+= 1
+                if recent?.handle != transfer.handle {
+                    guard let link = try link(transfer.handle) else { return }
+                    recent = link as? IncomingLink
+                    guard recent != nil else { return link.fail(AMQP10Error(.notAllowed, "a receiver cannot send")) }
+                }
+                recent?.receive(transfer, payload)
+            case .performative(.attach(let request), _): try attach(request)
+            case .performative(.flow(let flow), _): try receive(flow)
+            case .performative(.disposition(let disposition), _): try settle(disposition)
+            case .performative(.detach(let handle, let isClosed, _), _):
+                if detaching.remove(handle) == nil { try link(handle)?.detach(isClosed: isClosed, nil) }
+            case .performative(.end, _): connection.endSession(on: number, nil)
+            default: break
+            }
+        } catch {
+            connection.endSession(on: number, error)
+        }
+    }
+
+    /// Returns nil for a link that the server has detached.
+    private func link(_ handle: UInt32) throws(AMQP10Error) -> Link? {
+        guard links[handle] != nil || detaching.contains(handle) else {
+            throw AMQP10Error(.unattachedHandle, "no link has the handle \(handle)")
+        }
+        return links[handle]
+    }
+
+    private func attach(_ request: Performative.Attach) throws(AMQP10Error) {
+        guard request.handle <= handleLimit else {
+            throw AMQP10Error(
+                .resourceLimitExceeded,
+                "handle \(request.handle) exceeds the limit of \(handleLimit); see link_max_per_session")
+        }
+        guard links[request.handle] == nil, !detaching.contains(request.handle) else {
+            throw AMQP10Error(.handleInUse, "a link has the handle \(request.handle) already")
+        }
+        let link = Link.make(request, in: self)
+        links[request.handle] = link
+        do { try link.start() } catch { link.fail(error) }
+    }
+
+    private func receive(_ flow: Performative.Flow) throws(AMQP10Error) {
+        outbox.window.grant(flow.incomingWindow, after: flow.nextIncomingID)
+        if let state = flow.link {
+            try link(state.handle)?.receive(state, wantsEcho: flow.wantsEcho)
+        } else if flow.wantsEcho {
+            sendFlow(nil)
+        }
+        outbox.resume()
+    }
+
+    // MARK: Waiting
+
+    /// Keeps further frames back until `unpause`.
+    func pause() {
+        pausedSince = broker.now
+        connection.gateway.markDirty()
+    }
+
+    /// Continues with the frames that were kept back.
+    func unpause() {
+        pausedSince = nil
+        guard !isReplaying, !hasEnded else { return }
+        isReplaying = true
+        while pausedSince == nil, let next = deferred.popFirst() {
+            deferredBytes -= next.frame.count
+            frameAge = next.age
+            next.frame.withUnsafeBytes { if let frame = try? AMQP10Frame($0) { execute(frame) } }
+        }
+        (isReplaying, frameAge) = (false, nil)
+        if deferred.isEmpty { deferred.removeAll() }
+        updateReading()
+        if pausedSince == nil { connection.sessionBecameIdle() }
+    }
+
+    private func updateReading() {
+        let isFull = deferredBytes > broker.configuration.deferredLimit
+        guard isFull != holdsReading else { return }
+        holdsReading = isFull
+        if isFull { connection.gateway.holdReading() } else { connection.gateway.releaseReading() }
+    }
+
+    /// Gives up on operations that have taken too long.
+    ///
+    /// - Returns: whether an operation is still pending.
+    func tick(now: Instant) -> Bool {
+        if let refusal = pausedSince.flatMap({ channel.stall(since: $0, now: now) }) { fail(refusal) }
+        var isPending = pausedSince != nil
+        for link in links.values.filter(\.isPending).sorted(by: { $0.handle < $1.handle }) {
+            link.tick(now: now)
+            isPending = true
+        }
+        return isPending
+    }
+
+    // MARK: Frames to the client
+
+    func send(_ performative: Performative) { if !hasEnded { connection.writer.send(performative, on: number) } }
+
+    func sendFlow(_ link: Performative.Flow.Link?, properties: [AMQP10Value.Pair] = []) {
+        var flow = Performative.Flow(
+            nextIncomingID: nextIncomingID, incomingWindow: Session.window, nextOutgoingID: outbox.window.count,
+            outgoingWindow: Session.window)
+        (flow.link, flow.properties) = (link, properties)
+        send(.flow(flow))
+    }
+
+    /// Forgets a link that has been detached.
+    ///
+    /// - Parameter awaitsClient: the client has yet to send its own `detach`.
+    func remove(_ link: Link, awaitsClient: Bool) {
+        (links[link.handle], recent) = (nil, nil)
+        if awaitsClient { detaching.insert(link.handle) }
+    }
+
+    // MARK: Calls of the gateway
+
+    func confirmsAreDue() {
+        connection.confirming.append(self)
+        connection.gateway.markDirty()
+    }
+
+    func takeReply(_ reply: MessageView) {
+        for case let link as DirectReplyLink in links.values where link.accepts(reply) { link.deliver(reply) }
+    }
+
+    func alarmChanged() { for case let link as PublishingLink in linksInOrder { link.updateCredit() } }
+
+    func fail(_ refusal: Refusal) { if !hasEnded { connection.endSession(on: number, AMQP10Error(refusal)) } }
+
+    /// Ends the links and the channel, which requeues the unsettled deliveries.
+    ///
+    /// - Parameter keepsConnection: false if the connection ends too, and takes its exclusive queues with it.
+    func end(isOrderly: Bool, keepsConnection: Bool) {
+        guard !hasEnded else { return }
+        publishing.end()
+        (hasEnded, pausedSince, deferredBytes, recent) = (true, nil, 0, nil)
+        deferred.removeAll()
+        updateReading()
+        for link in linksInOrder { link.end(deletesOwnQueue: keepsConnection) }
+        links = [:]
+        outbox.end()
+        transactions.end()
+        channel.end(isOrderly: isOrderly)
+    }
+}

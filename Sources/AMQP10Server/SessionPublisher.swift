@@ -1,0 +1,164 @@
+import AMQP10
+import Gateway
+import Messages
+import Primitives
+
+/// Publishes the messages of a session's links, and turns their confirms into dispositions.
+///
+/// Every message is published with a confirm, also a settled one, because a link's credit is renewed by confirms.
+final class SessionPublisher {
+    /// Messages of one link with consecutive publish numbers and delivery IDs.
+    fileprivate struct Run {
+        let link: PublishingLink
+        let first: IncomingDelivery
+        let firstNumber: UInt64
+        var count: UInt64 = 1
+        var confirmedCount: UInt64 = 0
+
+        var end: UInt64 { firstNumber + count }
+    }
+
+    private static let leastCompaction = 1_024
+
+    /// The session owns this object.
+    private unowned let session: Session
+    private let publisher: Publisher
+    private let writer: FrameWriter
+    /// By ascending publish number. Confirms come in any order, so runs in the middle may be complete.
+    private var runs = Ring<Run>()
+    private var nextCompaction = SessionPublisher.leastCompaction
+    /// Continues a commit once all earlier publishes are confirmed.
+    private var afterConfirms: (() -> Void)?
+
+    init(_ session: Session) {
+        (self.session, publisher, writer) = (session, session.channel.publisher, session.connection.writer)
+    }
+
+    /// Publishes a message, or adds it to its transaction. The link hears of a refusal.
+    func publish(
+        _ message: UnsafeRawBufferPointer, _ arrived: ArrivedMessage, to target: PublishAddress,
+        _ delivery: IncomingDelivery, transaction: Bytes?, on link: PublishingLink
+    ) throws(Refusal) {
+        writer.resetScratch()
+        arrived.appendBrokerProperties(to: &writer.scratch)
+        if let transaction {
+            let step = NamedTransactions.Step.publish(
+                exchange: target.exchange, key: target.key, properties: writer.scratch.take().compacted(),
+                body: Bytes(copying: message), format: .amqp10)
+            return try session.channel.namedTransactions.add(step, receipt: nil, to: transaction)
+        }
+        let number = publisher.nextNumber
+        // A direct reply to this connection uses the scratch buffer too, so the properties are moved out of it.
+        var properties = ByteWriter()
+        swap(&properties, &writer.scratch)
+        defer { swap(&properties, &writer.scratch) }
+        let continuation = try properties.withUnsafeBytes { properties throws(Refusal) in
+            try publisher.publishInPlace(
+                message, to: target.exchange, key: target.key, properties: properties, format: .amqp10,
+                age: session.frameAge)
+        }
+        if session.broker.planted(.acceptsEarly) {
+            link.answer(delivery, count: 1, .accepted)
+        } else {
+            track(number, delivery, on: link)
+        }
+        guard let continuation else { return }
+        session.pause()
+        continuation { [self, session] refusal in
+            if let refusal, publisher.nextNumber == number {
+                untrackLast()
+                link.refuse(delivery, refusal)
+            }
+            session.unpause()
+        }
+    }
+
+    private func track(_ number: UInt64, _ delivery: IncomingDelivery, on link: PublishingLink) {
+        link.unconfirmed += 1
+        if !runs.isEmpty, runs[runs.count - 1].extend(number, delivery, on: link) { return }
+        runs.append(Run(link: link, first: delivery, firstNumber: number))
+        guard runs.count >= nextCompaction else { return }
+        // One queue without a leader must not keep the runs of all the others.
+        var open = Ring<Run>()
+        while let run = runs.popFirst() { if run.confirmedCount < run.count { open.append(run) } }
+        (runs, nextCompaction) = (open, max(SessionPublisher.leastCompaction, 2 * open.count))
+    }
+
+    private func untrackLast() {
+        guard var last = runs.popLast() else { return }
+        last.link.unconfirmed -= 1
+        last.count -= 1
+        if last.confirmedCount < last.count { runs.append(last) }
+    }
+
+    // MARK: Confirms
+
+    func takeConfirms() {
+        // A commit takes the confirms of its own messages.
+        guard !session.hasEnded, session.channel.transaction == nil else { return }
+        publisher.takeConfirms(answer)
+        while let first = runs.first, first.confirmedCount == first.count { runs.popFirst() }
+        if publisher.unconfirmed == 0 { afterConfirms.take()?() }
+    }
+
+    private func answer(_ answer: ConfirmAnswer) {
+        var (low, high) = (0, runs.count)
+        while low < high {
+            let middle = (low + high) / 2
+            if runs[middle].end <= answer.tags.lowerBound { low = middle + 1 } else { high = middle }
+        }
+        while low < runs.count, runs[low].firstNumber <= answer.tags.upperBound {
+            let run = runs[low]
+            let first = max(run.firstNumber, answer.tags.lowerBound)
+            let count = min(run.end, answer.tags.upperBound + 1) - first
+            runs[low].confirmedCount += count
+            var delivery = run.first
+            delivery.id &+= UInt32(truncatingIfNeeded: first - run.firstNumber)
+            run.link.unconfirmed -= Int(count)
+            run.link.answer(delivery, count: UInt32(count), DeliveryState(answer.outcome))
+            run.link.updateCredit()
+            low += 1
+        }
+    }
+
+    func whenConfirmed(_ action: @escaping () -> Void) {
+        afterConfirms = action
+        takeConfirms()
+    }
+
+    /// Answers what has been confirmed, and forgets the rest.
+    func end() {
+        afterConfirms = nil
+        takeConfirms()
+        runs.removeAll()
+    }
+}
+
+extension SessionPublisher.Run {
+    /// Adds the next message, if it continues the run.
+    fileprivate mutating func extend(_ number: UInt64, _ delivery: IncomingDelivery, on link: PublishingLink) -> Bool {
+        guard self.link === link, number == end, delivery.id == first.id &+ UInt32(truncatingIfNeeded: count),
+            delivery.isSettled == first.isSettled, delivery.settlesSecond == first.settlesSecond
+        else { return false }
+        count += 1
+        return true
+    }
+}
+
+extension DeliveryState {
+    fileprivate init(_ outcome: PublishOutcome) {
+        switch outcome {
+        case .stored: self = .accepted
+        case .unroutable: self = .released
+        case .refused(let reason):
+            let info = [AMQP10Value.Pair(.symbol("reason"), .symbol(reason == .queueFull ? "maxlen" : "unavailable"))]
+            let condition: AMQP10Error.Condition =
+                switch reason {
+                case .queueFull: .resourceLimitExceeded
+                case .queueDeleted: .resourceDeleted
+                case .unavailable: .internalError
+                }
+            self = .rejected(AMQP10Error(condition, reason.description, info: info))
+        }
+    }
+}
