@@ -36,8 +36,8 @@ public enum MessageFormat: UInt8, Sendable {
     case amqp091 = 0
     /// The body is a whole AMQP 1.0 message, as it arrived. The properties are the *broker's properties*: the fields of
     /// the message that queues act on, and the headers that the broker has set since. They take precedence over the
-    /// message's own sections. Written since `ClusterFeature.amqp10`.
-    case amqp10 = 1
+    /// message's own sections. Written since `ClusterFeature.amqp10`. The formats 1 to 3 are those of streams.
+    case amqp10 = 4
 }
 
 /// Why a stored message cannot be read. A reader must leave such a message in its queue.

@@ -63,7 +63,7 @@ import Testing
     }
 
     @Test func theEscapeNamesAFormat() {
-        for format in UInt8.min...UInt8.max {
+        for format in UInt8.min...UInt8.max where format != MessageFormat.amqp10.rawValue {
             #expect(failure([0, 0, format]) == .unknownFormat(format))
             #expect(failure([0, 0, format] + message(Bytes("props")).toArray()) == .unknownFormat(format))
         }
