@@ -230,9 +230,7 @@ package final class AMQP10Connection: ProtocolAdapter {
     /// Many clients send settled messages and close without waiting, so the frames that were read are still executed.
     package func socketClosed() {
         switch state {
-        case .open:
-            resume()
-            if case .open = state, !input.isDrained { leave() }
+        case .open: resume()
         case .leaving: break
         case .handshake, .closing, .closed: finish()
         }

@@ -60,8 +60,9 @@ extension Session {
             if disposition.isSettled { transactions.settleByDefault(tags) }
             return
         }
+        let needsAnswer = !disposition.isSettled && channel.subscriptions.hasUnsettled(in: tags)
         channel.subscriptions.settle(tags: tags, outcome.settlement, annotations: outcome.annotations)
-        if !disposition.isSettled { channel.whenCommitted { [self] in confirm(disposition) } }
+        if needsAnswer { channel.whenCommitted { [self] in confirm(disposition) } }
     }
 
     /// Settles deliveries whose receiver waits for that.

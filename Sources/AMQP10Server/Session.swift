@@ -10,6 +10,8 @@ import Primitives
 final class Session: AdapterChannel {
     /// Links and the gateway bound the memory of transfers, so the session's own windows never close.
     private static let window = UInt32(Int32.max)
+    /// A link keeps its `attach` in memory. This leaves room for the longest filters.
+    private static let attachLimit = 32 << 10
 
     let number: UInt16
     let channel: GatewayChannel
@@ -65,14 +67,14 @@ final class Session: AdapterChannel {
     /// - Parameter raw: the bytes of `frame`.
     @inline(__always)
     func receive(_ frame: AMQP10Frame, _ raw: UnsafeRawBufferPointer) {
-        guard pausedSince != nil else { return execute(frame) }
+        guard pausedSince != nil else { return execute(frame, size: raw.count) }
         if case .performative(.end, _) = frame { hasDeferredEnd = true }
         deferred.append((Bytes(copying: raw), broker.metadataAge))
         deferredBytes += raw.count
         updateReading()
     }
 
-    private func execute(_ frame: AMQP10Frame) {
+    private func execute(_ frame: AMQP10Frame, size: Int) {
         do throws(AMQP10Error) {
             switch frame {
             case .transfer(let transfer, let payload, _):
@@ -83,7 +85,7 @@ final class Session: AdapterChannel {
                     guard recent != nil else { return link.fail(AMQP10Error(.notAllowed, "a receiver cannot send")) }
                 }
                 recent?.receive(transfer, payload)
-            case .performative(.attach(let request), _): try attach(request)
+            case .performative(.attach(let request), _): try attach(request, size: size)
             case .performative(.flow(let flow), _): try receive(flow)
             case .performative(.disposition(let disposition), _): try settle(disposition)
             case .performative(.detach(let handle, let isClosed, _), _):
@@ -104,7 +106,10 @@ final class Session: AdapterChannel {
         return links[handle]
     }
 
-    private func attach(_ request: Performative.Attach) throws(AMQP10Error) {
+    private func attach(_ request: Performative.Attach, size: Int) throws(AMQP10Error) {
+        guard size <= Session.attachLimit else {
+            throw AMQP10Error(.resourceLimitExceeded, "an attach frame can have at most \(Session.attachLimit) bytes")
+        }
         guard request.handle <= handleLimit else {
             throw AMQP10Error(
                 .resourceLimitExceeded,
@@ -144,7 +149,7 @@ final class Session: AdapterChannel {
         while pausedSince == nil, let next = deferred.popFirst() {
             deferredBytes -= next.frame.count
             frameAge = next.age
-            next.frame.withUnsafeBytes { if let frame = try? AMQP10Frame($0) { execute(frame) } }
+            next.frame.withUnsafeBytes { if let frame = try? AMQP10Frame($0) { execute(frame, size: $0.count) } }
         }
         (isReplaying, frameAge) = (false, nil)
         if deferred.isEmpty { deferred.removeAll() }

@@ -6,11 +6,13 @@ import QuorumQueue
 
 /// A link with the distribution mode `copy`, which shows the ready messages of a queue and leaves them there.
 final class BrowsingLink: BufferedLink {
-    /// The most messages of one request to the queue. Their sizes are not known beforehand.
-    private static let pageSize = 16
+    /// The most messages of one request to the queue, and the bytes that they should not exceed.
+    private static let pageLimit = (count: 32, bytes: 1 << 20)
 
     private var queue = ""
     private var shownCount = 0
+    /// The size of the largest message so far. The sizes of the next ones are not known beforehand.
+    private var largest: Int?
     /// Whether the link waits for the socket to take the previous page.
     private var isThrottled = false
 
@@ -41,10 +43,12 @@ final class BrowsingLink: BufferedLink {
                 if !hasEnded { resume() }
             }
         }
-        let count = min(Int(allowance.remaining), BrowsingLink.pageSize)
+        let fitting = largest.map { max(1, BrowsingLink.pageLimit.bytes / $0) } ?? 1
+        let count = min(Int(allowance.remaining), fitting, BrowsingLink.pageLimit.count)
         require({ $0.browse(queue, skipping: shownCount, count: count, $1) }) { [self] page in
             guard !page.isEmpty else { return drains ? finishDrain(available: 0) : () }
             for seen in page {
+                largest = max(largest ?? 1, seen.message.count)
                 guard show(seen) else { break }
                 shownCount += 1
             }

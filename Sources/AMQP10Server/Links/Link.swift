@@ -11,7 +11,8 @@ import Topology
 class Link {
     /// The session and its links hold each other until the link is detached or the session ends.
     let session: Session
-    let request: Performative.Attach
+    /// The client's `attach`. Its termini and properties are dropped once it has been answered.
+    private(set) var request: Performative.Attach
     let handle: UInt32
     /// Whether the server has answered the client's `attach`.
     private(set) var isAttached = false
@@ -146,7 +147,7 @@ class Link {
     /// - Returns: false if the answer is too large for the client, which ends the connection.
     @discardableResult
     func answer(_ attach: Performative.Attach) -> Bool {
-        isAttached = true
+        (isAttached, request.source, request.target, request.extensions) = (true, nil, nil, .init())
         guard session.connection.writer.fits(.attach(attach)) else {
             session.connection.fail(AMQP10Error(.frameSizeTooSmall, "an attach frame exceeds the max-frame-size"))
             return false
