@@ -29,10 +29,12 @@ package enum MessageSection: UInt8, Sendable, CaseIterable {
     init(reading reader: inout ByteReader) throws(DecodingFailure) {
         guard try reader.readFormatCode() == .described else { throw .invalid("section") }
         let section: MessageSection? =
-            switch try reader.readAMQP10Value() {
-            case .ulong(let number): UInt8(exactly: number).flatMap { MessageSection(rawValue: $0) }
-            case .symbol(let name): MessageSection.allCases.first { $0.symbol == name }
-            default: nil
+            if let number = try reader.readUnsigned() {
+                UInt8(exactly: number).flatMap { MessageSection(rawValue: $0) }
+            } else if case .symbol(let name) = try reader.readAMQP10Value() {
+                MessageSection.allCases.first { $0.symbol == name }
+            } else {
+                nil
             }
         guard let section else { throw .invalid("section descriptor") }
         self = section
@@ -42,6 +44,34 @@ package enum MessageSection: UInt8, Sendable, CaseIterable {
 /// The positions in the list of a `header` section.
 package enum HeaderField: Int, Sendable {
     case durable, priority, ttl, firstAcquirer, deliveryCount
+}
+
+/// A `header` section for a consumer.
+package struct MessageHeader {
+    package var isDurable = false
+    package var priority: UInt8?
+    /// In milliseconds.
+    package var ttl: UInt32?
+    package var isFirstAcquirer = false
+    /// The earlier deliveries that have failed.
+    package var deliveryCount: UInt32 = 0
+
+    package init() {}
+
+    package func write(to writer: inout ByteWriter) {
+        writer.writeAMQP10Descriptor(.header)
+        writer.writeCode(.list8)
+        let start = writer.count
+        writer.write(UInt8(0))
+        writer.write(UInt8(HeaderField.deliveryCount.rawValue + 1))
+        writer.writeAMQP10(flag: isDurable)
+        writer.writeCode(priority == nil ? .null : .ubyte)
+        if let priority { writer.write(priority) }
+        if let ttl { writer.writeAMQP10(uint: ttl) } else { writer.writeCode(.null) }
+        writer.writeAMQP10(flag: isFirstAcquirer)
+        writer.writeAMQP10(uint: deliveryCount)
+        writer.overwrite(at: start, with: UInt8(writer.count - start - 1))
+    }
 }
 
 /// The positions in the list of a `properties` section.

@@ -32,6 +32,34 @@ extension ByteReader {
         }
     }
 
+    /// Reads an unsigned number of any width. Returns nil, without moving on, for a value of another type.
+    @inline(__always)
+    mutating func readUnsigned() throws(DecodingFailure) -> UInt64? {
+        let start = self
+        switch try readFormatCode() {
+        case .uint0, .ulong0: return 0
+        case .ubyte, .smallUint, .smallUlong: return UInt64(try read(UInt8.self))
+        case .ushort: return UInt64(try readBigEndian(UInt16.self))
+        case .uint: return UInt64(try readBigEndian(UInt32.self))
+        case .ulong: return try readBigEndian(UInt64.self)
+        default:
+            self = start
+            return nil
+        }
+    }
+
+    /// Reads a boolean. Returns nil for a value of another type, and the reader must not be used afterwards.
+    @inline(__always)
+    mutating func readFlag() throws(DecodingFailure) -> Bool? {
+        switch try readFormatCode() {
+        case .booleanTrue: true
+        case .booleanFalse: false
+        case .boolean: try read(UInt8.self) != 0
+        default: nil
+        }
+    }
+
+    @inline(__always)
     mutating func readFormatCode() throws(DecodingFailure) -> FormatCode {
         guard let code = FormatCode(rawValue: try read(UInt8.self)) else { throw .invalid("format code") }
         return code

@@ -10,10 +10,9 @@ extension ByteWriter {
     /// Appends a value. Numbers and texts get their shortest encoding, and other sizes have four bytes.
     package mutating func writeAMQP10(_ value: AMQP10Value) {
         switch value {
-        case .boolean(let flag): writeCode(flag ? .booleanTrue : .booleanFalse)
-        case .uint(0): writeCode(.uint0)
+        case .boolean(let flag): writeAMQP10(flag: flag)
+        case .uint(let number): writeAMQP10(uint: number)
         case .ulong(0): writeCode(.ulong0)
-        case .uint(let number) where number < 256: writeSmall(.smallUint, number)
         case .ulong(let number) where number < 256: writeSmall(.smallUlong, number)
         case .int(let number) where Int8(exactly: number) != nil: writeSmall(.smallInt, number)
         case .long(let number) where Int8(exactly: number) != nil: writeSmall(.smallLong, number)
@@ -29,6 +28,14 @@ extension ByteWriter {
             writeConstructor(of: value)
             writeBody(of: value)
         }
+    }
+
+    package mutating func writeAMQP10(flag: Bool) { writeCode(flag ? .booleanTrue : .booleanFalse) }
+
+    package mutating func writeAMQP10(uint number: UInt32) {
+        guard number > 255 else { return number == 0 ? writeCode(.uint0) : writeSmall(.smallUint, number) }
+        writeCode(.uint)
+        writeBigEndian(number)
     }
 
     package mutating func writeAMQP10(binary bytes: UnsafeRawBufferPointer) {

@@ -17,6 +17,20 @@ package struct EncodedValue {
         return try reader.readAMQP10Value()
     }
 
+    /// Nil for a value that is not a boolean.
+    package var flag: Bool? {
+        var reader = ByteReader(bytes)
+        return try? reader.readFlag()
+    }
+
+    /// The value of an integer of any type, or of a timestamp; nil for other values.
+    package var integer: Int64? {
+        var reader = ByteReader(bytes)
+        if let number = try? reader.readUnsigned() { return Int64(exactly: number) }
+        // Only values of a fixed size can be numbers.
+        return (5...8).contains(bytes[0] >> 4) ? (try? decoded())?.integer : nil
+    }
+
     /// The contents of a string, a symbol or a binary value; nil for other types.
     package var contents: UnsafeRawBufferPointer? {
         switch bytes[0] >> 4 {

@@ -26,6 +26,7 @@ private enum AMQP10Target {
                 view.header("x-stream-offset")?.decoded == .int64(7), "the properties are valid, and have the offset")
             promiseConversion(of: view)
         }
+        promiseDelivery(of: input)
         for format in [MessageFormat.amqp091, .amqp10] {
             var head = EnvelopeHead()
             let empty = UnsafeRawBufferPointer(start: nil, count: 0)
@@ -37,6 +38,30 @@ private enum AMQP10Target {
                     promise(format == .amqp091 || converted.decodedProperties != nil, "the properties are valid")
                     promiseConversion(of: converted)
                 }
+            }
+        }
+    }
+
+    /// Stores a message that a publisher may send, annotates it, and delivers it to a consumer of AMQP 1.0.
+    private static func promiseDelivery(of input: UnsafeRawBufferPointer) {
+        var stored = ByteWriter()
+        guard stored.appendEnvelope(keeping: input, stream: Bytes("s"), offset: 7) else { return }
+        let annotated = stored.withUnsafeBytes { buffer in
+            encoded { try? MessageView(buffer).append(annotatedWith: [(Bytes("x-a"), encode(.uint(1)))], to: &$0) }
+        }
+        let delivered = annotated.withUnsafeBytes { buffer in
+            encoded { try? MessageView(buffer).appendAMQP10(isFirstDelivery: true, failures: 2, to: &$0) }
+        }
+        delivered.withUnsafeBytes { message in
+            promise((try? ArrivedMessage(message, now: .zero)) != nil, "a delivered message can be published again")
+            promise(bare(message) == bare(input), "the bare message and the footer are delivered unchanged")
+        }
+    }
+
+    private static func bare(_ message: UnsafeRawBufferPointer) -> Bytes {
+        encoded { writer in
+            try? MessageSection.forEach(in: message) { section, _, bytes in
+                if section.rawValue >= MessageSection.properties.rawValue { writer.write(bytes) }
             }
         }
     }

@@ -29,10 +29,12 @@ struct FieldReader {
     init(_ outer: inout ByteReader) throws(DecodingFailure) {
         guard try outer.readFormatCode() == .described else { throw .invalid("a composite has no descriptor") }
         let type: CompositeType? =
-            switch try outer.readAMQP10Value() {
-            case .ulong(let number): UInt8(exactly: number).flatMap { CompositeType(rawValue: $0) }
-            case .symbol(let name): CompositeType.bySymbol[name]
-            default: nil
+            if let number = try outer.readUnsigned() {
+                UInt8(exactly: number).flatMap { CompositeType(rawValue: $0) }
+            } else if case .symbol(let name) = try outer.readAMQP10Value() {
+                CompositeType.bySymbol[name]
+            } else {
+                nil
             }
         guard let type else { throw .invalid("a composite has an unknown descriptor") }
         self.type = type
@@ -54,6 +56,7 @@ struct FieldReader {
     }
 
     /// Moves to the next field, and returns whether it has a value to read.
+    @inline(__always)
     private mutating func advance() throws(DecodingFailure) -> Bool {
         guard remaining > 0 else { return false }
         remaining -= 1
@@ -70,25 +73,15 @@ struct FieldReader {
     mutating func value() throws(DecodingFailure) -> AMQP10Value? { try advance() ? try reader.readAMQP10Value() : nil }
 
     mutating func flag(_ field: StaticString) throws(DecodingFailure) -> Bool? {
-        switch try value() {
-        case nil: return nil
-        case .boolean(let flag)?: return flag
-        default: throw invalid(field)
-        }
+        guard try advance() else { return nil }
+        guard let flag = try reader.readFlag() else { throw invalid(field) }
+        return flag
     }
 
     /// Takes an unsigned number of any width, as long as it fits.
     mutating func number<Number: FixedWidthInteger>(_ field: StaticString) throws(DecodingFailure) -> Number? {
-        let number: Number?
-        switch try value() {
-        case nil: return nil
-        case .ubyte(let value)?: number = Number(exactly: value)
-        case .ushort(let value)?: number = Number(exactly: value)
-        case .uint(let value)?: number = Number(exactly: value)
-        case .ulong(let value)?: number = Number(exactly: value)
-        default: number = nil
-        }
-        guard let number else { throw invalid(field) }
+        guard try advance() else { return nil }
+        guard let number = try reader.readUnsigned().flatMap({ Number(exactly: $0) }) else { throw invalid(field) }
         return number
     }
 
@@ -167,7 +160,7 @@ struct FieldWriter: ~Copyable {
 
     mutating func skip(_ count: Int = 1) { nulls += count }
     mutating func value(_ value: AMQP10Value?) { field(value) { $0.writeAMQP10($1) } }
-    mutating func uint(_ number: UInt32?) { value(number.map(AMQP10Value.uint)) }
+    mutating func uint(_ number: UInt32?) { field(number) { $0.writeAMQP10(uint: $1) } }
     mutating func string(_ text: String?) { value(text.map(AMQP10Value.string)) }
     mutating func symbol(_ text: String?) { value(text.map(AMQP10Value.symbol)) }
     mutating func binary(_ bytes: Bytes?) { value(bytes.map(AMQP10Value.binary)) }
@@ -175,7 +168,7 @@ struct FieldWriter: ~Copyable {
     mutating func symbols(_ texts: [String]) { value(texts.isEmpty ? nil : .array(texts.map(AMQP10Value.symbol))) }
 
     /// Writes a flag whose default is false.
-    mutating func flag(_ flag: Bool) { value(flag ? .boolean(true) : nil) }
+    mutating func flag(_ flag: Bool) { field(flag ? flag : nil) { $0.writeAMQP10(flag: $1) } }
 }
 
 extension ByteWriter {

@@ -45,7 +45,7 @@ package struct Transfer {
             fields.flag(isSettled)
             fields.field(hasMore) {
                 moreOffset = $0.count
-                $0.writeAMQP10(.boolean($1))
+                $0.writeAMQP10(flag: $1)
             }
             fields.value(receiverSettleMode.map { .ubyte($0.rawValue) })
             fields.state(state)

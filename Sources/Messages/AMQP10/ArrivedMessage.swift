@@ -33,8 +33,7 @@ package struct ArrivedMessage {
             guard section.mayFollow(previous) else { throw .invalid("order of sections") }
             previous = section
             switch section {
-            case .header:
-                try value.forEachItem { position, item throws(DecodingFailure) in try readHeaderField(position, item) }
+            case .header: try value.forEachItem { readHeaderField($0, $1) }
             case .properties:
                 try value.forEachItem { position, item throws(DecodingFailure) in try readProperty(position, item) }
             case .messageAnnotations, .applicationProperties:
@@ -48,11 +47,11 @@ package struct ArrivedMessage {
         }
     }
 
-    private mutating func readHeaderField(_ position: Int, _ value: EncodedValue) throws(DecodingFailure) {
-        switch (HeaderField(rawValue: position), try value.decoded()) {
-        case (.durable?, .boolean(let flag)): isDurable = flag
-        case (.priority?, let number): priority = number.integer.map { UInt8(clamping: $0) }
-        case (.ttl?, let number): ttl = number.integer.map { UInt32(clamping: $0) }
+    private mutating func readHeaderField(_ position: Int, _ value: EncodedValue) {
+        switch HeaderField(rawValue: position) {
+        case .durable?: isDurable = value.flag == true
+        case .priority?: priority = value.integer.map { UInt8(clamping: $0) }
+        case .ttl?: ttl = value.integer.map { UInt32(clamping: $0) }
         default: break
         }
     }
@@ -61,7 +60,7 @@ package struct ArrivedMessage {
         switch PropertyField(rawValue: position) {
         case .to?: to = value.contents
         case .subject?: subject = value.contents
-        case .creationTime?: creationTime = try value.decoded().integer
+        case .creationTime?: creationTime = value.integer
         case .userID?:
             // Some clients send an empty value for none.
             userID = value.contents?.isEmpty == false ? value.contents : nil
@@ -83,7 +82,7 @@ package struct ArrivedMessage {
             return routingKey = value.contents.flatMap { $0.count <= 255 ? $0 : nil }
         case "x-cc" where isAnnotation: header = FieldTable.Field("CC", FieldValue(try value.decoded()))
         case "x-opt-delivery-delay" where isAnnotation, "x-opt-delivery-time" where isAnnotation:
-            guard let number = try value.decoded().integer else { throw .invalid("\(name): not a number") }
+            guard let number = value.integer else { throw .invalid("\(name): not a number") }
             let start = name == "x-opt-delivery-time" ? Int64(clamping: now().milliseconds) : 0
             guard number > start else { return }
             (header, replaces) = (FieldTable.Field("x-delay", .int64(number - start)), false)

@@ -12,6 +12,7 @@ extension MessageView {
         let scan = try? PropertyScan(properties)
         appendHeader(scan, isFirstDelivery: isFirstDelivery, failures: failures, to: &writer)
         guard format == .amqp10 else {
+            if let plain = PlainMessage(self) { return plain.appendSectionsAfterHeader(to: &writer) }
             var converted = ByteWriter(capacity: properties.count + body.count + 256)
             MessageConversion.appendAMQP10(of: self, to: &converted)
             return converted.withUnsafeBytes { message in
@@ -44,15 +45,16 @@ extension MessageView {
     private func appendHeader(
         _ scan: PropertyScan?, isFirstDelivery: Bool, failures: UInt32, to writer: inout ByteWriter
     ) {
-        let ttl = scan.flatMap { $0.flags.contains(.expiration) ? try? $0.expirationMilliseconds(in: properties) : nil }
-        writer.writeAMQP10Descriptor(.header)
-        let list = writer.beginAMQP10List()
-        writer.writeAMQP10(.boolean(scan?.deliveryMode == 2))
-        writer.writeAMQP10(scan.flatMap { $0.flags.contains(.priority) ? .ubyte($0.priority) : nil } ?? .null)
-        writer.writeAMQP10(ttl.map { .uint(UInt32(clamping: $0)) } ?? .null)
-        writer.writeAMQP10(.boolean(isFirstDelivery))
-        writer.writeAMQP10(.uint(failures))
-        writer.endAMQP10(list, itemCount: 5)
+        var header = MessageHeader()
+        (header.isFirstAcquirer, header.deliveryCount) = (isFirstDelivery, failures)
+        if let scan {
+            header.isDurable = scan.deliveryMode == 2
+            if scan.flags.contains(.priority) { header.priority = scan.priority }
+            if scan.flags.contains(.expiration) {
+                header.ttl = (try? scan.expirationMilliseconds(in: properties)).map { UInt32(clamping: $0) }
+            }
+        }
+        header.write(to: &writer)
     }
 
     /// Appends the message's address, the broker's headers, and those of the publisher's annotations that they do not
@@ -63,9 +65,9 @@ extension MessageView {
         writer.writeAMQP10Descriptor(.messageAnnotations)
         let map = writer.beginAMQP10Map()
         writer.writeAMQP10(symbol: exchangeName.bytes)
-        writer.writeTextOrBinary(exchange)
+        writer.writeStringOrBinary(exchange)
         writer.writeAMQP10(symbol: keyName.bytes)
-        writer.writeTextOrBinary(routingKey)
+        writer.writeStringOrBinary(routingKey)
         for pair in own {
             writer.writeAMQP10(pair.key)
             writer.writeAMQP10(pair.value)
@@ -85,11 +87,6 @@ extension MessageView {
 }
 
 extension ByteWriter {
-    fileprivate mutating func writeTextOrBinary(_ bytes: UnsafeRawBufferPointer) {
-        let isText = bytes.allSatisfy { $0 < 0x80 } || String(validating: bytes, as: UTF8.self) != nil
-        if isText { writeAMQP10(string: bytes) } else { writeAMQP10(binary: bytes) }
-    }
-
     /// Appends an envelope that holds an AMQP 1.0 message from a stream protocol client.
     ///
     /// - Parameter stream: the routing key of a message whose annotations name none.

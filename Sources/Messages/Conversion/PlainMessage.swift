@@ -66,6 +66,10 @@ struct PlainMessage {
         writer.writeAMQP10(fields.priority.map { .ubyte($0) } ?? .null)
         writer.writeAMQP10(ttl.map { .uint(UInt32(clamping: $0)) } ?? .null)
         writer.endAMQP10(list, itemCount: 3)
+        appendSectionsAfterHeader(to: &writer)
+    }
+
+    func appendSectionsAfterHeader(to writer: inout ByteWriter) {
         appendAnnotations(to: &writer)
         appendProperties(to: &writer)
         appendApplicationProperties(to: &writer)
@@ -179,7 +183,7 @@ extension HeaderValue {
 }
 
 extension ByteWriter {
-    fileprivate mutating func writeStringOrBinary(_ bytes: UnsafeRawBufferPointer) {
+    mutating func writeStringOrBinary(_ bytes: UnsafeRawBufferPointer) {
         if bytes.isUTF8 { writeAMQP10(string: bytes) } else { writeAMQP10(binary: bytes) }
     }
 

@@ -1,0 +1,118 @@
+import AMQP
+import AMQP10
+import Messages
+import Primitives
+import Testing
+
+/// AMQP 1.0 messages on their way from a publisher into an envelope, and from there to a consumer of AMQP 1.0.
+@Suite struct ArrivedMessageTests {
+    private typealias Sections = [(MessageSection, AMQP10Value)]
+
+    private let body: Sections = [(.data, .binary(Bytes("body")))]
+
+    private func encode(_ sections: Sections) -> Bytes {
+        var writer = ByteWriter()
+        for (section, value) in sections {
+            writer.writeAMQP10Descriptor(section)
+            writer.writeAMQP10(value)
+        }
+        return writer.take()
+    }
+
+    private func map(_ entries: KeyValuePairs<String, AMQP10Value>) -> AMQP10Value {
+        .map(entries.map { .init(.symbol($0), $1) })
+    }
+
+    private func store(_ sections: Sections) throws -> Bytes {
+        try encode(sections).withUnsafeBytes { message in
+            var properties = ByteWriter()
+            try ArrivedMessage(message, now: WallTime(milliseconds: 1_000)).appendBrokerProperties(to: &properties)
+            var head = EnvelopeHead()
+            Bytes("name").withUnsafeBytes { head.begin(exchange: $0, routingKey: $0, format: .amqp10) }
+            properties.withUnsafeBytes { head.finish(properties: $0) }
+            return head.message(body: message)
+        }
+    }
+
+    private func brokerProperties(_ sections: Sections) throws -> BasicProperties? {
+        try store(sections + body).withUnsafeBytes { try MessageView($0).decodedProperties }
+    }
+
+    private func deliver(_ envelope: Bytes) throws -> Bytes {
+        var writer = ByteWriter()
+        try envelope.withUnsafeBytes {
+            try MessageView($0).appendAMQP10(isFirstDelivery: false, failures: 3, to: &writer)
+        }
+        return writer.take()
+    }
+
+    private func annotate(_ envelope: Bytes, _ name: String, _ value: AMQP10Value) throws -> Bytes {
+        var writer = ByteWriter()
+        writer.writeAMQP10(value)
+        let annotations = [(name: Bytes(name), value: writer.take())]
+        try envelope.withUnsafeBytes { try MessageView($0).append(annotatedWith: annotations, to: &writer) }
+        return writer.take()
+    }
+
+    @Test func theBrokerKeepsOnlyWhatItActsOn() throws {
+        let properties = try brokerProperties([
+            (.header, .list([.boolean(true), .ubyte(7), .uint(500)])),
+            (.messageAnnotations, map(["x-cc": .list([.string("k")]), "x-other": .int(1)])),
+            (.properties, .list([.string("id"), .binary(Bytes("guest"))])),
+            (.applicationProperties, map(["x-trace": .string("t"), "plain": .int(2), "x-cc": .int(3)])),
+        ])
+        var expected = BasicProperties()
+        (expected.deliveryMode, expected.priority, expected.expiration, expected.userID) = (2, 7, "500", "guest")
+        expected.headers = ["CC": .array(["k"]), "x-trace": "t"]
+        #expect(properties == expected)
+    }
+
+    @Test func delaysBecomeOneHeader() throws {
+        func delay(_ annotations: AMQP10Value) throws -> FieldValue? {
+            try brokerProperties([(.messageAnnotations, annotations)])?.headers?["x-delay"]
+        }
+        #expect(try delay(map(["x-opt-delivery-delay": .uint(40)])) == .int64(40))
+        #expect(try delay(map(["x-opt-delivery-time": .timestamp(1_250)])) == .int64(250))
+        #expect(try delay(map(["x-opt-delivery-time": .long(900)])) == nil)
+        // A message that is published again has the broker's mark, and is not delayed a second time.
+        #expect(try delay(map(["x-opt-delivery-delay": .uint(40), "x-delay": .long(-40)])) == .int64(-40))
+        #expect(throws: DecodingFailure.self) { try delay(map(["x-opt-delivery-delay": .string("soon")])) }
+    }
+
+    @Test func sectionsMustBeInOrder() {
+        let value: Sections = [(.value, .null)]
+        for sections in [[], body + [(.header, .list([]))], body + value, value + value, [(.data, .string("a"))]] {
+            #expect(throws: DecodingFailure.self) { try store(sections) }
+        }
+        #expect(throws: Never.self) { try store(body + body + [(.footer, map([:]))]) }
+    }
+
+    @Test func aDeliveryHasANewHeaderAndTheSameBareMessage() throws {
+        let bare: Sections = [(.properties, .list([.ulong(5)])), (.value, .string("v")), (.footer, map(["f": .null]))]
+        let head: Sections = [
+            (.header, .list([.boolean(true), .null, .uint(9), .boolean(true), .uint(77)])),
+            (.deliveryAnnotations, map(["x-hop": .int(1)])),
+            (.messageAnnotations, map(["x-exchange": .string("forged"), "x-own": .char(65)])),
+        ]
+        let (delivered, tail) = (try deliver(store(head + bare)), encode(bare))
+        #expect(delivered[delivered.count - tail.count..<delivered.count] == tail)
+        try delivered.withUnsafeBytes { bytes in
+            let message = try AMQP10Message(bytes)
+            #expect([message[.durable], message[.ttl]] == [.boolean(true), .uint(9)])
+            #expect([message[.firstAcquirer], message[.deliveryCount]] == [.boolean(false), .uint(3)])
+            let annotations = map(["x-exchange": .string("name"), "x-routing-key": .string("name"), "x-own": .char(65)])
+            #expect(.map(message.annotations) == annotations)
+        }
+    }
+
+    @Test func aConsumersAnnotationsReplaceThoseOfTheSameName() throws {
+        let original = try store([(.messageAnnotations, map(["x-a": .int(1), "x-b": .int(2)]))] + body)
+        for envelope in [original, try original.withUnsafeBytes { try MessageView($0).amqp091Envelope() }] {
+            try deliver(annotate(envelope, "x-a", .string("new"))).withUnsafeBytes { bytes in
+                let annotations = try AMQP10Message(bytes).annotations
+                #expect(annotations.filter { $0.key.text == "x-a" }.map(\.value) == [.string("new")])
+                #expect(annotations[key: "x-b"] == .int(2))
+            }
+        }
+    }
+}
