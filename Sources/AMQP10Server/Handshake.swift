@@ -99,9 +99,7 @@ struct Handshake {
         switch (state, frame) {
         case (.saslInit, .sasl(.initial(let mechanism, let response, _))): return logIn(by: mechanism, response)
         case (.saslResponse(let mechanism), .sasl(.response(let response))): return logIn(by: mechanism, response)
-        case (.open, .performative(.open(let request), _)):
-            try open(request)
-            return .opened
+        case (.open, .performative(.open(let request), _)): return try open(request)
         case (.open, .heartbeat): return .none
         case (.open, _): throw AMQP10Error(.illegalState, "the first frame must be 'open'")
         default: throw AMQP10Error(.illegalState, "unexpected frame during SASL")
@@ -146,7 +144,7 @@ struct Handshake {
 
     // MARK: Opening
 
-    private mutating func open(_ request: Performative.Open) throws(AMQP10Error) {
+    private mutating func open(_ request: Performative.Open) throws(AMQP10Error) -> Action {
         guard request.maximumFrameSize >= AMQP10Frame.minimumMaximumSize else {
             throw AMQP10Error(.invalidField, "max-frame-size must be at least \(AMQP10Frame.minimumMaximumSize)")
         }
@@ -160,7 +158,13 @@ struct Handshake {
         gateway.clientProperties["container_id"] = .string(request.containerID)
         let prefix = "vhost:"
         let named = request.hostname.flatMap { $0.hasPrefix(prefix) ? String($0.dropFirst(prefix.count)) : nil }
-        try asking { () throws(Refusal) in try gateway.open(named ?? configuration.amqp10.defaultVirtualHost) }
+        do { try gateway.open(named ?? configuration.amqp10.defaultVirtualHost) } catch {
+            // RabbitMQ's Python client, which sends no properties, takes a `close` here for a lost connection and
+            // reconnects without end. It reports an error only if the socket is closed, as RabbitMQ does it.
+            guard request.extensions.properties.isEmpty else { throw AMQP10Error(error) }
+            gateway.log("connection refused: \(error.text)", level: .warning)
+            return .close
+        }
 
         let ownLimit = min(configuration.frameMax, Handshake.largestFrameLimit)
         frameLimit = Int(ownLimit)
@@ -179,6 +183,7 @@ struct Handshake {
         }
         writer.send(.open(answer), on: 0)
         state = .done
+        return .opened
     }
 
     private var ownOpen: Performative.Open {
