@@ -62,9 +62,8 @@ package struct MessageFilter: Sendable {
     }
 
     /// Whether the message passes all filters.
-    /// - Parameter now: the value of `UTC()` in an SQL filter, in milliseconds since 1970. Without it that value is
-    ///   unknown.
-    package func matches(_ message: AMQP10Message, now: Int64? = nil) -> Bool {
+    /// - Parameter now: the value of `UTC()` in an SQL filter, in milliseconds since 1970. Nil makes it NULL.
+    package func matches(_ message: AMQP10Message, now: Int64?) -> Bool {
         guard conditions.allSatisfy({ $0.holds(for: message) }) else { return false }
         guard let expression else { return true }
         return expression.value(for: message, now: now).truth == true
