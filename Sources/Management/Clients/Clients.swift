@@ -246,6 +246,8 @@ package struct ConnectionView: ResponseCodable, Sendable {
     /// The user once more; nil from an older release.
     package var user_who_performed_action: String?
     package var mqtt: MQTTClientView?
+    /// Only AMQP 1.0 clients have one.
+    package var container_id: String?
 
     package init(_ snapshot: ConnectionSnapshot, node: String) {
         let client = snapshot.client
@@ -271,5 +273,6 @@ package struct ConnectionView: ResponseCodable, Sendable {
         client_properties = JSON(snapshot.clientProperties)
         mqtt = snapshot.mqtt.map(MQTTClientView.init)
         user_provided_name = client_properties["connection_name"]?.string ?? mqtt?.client_id
+        if client.protocolName.hasSuffix("AMQP 1-0") { container_id = client_properties["container_id"]?.string }
     }
 }
