@@ -50,6 +50,18 @@ import Testing
         }
     }
 
+    @Test func aDeliveryHasOneHeaderAndTheConvertedSections() throws {
+        for message in [message(headers: ["plain": 1]), message(headers: ["table": .table([:])])] {
+            var writer = ByteWriter()
+            try message.envelope().withUnsafeBytes { buffer throws in
+                try MessageView(buffer).appendAMQP10(isFirstDelivery: true, failures: 0, to: &writer)
+            }
+            let delivered = try SectionList(decoding: writer.take())
+            #expect(delivered[.header, HeaderField.firstAcquirer.rawValue] == .boolean(true))
+            #expect(Array(delivered.normalized.dropFirst()) == Array(try message.converted().normalized.dropFirst()))
+        }
+    }
+
     @Test func nothingIsAttachedToAMessageThatLosesNothing() throws {
         let sent = SectionList([
             (.properties, .list([.uuid(AMQP10Value.Bits128(high: 1, low: 2)), .null, .null, .string("news")])),
