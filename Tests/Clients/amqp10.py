@@ -1,10 +1,11 @@
 """AMQP 1.0 connections with Qpid Proton's blocking client. Set PN_TRACE_FRM=1 to see their frames.
 
-A test module imports the fixture `proton_connect`. amqp10_wire.py sends the frames that Proton cannot send.
+Test modules load this file as a pytest plugin. amqp10_wire.py sends the frames that Proton cannot send.
 """
 import contextlib
 import os
 import urllib.parse
+import uuid
 
 import pytest
 from proton import Delivery, Described, Message, ProtonException, Timeout, symbol
@@ -81,8 +82,10 @@ class Receiver:
         messages = []
         for _ in range(count):
             message, delivery = self.receive()
-            self.settle(delivery)
+            delivery.update(Delivery.ACCEPTED)
+            delivery.settle()
             messages.append(message)
+        self.client.flush()
         return messages
 
     def drain(self, credit=1000):
@@ -169,3 +172,38 @@ def proton_connect():
     for client in opened:
         with contextlib.suppress(ProtonException):
             client.close()
+
+
+class Queue:
+    """A durable queue of the cluster, which is a quorum queue unless the arguments say otherwise."""
+
+    def __init__(self, api, arguments):
+        self.api, self.name = api, f"amqp10-{uuid.uuid4().hex[:12]}"
+        self.address, self.path = queue_address(self.name), f"queues/%2F/{self.name}"
+        assert api.put(self.path, {"durable": True, "arguments": {"x-queue-type": "quorum", **arguments}}) == 201
+
+    def bind(self, exchange, key, arguments=None):
+        binding = {"routing_key": key, "arguments": arguments or {}}
+        assert self.api.ask("POST", f"bindings/%2F/e/{exchange}/q/{self.name}", binding)[0] == 201
+
+    def await_counts(self, ready, unacknowledged=0):
+        def has_counts():
+            queue = self.api.get(self.path)
+            return (queue.get("messages_ready"), queue.get("messages_unacknowledged")) == (ready, unacknowledged)
+
+        self.api.wait(has_counts)
+
+    def delete(self):
+        self.api.delete(self.path)
+
+
+@pytest.fixture
+def new_queue(management):
+    """Declares a `Queue` for the test. The keyword `max_length` stands for the argument `x-max-length`."""
+    with contextlib.ExitStack() as stack:
+        def declare(**arguments):
+            queue = Queue(management(), {"x-" + key.replace("_", "-"): value for key, value in arguments.items()})
+            stack.callback(queue.delete)
+            return queue
+
+        yield declare

@@ -1,0 +1,200 @@
+"""AMQP 1.0 local transactions."""
+import pytest
+from amqp10 import data
+from amqp10_wire import ACCEPTED, REJECTED, bodies, composite, encode
+from proton import Described, ulong
+from proton.handlers import TransactionHandler
+
+pytest_plugins = ["amqp10", "amqp10_wire"]
+
+
+class Coordinator:
+    def __init__(self, session):
+        self.session = session
+        self.link = session.sender(None, target=composite("coordinator", capabilities="amqp:local-transactions"))
+        assert self.link.attached.target.kind == "coordinator"
+
+    def request(self, kind, **fields):
+        """Returns the outcome of a request."""
+        payload = encode(Described(ulong(0x77), composite(kind, **fields)))
+        return self.session.disposition(self.link.start(payload)).state
+
+    def declare(self):
+        return self.request("declare").txn_id
+
+    def commit(self, txn_id):
+        assert self.request("discharge", txn_id=txn_id, fail=False).kind == "accepted"
+
+    def roll_back(self, txn_id):
+        assert self.request("discharge", txn_id=txn_id, fail=True).kind == "accepted"
+
+
+def within(txn_id, outcome=None):
+    return composite("transactional_state", txn_id=txn_id, outcome=outcome)
+
+
+@pytest.fixture
+def coordinator(wire_session):
+    return Coordinator(wire_session)
+
+
+def test_messages_appear_only_when_their_transaction_commits(wire_session, coordinator, new_queue):
+    one, two = new_queue(), new_queue()
+    relay, receiver = wire_session.sender(None), wire_session.receiver(one.address)
+    txn_id = coordinator.declare()
+    for queue, body in (one, b"1"), (two, b"2"), (one, b"3"):
+        state = relay.outcome(data(body, address=queue.address), state=within(txn_id))
+        assert (state.kind, state.txn_id, state.outcome.kind) == ("transactional_state", txn_id, "accepted")
+    relay.send(data(b"presettled", address=one.address), state=within(txn_id), settled=True)
+    relay.publish(data(b"outside", address=one.address))
+    assert bodies(receiver.drain()) == [b"outside"]
+    coordinator.commit(txn_id)
+    assert bodies(receiver.drain()) == [b"1", b"3", b"presettled"]
+    assert bodies(wire_session.receiver(two.address).drain()) == [b"2"]
+
+
+def test_a_rollback_discards_messages_and_leaves_deliveries_with_the_client(wire_session, coordinator, new_queue):
+    source, target = new_queue(), new_queue()
+    wire_session.sender(source.address).publish(b"request")
+    sender, delivery = wire_session.sender(target.address), wire_session.receiver(source.address, credit=1).receive()
+    for finish, body in (coordinator.roll_back, b"first attempt"), (coordinator.commit, b"second attempt"):
+        source.await_counts(ready=0, unacknowledged=1)
+        txn_id = coordinator.declare()
+        sender.send(body, state=within(txn_id))
+        wire_session.settle(delivery.delivery_id, state=within(txn_id, ACCEPTED), settled=False)
+        finish(txn_id)
+    source.await_counts(ready=0)
+    assert bodies(wire_session.receiver(target.address).drain()) == [b"second attempt"]
+
+
+def test_a_rollback_returns_a_delivery_that_the_client_has_settled(wire_session, coordinator, new_queue):
+    queue = new_queue()
+    wire_session.sender(queue.address).publish(b"request")
+    receiver, txn_id = wire_session.receiver(queue.address, credit=2), coordinator.declare()
+    wire_session.settle(receiver.receive().delivery_id, state=within(txn_id, ACCEPTED))
+    coordinator.roll_back(txn_id)
+    assert receiver.receive().body == b"request"
+
+
+def test_a_rejection_takes_effect_at_the_commit(wire_session, coordinator, new_queue):
+    dead = new_queue()
+    queue = new_queue(dead_letter_exchange="", dead_letter_routing_key=dead.name)
+    wire_session.sender(queue.address).publish(b"bad")
+    letters, txn_id = wire_session.receiver(dead.address, credit=1), coordinator.declare()
+    wire_session.settle(
+        wire_session.receiver(queue.address, credit=1).receive().delivery_id, state=within(txn_id, REJECTED))
+    assert letters.is_silent()
+    coordinator.commit(txn_id)
+    assert letters.receive().body == b"bad"
+
+
+def test_a_transaction_may_hold_more_messages_than_a_link_has_credit(proton_connect, new_queue):
+    client, queue, events = proton_connect(), new_queue(), Events()
+    sender, transaction = client.sender(queue.address), events.declare(client)
+    deliveries = [transaction.send(sender.link, data(b"x")) for _ in range(4500)]
+    client.wait(lambda: deliveries[-1].remote_state)
+    events.finish(client, transaction.commit)
+    queue.await_counts(ready=4500)
+
+
+def test_open_transactions_are_independent(wire_session, coordinator, new_queue):
+    queue = new_queue()
+    sender, ids = wire_session.sender(queue.address), [coordinator.declare() for _ in range(3)]
+    for number, txn_id in enumerate(ids):
+        sender.send(b"%d" % number, state=within(txn_id))
+    coordinator.commit(ids[2])
+    coordinator.roll_back(ids[1])
+    coordinator.commit(ids[0])
+    assert bodies(wire_session.receiver(queue.address).drain()) == [b"2", b"0"]
+
+
+def test_a_commit_is_rolled_back_if_an_exchange_is_gone(wire_session, coordinator, new_queue, management, name):
+    api, queue, txn_id = management(), new_queue(), coordinator.declare()
+    assert api.put(f"exchanges/%2F/{name}", {"type": "fanout"}) == 201
+    for address in queue.address, f"/exchanges/{name}":
+        wire_session.sender(address).outcome(b"lost", state=within(txn_id))
+    assert api.delete(f"exchanges/%2F/{name}") == 204
+    assert coordinator.request("discharge", txn_id=txn_id).error.condition == "amqp:transaction:rollback"
+    assert wire_session.receiver(queue.address).drain() == []
+
+
+def test_an_unknown_transaction_is_refused(wire_session, coordinator, new_queue):
+    queue, finished = new_queue(), coordinator.declare()
+    coordinator.commit(finished)
+    for txn_id in b"unknown", finished:
+        outcome = coordinator.request("discharge", txn_id=txn_id)
+        assert outcome.error.condition == "amqp:transaction:unknown-id"
+        outcome = wire_session.sender(queue.address).outcome(b"lost", state=within(txn_id))
+        assert getattr(outcome, "outcome", outcome).error.condition == "amqp:transaction:unknown-id"
+    assert coordinator.declare() != finished
+    assert wire_session.receiver(queue.address).drain() == []
+
+
+def test_a_commit_that_a_queue_refuses_is_rejected(wire_session, coordinator, new_queue):
+    queue = new_queue(queue_type="classic", max_length=1, overflow="reject-publish")
+    sender = wire_session.sender(queue.address)
+    sender.publish(b"fills the queue")
+    txn_id = coordinator.declare()
+    sender.send(b"refused", state=within(txn_id))
+    assert coordinator.request("discharge", txn_id=txn_id).error.condition == "amqp:precondition-failed"
+    assert bodies(wire_session.receiver(queue.address).drain()) == [b"fills the queue"]
+
+
+@pytest.mark.parametrize("end", ["detach", "connection"])
+def test_losing_the_coordinator_rolls_a_transaction_back(wire_session, coordinator, wire_connect, new_queue, end):
+    queue = new_queue()
+    sender = wire_session.sender(queue.address)
+    sender.publish(b"request")
+    txn_id = coordinator.declare()
+    wire_session.settle(
+        wire_session.receiver(queue.address, credit=1).receive().delivery_id, state=within(txn_id, ACCEPTED))
+    sender.outcome(b"reply", state=within(txn_id))
+    if end == "detach":
+        coordinator.link.detach()
+        successor = Coordinator(wire_session)
+        successor.commit(successor.declare())
+    else:
+        wire_session.wire.stream.close()
+    queue.await_counts(ready=1)
+    assert bodies(wire_connect().log_in().begin().receiver(queue.address).drain()) == [b"request"]
+
+
+class Events(TransactionHandler):
+    """Makes Proton's transactions blocking."""
+
+    def __init__(self):
+        self.seen = []
+
+    def on_transaction_declared(self, event):
+        self.seen.append("declared")
+
+    def on_transaction_committed(self, event):
+        self.seen.append("committed")
+
+    def on_transaction_aborted(self, event):
+        self.seen.append("aborted")
+
+    def declare(self, client):
+        transactions = []
+        self.finish(client, lambda: transactions.append(client.container.declare_transaction(client.conn, self)))
+        return transactions[0]
+
+    def finish(self, client, request):
+        count = len(self.seen)
+        request()
+        client.wait(lambda: len(self.seen) > count)
+
+
+def test_proton_moves_a_message_between_queues_in_a_transaction(proton_connect, new_queue):
+    client, source, target, events = proton_connect(2), new_queue(), new_queue(), Events()
+    client.publish(source.address, b"request")
+    sender, receiver = client.sender(target.address), client.receiver(source.address)
+    for finish in "abort", "commit":
+        transaction = events.declare(client)
+        message, delivery = receiver.receive()
+        transaction.send(sender.link, data(message.body + b" before " + finish.encode()))
+        transaction.accept(delivery)
+        events.finish(client, getattr(transaction, finish))
+    assert events.seen == ["declared", "aborted", "declared", "committed"]
+    assert [message.body for message in client.receiver(target.address).drain()] == [b"request before commit"]
+    source.await_counts(ready=0)
