@@ -32,7 +32,8 @@ struct AMQP10Item: MessageItem {
     var annotationName: String? { place == .annotations ? key.text : nil }
     var fieldValue: FieldValue { FieldValue(value) }
 
-    fileprivate var position: Int? { if case .ubyte(let position) = key { Int(position) } else { nil } }
+    /// The optimizer of Swift 6.3 crashes on a pattern match of `key` that is inlined into a loop.
+    fileprivate var position: Int? { key.integer.map { Int($0) } }
 
     var slot: Bytes {
         Bytes { writer in
