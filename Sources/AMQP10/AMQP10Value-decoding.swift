@@ -168,6 +168,12 @@ private struct ValueDecoder {
         var elementCode = try inner.readFormatCode()
         while elementCode == .described {
             descriptors.append(try value(&inner, depth: depth + descriptors.count + 1))
+            // The specification reserves other descriptors. Encoding an array compares those of all its elements.
+            switch descriptors.last {
+            case .ulong?: break
+            case let other where other?.text?.utf8.count ?? .max <= 255: break
+            default: throw .invalid("array: descriptor")
+            }
             elementCode = try inner.readFormatCode()
         }
         // Each element has its own copy of the descriptors.

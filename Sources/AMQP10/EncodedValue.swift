@@ -17,6 +17,8 @@ package struct EncodedValue {
         return try reader.readAMQP10Value()
     }
 
+    package var isNull: Bool { bytes[0] == FormatCode.null.rawValue }
+
     /// Nil for a value that is not a boolean.
     package var flag: Bool? {
         var reader = ByteReader(bytes)

@@ -106,6 +106,10 @@ package final class AMQP10Connection: ProtocolAdapter {
         }
         switch frame {
         case .transfer(_, _, let channel): try session(on: channel)?.receive(frame, raw)
+        case .performative(.begin, let channel) where sessions[channel]?.hasDeferredEnd == true:
+            // The frame is executed again when the channel is free.
+            input.pause()
+            return 0
         case .performative(.begin(let begin), let channel): try self.begin(begin, on: channel)
         case .performative(.close(let error), _): closeByClient(error)
         case .performative(.open, _), .sasl: throw AMQP10Error(.illegalState, "the connection is already open")
@@ -176,6 +180,9 @@ package final class AMQP10Connection: ProtocolAdapter {
         if let error { gateway.log("session \(channel) ended: \(error.text)", level: .warning) }
         writer.send(.end(error), on: channel)
         sessionBecameIdle()
+        guard input.isPaused else { return }
+        input.unpause()
+        resume()
     }
 
     func sessionBecameIdle() { if case .leaving = state { leave() } }

@@ -48,6 +48,24 @@ enum Address {
         case _ where !acceptsV1, ("queues", _), ("exchanges", _):
             throw invalid("expected '/queues/NAME' or '/exchanges/NAME/KEY', with a slash in a name written as %2F")
         case (nil, _):
+            if let separator = text.firstRange(of: "://") {
+                let rest = text[separator.upperBound...]
+                switch text[..<separator.lowerBound] {
+                case "queue": self = .declaredQueue(try name(rest.utf8, isEncoded: false))
+                case "topic": self = .oldExchange(Address.topicExchange, key: try name(rest.utf8, isEncoded: false))
+                case "amqp", "amqps":
+                    // Some clients send their whole URL.
+                    let path = rest.drop { $0 != "/" }
+                    let isPlain = !path.dropFirst().contains("/")
+                    self = try Address(String(isPlain ? path.dropFirst() : path), acceptsV1: true, isTopic: isTopic)
+                default: throw invalid("its scheme is unknown")
+                }
+                return
+            }
+            // A mistyped address would otherwise declare a queue.
+            guard !text.hasPrefix("queues/"), !text.hasPrefix("exchanges/") else {
+                throw invalid("it must begin with '/'")
+            }
             let plain = try name(text[...].utf8, isEncoded: false)
             self = isTopic ? .oldExchange(Address.topicExchange, key: plain) : .declaredQueue(plain)
         case ("queue", 2): self = .oldExchange("", key: nil)

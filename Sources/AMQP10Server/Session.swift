@@ -12,6 +12,7 @@ final class Session: AdapterChannel {
     private static let window = UInt32(Int32.max)
     /// A link keeps its `attach` in memory. This leaves room for the longest filters.
     private static let attachLimit = 32 << 10
+    private static let abandonedLimit = 1_024
 
     let number: UInt16
     let channel: GatewayChannel
@@ -23,6 +24,8 @@ final class Session: AdapterChannel {
     private(set) var hasEnded = false
     /// When the frame that is being executed arrived; nil for now.
     private(set) var frameAge: MetadataAge?
+    /// The operations that are still pending for links which have been detached.
+    var abandonedOperations = 0
     private let handleLimit: UInt32
     /// The link of the previous transfer, which saves a lookup for each message.
     private var recent: IncomingLink?
@@ -118,13 +121,16 @@ final class Session: AdapterChannel {
         guard links[request.handle] == nil, !detaching.contains(request.handle) else {
             throw AMQP10Error(.handleInUse, "a link has the handle \(request.handle) already")
         }
+        guard abandonedOperations < Session.abandonedLimit else {
+            throw AMQP10Error(.resourceLimitExceeded, "too many links were detached before they were attached")
+        }
         let link = Link.make(request, in: self)
         links[request.handle] = link
         do { try link.start() } catch { link.fail(error) }
     }
 
     private func receive(_ flow: Performative.Flow) throws(AMQP10Error) {
-        outbox.window.grant(flow.incomingWindow, after: flow.nextIncomingID)
+        outbox.grant(flow.incomingWindow, after: flow.nextIncomingID)
         if let state = flow.link {
             try link(state.handle)?.receive(state, wantsEcho: flow.wantsEcho)
         } else if flow.wantsEcho {

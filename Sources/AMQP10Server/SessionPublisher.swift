@@ -138,7 +138,7 @@ extension SessionPublisher.Run {
     /// Adds the next message, if it continues the run.
     fileprivate mutating func extend(_ number: UInt64, _ delivery: IncomingDelivery, on link: PublishingLink) -> Bool {
         guard self.link === link, number == end, delivery.id == first.id &+ UInt32(truncatingIfNeeded: count),
-            delivery.isSettled == first.isSettled, delivery.settlesSecond == first.settlesSecond
+            delivery.isSettled == first.isSettled
         else { return false }
         count += 1
         return true

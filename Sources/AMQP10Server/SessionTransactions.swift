@@ -37,12 +37,21 @@ final class SessionTransactions {
         guard open[id] != nil else { throw AMQP10Error(.unknownTransaction, "this session has no such transaction") }
     }
 
+    private func hasFinished(_ id: Bytes) -> Bool {
+        let parts = String(decoding: id).split(separator: "-").map { UInt64($0) }
+        guard parts.count == 2, parts[0] == UInt64(session.number), let serial = parts[1] else { return false }
+        return serial <= declaredCount && open[id] == nil
+    }
+
     /// Records a receiver's outcome, which takes effect at the commit.
     func enlist(
         _ tags: ClosedRange<UInt64>, _ outcome: ReceiverOutcome?, _ disposition: Performative.Disposition, in id: Bytes
     ) throws(AMQP10Error) {
         // Clients repeat the state when they settle a delivery after its transaction.
-        guard let outcome, channel.subscriptions.hasUnsettled(in: tags) else { return }
+        guard channel.subscriptions.hasUnsettled(in: tags) else { return }
+        guard let outcome, !disposition.isSettled || !hasFinished(id) else {
+            return disposition.isSettled ? settleByDefault(tags) : ()
+        }
         try check(id)
         let step = NamedTransactions.Step.settleRange(tags, outcome.settlement, annotations: outcome.annotations)
         try asking { () throws(Refusal) in try channel.namedTransactions.add(step, receipt: nil, to: id) }

@@ -9,7 +9,9 @@ import Primitives
 final class TransferOutbox {
     private let writer: FrameWriter
     private let channel: UInt16
-    var window = SendAllowance()
+    private(set) var window = SendAllowance()
+    /// Open while a message may begin. Consuming links wait for it, and the others in `waiting`.
+    let gate = DeliveryGate()
     /// The part of a message that the window had no room for.
     private var rest: (link: OutgoingLink, bytes: Bytes)?
     /// The links that have stopped because the window was closed, in the order in which they continue.
@@ -17,11 +19,16 @@ final class TransferOutbox {
 
     init(_ writer: FrameWriter, channel: UInt16, window: UInt32) {
         (self.writer, self.channel) = (writer, channel)
-        self.window.grant(window, after: nil)
+        grant(window, after: nil)
+    }
+
+    /// Takes the client's window from a `flow`. `resume` must follow.
+    func grant(_ frames: UInt32, after count: UInt32?) {
+        window.grant(frames, after: count)
+        if window.remaining == 0 { gate.close() }
     }
 
     /// Returns whether a link may begin a message. If not, its `resume` is called once it may.
-    @inline(__always)
     func isOpen(for link: OutgoingLink) -> Bool {
         if window.remaining > 0 && rest == nil { return true }
         if !link.waitsForWindow { waiting.append(link) }
@@ -31,7 +38,7 @@ final class TransferOutbox {
 
     func isSending(for link: OutgoingLink) -> Bool { rest?.link === link }
 
-    /// Sends a message, after `isOpen` has allowed it.
+    /// Sends a message, after `isOpen` or the gate has allowed it.
     ///
     /// - Parameter tag: the delivery's tag in the gateway channel.
     func send(_ message: UnsafeRawBufferPointer, tag: UInt64, isSettled: Bool, on link: OutgoingLink) {
@@ -43,9 +50,11 @@ final class TransferOutbox {
             return writer.output.bytes.write(
                 transfer, payload: message, channel: channel, maximumSize: writer.frameLimit)
         }
-        guard !unsent.isEmpty else { return }
-        let left = sendFurtherFrames(unsent, on: link)
-        if !left.isEmpty { rest = (link, Bytes(copying: left)) }
+        if !unsent.isEmpty {
+            let left = sendFurtherFrames(unsent, on: link)
+            if !left.isEmpty { rest = (link, Bytes(copying: left)) }
+        }
+        if window.remaining == 0 { gate.close() }
     }
 
     /// - Returns: what the window has no room for.
@@ -70,6 +79,7 @@ final class TransferOutbox {
             link.waitsForWindow = false
             if !link.hasEnded { link.resume() }
         }
+        if window.remaining > 0 { gate.open() } else { gate.close() }
     }
 
     /// Forgets a link that has been detached, and its incomplete message.

@@ -6,10 +6,17 @@ struct LikePattern: Sendable {
         case anyCharacters
     }
 
-    private var elements: [Element] = []
+    /// The steps that all patterns of an expression may take together, beyond a linear number.
+    static let stepLimit = 1_000_000
 
-    /// - Parameter offset: where the pattern stands in the expression.
-    init(_ text: String, escape: Unicode.Scalar?, at offset: Int) throws(InvalidFilter) {
+    private var elements: [Element] = []
+    private let steps: Int
+
+    /// - Parameters:
+    ///   - offset: where the pattern stands in the expression.
+    ///   - patternCount: how many patterns the expression has.
+    init(_ text: String, escape: Unicode.Scalar?, at offset: Int, of patternCount: Int) throws(InvalidFilter) {
+        steps = LikePattern.stepLimit / max(1, patternCount)
         var isEscaped = false
         for scalar in text.unicodeScalars {
             if !isEscaped && scalar == escape {
@@ -35,7 +42,7 @@ struct LikePattern: Sendable {
     func matches(_ subject: UnsafeRawBufferPointer) -> Bool? {
         var (element, offset) = (0, 0)
         var retry: (element: Int, offset: Int)?
-        for _ in 0..<(1_000_000 + 4 * subject.count) {
+        for _ in 0..<(steps + 4 * subject.count) {
             guard offset < subject.count else { return elements[element...].allSatisfy { $0 == .anyCharacters } }
             let next: Element? = element < elements.count ? elements[element] : nil
             switch next {

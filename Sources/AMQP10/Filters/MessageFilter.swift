@@ -38,6 +38,7 @@ package struct MessageFilter: Sendable {
     private var kinds: [Kind] = []
     private var conditions: [PropertyCondition] = []
     private var expression: SQLExpression?
+    private var expressionLength = 0
 
     package init() {}
 
@@ -54,12 +55,16 @@ package struct MessageFilter: Sendable {
         if kind == .sql {
             guard let text = value.text else { throw InvalidFilter("\(kind.symbol) must be a string") }
             expression = try SQLParser.parse(text)
+            expressionLength = text.utf8.count
         } else {
             conditions += try MessageFilter.conditions(in: value, of: kind)
         }
         kinds.append(kind)
         return true
     }
+
+    /// An estimate of the most work that `matches` does, in units of one copied byte.
+    package func cost(forMessageOf size: Int) -> Int { size + min(size * expressionLength / 16, LikePattern.stepLimit) }
 
     /// Whether the message passes all filters.
     /// - Parameter now: the value of `UTC()` in an SQL filter, in milliseconds since 1970. Nil makes it NULL.

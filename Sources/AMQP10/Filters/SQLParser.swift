@@ -65,14 +65,23 @@ struct SQLParser {
         return isNegated ? .not(test) : test
     }
 
+    /// How many patterns the whole expression has.
+    private var patternCount: Int {
+        var parser = SQLParser(tokens)
+        return tokens.indices.count { index in
+            parser.index = index
+            return parser.take("LIKE")
+        }
+    }
+
     private mutating func pattern() throws(InvalidFilter) -> LikePattern {
         let start = next.offset
         let text = try string()
-        guard take("ESCAPE") else { return try LikePattern(text, escape: nil, at: start) }
+        guard take("ESCAPE") else { return try LikePattern(text, escape: nil, at: start, of: patternCount) }
         let escapeStart = next.offset
         let escape = try string().unicodeScalars
         guard escape.count == 1 else { throw InvalidFilter("ESCAPE needs exactly one character", at: escapeStart) }
-        return try LikePattern(text, escape: escape.first, at: start)
+        return try LikePattern(text, escape: escape.first, at: start, of: patternCount)
     }
 
     private mutating func list() throws(InvalidFilter) -> [SQLExpression] {

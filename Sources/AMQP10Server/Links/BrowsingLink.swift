@@ -13,7 +13,7 @@ final class BrowsingLink: BufferedLink {
     private var shownCount = 0
     /// The size of the largest message so far. The sizes of the next ones are not known beforehand.
     private var largest: Int?
-    /// Whether the link waits for the socket to take the previous page.
+    /// Whether the link waits for the client to take what the connection holds for it.
     private var isThrottled = false
 
     override func start() throws(AMQP10Error) {
@@ -36,7 +36,8 @@ final class BrowsingLink: BufferedLink {
 
     override func wantsMore() {
         guard !isPending, !isThrottled else { return }
-        guard session.connection.gateway.output.waitingBytes == 0 else {
+        let output: ConnectionOutput = session.connection.gateway.output
+        guard output.waitingBytes + output.waitingForCredit < BrowsingLink.pageLimit.bytes else {
             isThrottled = true
             return session.broker.node.schedule(after: .milliseconds(50)) { [self] in
                 isThrottled = false

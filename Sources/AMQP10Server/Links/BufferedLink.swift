@@ -4,11 +4,12 @@ import Primitives
 
 /// An outgoing link whose messages are not deliveries of a queue. They are sent settled, and wait here for credit.
 class BufferedLink: OutgoingLink {
-    /// The bytes of messages that may wait for a link's credit or for its socket.
+    /// The bytes of messages that may wait for a connection's credit or for its socket.
     private static let backlogLimit = 16 << 20
+    private static let shortSize = 4 << 10
 
     private var messages = Ring<Bytes>()
-    private var bytes = 0
+    private var output: ConnectionOutput { session.connection.gateway.output }
 
     /// The client has credit, and no message is waiting.
     func wantsMore() { if drains { finishDrain(available: 0) } }
@@ -18,9 +19,11 @@ class BufferedLink: OutgoingLink {
     /// - Returns: false if the message was dropped, because too much is waiting already.
     @discardableResult
     final func enqueue(_ message: Bytes) -> Bool {
-        guard bytes + session.connection.gateway.output.waitingBytes < BufferedLink.backlogLimit else { return false }
+        // One short message is taken whatever other links hold, so that management requests are still answered.
+        let isFull = output.waitingForCredit + output.waitingBytes >= BufferedLink.backlogLimit
+        guard !isFull || (messages.isEmpty && message.count <= BufferedLink.shortSize) else { return false }
         messages.append(message)
-        bytes += message.count
+        output.waitingForCredit += message.count
         sendWaiting()
         return true
     }
@@ -33,13 +36,18 @@ class BufferedLink: OutgoingLink {
         if messages.isEmpty { wantsMore() }
     }
 
+    override func didEnd() {
+        super.didEnd()
+        while let next = messages.popFirst() { output.waitingForCredit -= next.count }
+    }
+
     private func sendWaiting() {
         while allowance.remaining > 0, !messages.isEmpty, session.outbox.isOpen(for: self),
             let next = messages.popFirst()
         {
-            bytes -= next.count
+            output.waitingForCredit -= next.count
             next.withUnsafeBytes { send($0, tag: session.channel.subscriptions.skipTag(), isSettled: true) }
-            session.connection.gateway.output.didWrite()
+            output.didWrite()
         }
     }
 }

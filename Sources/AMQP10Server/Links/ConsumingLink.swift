@@ -62,7 +62,11 @@ final class ConsumingLink: OutgoingLink, Subscriber, CreditObserver {
         }
         require(subscribe) { [self] subscription in
             self.subscription = subscription
+            guard subscription.readsLog || source.distributionMode != "copy" else {
+                return fail(AMQP10Error(.notImplemented, "a queue without a history cannot be browsed from an offset"))
+            }
             subscription.credit?.observer = self
+            subscription.credit?.gate = session.outbox.gate
             var inForce = SourceTerminus(source.terminus)
             (inForce.defaultOutcome, inForce.outcomes) = (.released, ConsumingLink.outcomes)
             inForce.distributionMode = subscription.readsLog ? "copy" : "move"
@@ -80,8 +84,7 @@ final class ConsumingLink: OutgoingLink, Subscriber, CreditObserver {
     func subscriptionEnded(_ subscription: Subscription, _ reason: SubscriptionEnd) {
         let queue = "queue '\(subscription.queue)'"
         switch reason {
-        case .endedByQueue:
-            fail(AMQP10Error(.resourceDeleted, "\(queue) was deleted, or another consumer has exclusive use of it"))
+        case .endedByQueue: fail(AMQP10Error(.resourceDeleted, "\(queue) was deleted"))
         case .permissionRevoked: fail(AMQP10Error(.unauthorizedAccess, "the user may no longer read \(queue)"))
         case .timedOut: fail(AMQP10Error(.detachForced, "a message from \(queue) was not settled in time"))
         }
@@ -90,8 +93,6 @@ final class ConsumingLink: OutgoingLink, Subscriber, CreditObserver {
     // MARK: Flow control
 
     override func creditChanged() { subscription?.credit?.grant(UInt64(allowance.remaining), drains: drains) }
-
-    override func resume() { subscription?.credit?.release() }
 
     override var flowProperties: [AMQP10Value.Pair] {
         subscription?.credit?.isActive.map { [.init(.symbol("rabbitmq:active"), .boolean($0))] } ?? []
@@ -104,11 +105,10 @@ final class ConsumingLink: OutgoingLink, Subscriber, CreditObserver {
     // MARK: Delivering
 
     func deliver(_ run: inout DeliveryRun) {
-        let (writer, outbox, credit) = (session.connection.writer, session.outbox, run.subscription.credit)
+        let writer = session.connection.writer
         let (isFirst, failures, isSettled) = (!run.history.redelivered, run.history.deliveryCount, isSettled)
         let sizeLimit = request.maximumMessageSize == 0 ? Int.max : Int(clamping: request.maximumMessageSize)
         while true {
-            if !outbox.isOpen(for: self) { credit?.hold() }
             let tag = run.nextStored(sizeLimit: sizeLimit) { message in
                 writer.resetScratch()
                 message.appendAMQP10(isFirstDelivery: isFirst, failures: failures, to: &writer.scratch)
@@ -126,6 +126,8 @@ struct SourceFilters {
     private(set) var messageFilter = MessageFilter()
     /// The filters behind `arguments` and `messageFilter`, as the client sent them.
     private(set) var recognized: [AMQP10Value.Pair] = []
+
+    var hasOffset: Bool { arguments["x-stream-offset"] != nil }
 
     init(_ filters: [AMQP10Value.Pair]) throws(AMQP10Error) {
         for filter in filters {

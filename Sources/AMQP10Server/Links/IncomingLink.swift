@@ -1,13 +1,12 @@
 import AMQP10
 import Gateway
+import Logging
 import Primitives
 
 /// What the first frame of a message says about its settlement.
 struct IncomingDelivery {
     var id: UInt32
     var isSettled: Bool
-    /// The client settles first, after it has seen the outcome.
-    var settlesSecond: Bool
 }
 
 /// A link on which the client sends. It grants credit, and joins the frames of each message.
@@ -17,8 +16,11 @@ class IncomingLink: Link {
     private var deliveryCount: UInt32 = 0
     /// The credit that the client has once it has seen all `flow`s.
     private var credit = 0
-    /// The same without withdrawals, which may cross messages on their way.
-    private var toleratedCredit = 0
+    /// A withdrawal may cross messages on their way, and go-amqp then computes a huge credit. Once there has been one,
+    /// messages beyond the credit are tolerated; the gateway still bounds them.
+    private var hasWithdrawn = false
+    /// Only a link's first rejection is logged.
+    private var hasRejected = false
     private var partial: (delivery: IncomingDelivery, transaction: Bytes?)?
     private var partialBytes = ByteWriter()
 
@@ -34,6 +36,8 @@ class IncomingLink: Link {
     func accept(_ target: TargetTerminus?, properties: [AMQP10Value.Pair] = []) {
         var attach = refusal
         (attach.target, attach.extensions.properties) = (target, properties)
+        // Microsoft's clients ask for the mode `second`, but take only a settled outcome as the end of a send.
+        attach.receiverSettleMode = .first
         attach.maximumMessageSize = UInt64(session.broker.configuration.maxMessageSize)
         deliveryCount = request.initialDeliveryCount ?? 0
         if answer(attach) { updateCredit() }
@@ -49,7 +53,7 @@ class IncomingLink: Link {
         guard wanted > credit ? 4 * (wanted - credit) >= window || credit == 0 : window == 0 && credit > 0 else {
             return
         }
-        (credit, toleratedCredit) = (wanted, max(toleratedCredit, wanted))
+        (credit, hasWithdrawn) = (wanted, hasWithdrawn || wanted == 0)
         sendFlow()
     }
 
@@ -92,14 +96,12 @@ class IncomingLink: Link {
     }
 
     private func begin(_ transfer: Transfer) throws(AMQP10Error) -> (delivery: IncomingDelivery, transaction: Bytes?) {
-        guard toleratedCredit > 0 else { throw AMQP10Error(.transferLimitExceeded, "the link has no credit") }
+        guard credit > 0 || hasWithdrawn else { throw AMQP10Error(.transferLimitExceeded, "the link has no credit") }
         guard let id = transfer.deliveryID else { throw AMQP10Error(.invalidField, "a transfer has no delivery-id") }
         guard transfer.messageFormat ?? 0 == 0 else {
             throw AMQP10Error(.notImplemented, "only the message format 0 is supported")
         }
-        let delivery = IncomingDelivery(
-            id: id, isSettled: request.senderSettleMode == .settled,
-            settlesSecond: transfer.receiverSettleMode ?? request.receiverSettleMode == .second)
+        let delivery = IncomingDelivery(id: id, isSettled: request.senderSettleMode == .settled)
         guard case .transactional(let transaction, _)? = transfer.state else { return (delivery, nil) }
         return (delivery, transaction)
     }
@@ -108,7 +110,8 @@ class IncomingLink: Link {
     ///
     /// - Parameter message: nil if the client has aborted it.
     private func finish(_ message: UnsafeRawBufferPointer?, _ delivery: IncomingDelivery, transaction: Bytes?) {
-        (deliveryCount, credit, toleratedCredit) = (deliveryCount &+ 1, max(0, credit - 1), toleratedCredit - 1)
+        deliveryCount &+= 1
+        if credit > 0 { credit -= 1 } else { sendFlow() }
         let unconfirmedBefore = unconfirmed
         if let message { receive(message: message, delivery, transaction: transaction) }
         if unconfirmed <= unconfirmedBefore { updateCredit() }
@@ -116,7 +119,8 @@ class IncomingLink: Link {
 
     private func checkSize(_ size: Int) throws(AMQP10Error) {
         do { try session.channel.publisher.checkSize(UInt64(size)) } catch {
-            throw AMQP10Error(.messageSizeExceeded, error.text)
+            let limit = session.broker.configuration.maxMessageSize
+            throw AMQP10Error(.messageSizeExceeded, "the message is larger than max_message_size (\(limit) bytes)")
         }
     }
 
@@ -144,12 +148,16 @@ class IncomingLink: Link {
         session.send(
             .disposition(
                 Performative.Disposition(
-                    role: .receiver, first: first.id, last: first.id &+ count &- 1, isSettled: !first.settlesSecond,
+                    role: .receiver, first: first.id, last: first.id &+ count &- 1, isSettled: true,
                     state: state)))
     }
 
     /// Rejects a message. A client that has settled it would not notice that, so its link is detached instead.
     final func reject(_ delivery: IncomingDelivery, _ error: AMQP10Error) {
-        if delivery.isSettled { fail(error) } else { answer(delivery, .rejected(error)) }
+        guard !delivery.isSettled else { return fail(error) }
+        // Many clients do not show the error of an outcome.
+        if !hasRejected { session.connection.gateway.log("message rejected: \(error.text)", level: .warning) }
+        hasRejected = true
+        answer(delivery, .rejected(error))
     }
 }

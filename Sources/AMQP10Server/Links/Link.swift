@@ -39,10 +39,18 @@ class Link {
             case _ where source?.terminus.address == Address.management: ManagementResponseLink.self
             case _ where source?.terminus.capabilities.contains(DirectReplyLink.capability) == true:
                 DirectReplyLink.self
-            case _ where source?.distributionMode == "copy": BrowsingLink.self
+            case _ where source?.distributionMode == "copy" && !namesLog(source, in: session): BrowsingLink.self
             default: ConsumingLink.self
             }
         return kind.init(request, in: session)
+    }
+
+    /// Whether a source seems to be a stream or a queue's history, whose consumers never remove messages.
+    private static func namesLog(_ source: SourceTerminus?, in session: Session) -> Bool {
+        guard let source, (try? SourceFilters(source.filters))?.hasOffset != true else { return true }
+        guard let route = try? Address(source.terminus.address ?? "", acceptsV1: true).route, route.exchange.isEmpty
+        else { return false }
+        return session.broker.node.topology.queue(route.key ?? "", vhost: session.channel.access.vhost)?.type == .stream
     }
 
     // MARK: For subclasses to override
@@ -73,11 +81,11 @@ class Link {
         operationCount += 1
         pendingSince = session.broker.now
         session.connection.gateway.markDirty()
-        let isAwaited = { [self, serial = operationCount] in !hasEnded && serial == operationCount }
+        let isAwaited = { [self, serial = operationCount] in !session.hasEnded && serial == operationCount }
         operation(Operations(on: session.channel, age: session.frameAge, while: isAwaited)) { [self] result in
             guard isAwaited() else { return }
             pendingSince = nil
-            done(result)
+            if hasEnded { session.abandonedOperations -= 1 } else { done(result) }
         }
     }
 
@@ -102,10 +110,25 @@ class Link {
 
     /// Declares an exclusive queue that is deleted with the link, and passes its name on.
     func declareOwnQueue(then next: @escaping (String) -> Void) {
-        require({ $0.declare(QueueRequest("", durable: false, exclusive: true), $1) }) { [self] queue in
-            ownQueue = queue.record.name
-            next(queue.record.name)
+        let declare = { [self] (_: Operations, answer: @escaping Operations.Answer<DeclaredQueue>) in
+            connectionOperations.declare(QueueRequest("", durable: false, exclusive: true)) { [self] result in
+                ownQueue = try? result.get().record.name
+                // The link or its session may have ended in the meantime.
+                if hasEnded { deleteOwnQueue() }
+                answer(result)
+            }
         }
+        require(declare) { next($0.record.name) }
+    }
+
+    /// Operations that go on after the link and its session have ended.
+    private var connectionOperations: Operations {
+        Operations(on: session.channel) { [gateway = session.connection.gateway] in gateway.isOpen }
+    }
+
+    /// If this fails, the queue is deleted with its connection.
+    private func deleteOwnQueue() {
+        if let name = ownQueue.take() { connectionOperations.deleteQueue(name, [], isCounted: false) { _ in } }
     }
 
     /// Declares a durable queue for a version 1 address, unless the queue exists.
@@ -172,11 +195,9 @@ class Link {
     }
 
     func end(deletesOwnQueue: Bool) {
-        (hasEnded, pendingSince) = (true, nil)
+        if isPending { session.abandonedOperations += 1 }
+        hasEnded = true
         didEnd()
-        guard deletesOwnQueue, let ownQueue else { return }
-        // If this fails, the queue is deleted with its connection.
-        let gateway = session.connection.gateway
-        Operations(on: session.channel) { gateway.isOpen }.deleteQueue(ownQueue, [], isCounted: false) { _ in }
+        if deletesOwnQueue { deleteOwnQueue() }
     }
 }

@@ -1,5 +1,6 @@
 import AMQP10
 import Gateway
+import Logging
 import Primitives
 
 /// The property with which both links of a pair are attached.
@@ -50,6 +51,11 @@ final class ManagementRequestLink: IncomingLink {
 
     private func respond(_ response: ManagementResponse) {
         guard let answered = requests.popFirst() else { return }
+        // Some clients show only the status. Looking for a queue that does not exist is no mistake.
+        if response.status >= 400 && (response.status, answered.method) != (404, "GET") {
+            let asked = "\(answered.method.prefix(20)) \(answered.target.prefix(300))"
+            session.connection.gateway.log("\(asked) refused: \(response.body.text ?? "")", level: .warning)
+        }
         let pair = session.links.values.compactMap { $0 as? ManagementResponseLink }.sorted { $0.handle < $1.handle }
             .first { $0.request.name == request.name }
         guard let pair else {

@@ -24,6 +24,8 @@ package final class ConnectionOutput {
     private(set) var lastSent: Instant
     /// Subscriptions with auto-acknowledged deliveries that are settled once the socket has accepted them.
     var autoAcks: [Subscription] = []
+    /// The bytes of the messages that wait on this node for the client's credit.
+    package var waitingForCredit = 0
     /// Subscriptions that are throttled until the client reads again.
     var throttled: [Subscription] = []
 
@@ -136,7 +138,10 @@ package final class ConnectionOutput {
         guard !autoAcks.isEmpty && transport.isWritable && !hasLostSocket else { return }
         var settling: [Subscription] = []
         swap(&settling, &autoAcks)
-        for subscription in settling { subscription.settleWritten() }
+        for subscription in settling {
+            subscription.settleWritten()
+            subscription.credit?.update()
+        }
         settling.removeAll(keepingCapacity: true)
         if autoAcks.isEmpty { swap(&settling, &autoAcks) }
     }

@@ -18,7 +18,7 @@ package protocol CreditObserver: AnyObject {
 ///
 /// The client's credit is enforced here, on its node, so it is exact across failovers. The queue is given the same
 /// credit in steps, as the highest delivery number that it may assign. Messages therefore wait here only if the client
-/// withdraws credit while they are on their way, or while the adapter holds the deliveries.
+/// withdraws credit while they are on their way, or while the adapter's ``DeliveryGate`` is closed.
 package final class Credit {
     private enum Drain {
         case none
@@ -32,12 +32,16 @@ package final class Credit {
         var ready: UInt64? { if case .answered(_, let ready, _) = self { ready } else { nil } }
     }
 
-    /// How long a message waits for credit before other consumers can have it.
-    private static let waitLimit = Interval.milliseconds(500)
+    /// How long a message waits for credit, or for the gate, before other consumers can have it.
+    private static let waitLimits = (credit: Interval.milliseconds(500), gate: Interval.seconds(5))
 
     /// Nil once the subscription has ended, which breaks the reference cycles.
     private var subscription: Subscription?
     package var observer: (any CreditObserver)?
+    /// Set by an adapter that cannot always send what the client has credit for.
+    package var gate: DeliveryGate?
+    /// Whether the gate is to call `resume`.
+    var isStalled = false
     /// The deliveries that the client still allows.
     package private(set) var remaining: UInt64 = 0
     /// Whether the subscription is its queue's single active consumer, as last reported to the observer.
@@ -47,10 +51,10 @@ package final class Credit {
     private var received: UInt64 = 0
     /// The highest delivery number that the queue may assign.
     private var granted: UInt64 = 0
-    private var isHeld = false
     private var waiting = Ring<(number: UInt64, history: MessageHistory, message: Bytes)>()
-    private var waitingBytes = 0
-    /// When the client last had credit while messages were waiting.
+    /// The client's output, which counts the bytes of the waiting messages of all its subscriptions.
+    private let output: ConnectionOutput
+    /// When the waiting messages last made progress.
     private var starvedSince: Instant?
     private var drain = Drain.none
     private var drainCount: UInt64 = 0
@@ -58,13 +62,21 @@ package final class Credit {
     private var isActiveInQueue = false
     private var hasAskedActivity = false
 
-    init(_ subscription: Subscription) { self.subscription = subscription }
+    init(_ subscription: Subscription) { (self.subscription, output) = (subscription, subscription.output) }
 
     /// Whether so many bytes wait here that the queue's leader is to hold the rest back.
     private(set) var isOverfull = false
 
     /// The messages that a stream may deliver now.
-    var allowance: UInt64 { isHeld || !waiting.isEmpty ? 0 : remaining }
+    var allowance: UInt64 { isHeld() || !waiting.isEmpty ? 0 : remaining }
+
+    /// Returns whether the gate is closed. If so, `resume` is called when it opens.
+    @inline(__always)
+    private func isHeld() -> Bool {
+        guard let gate, !gate.isOpen else { return false }
+        gate.stall(self)
+        return true
+    }
 
     // MARK: The client's side
 
@@ -77,17 +89,10 @@ package final class Credit {
         resume()
     }
 
-    /// Keeps further messages here until `release`, because the adapter cannot send them.
-    package func hold() { isHeld = true }
-
-    package func release() {
-        isHeld = false
-        resume()
-    }
-
-    private func resume() {
-        while let subscription, remaining > 0, !isHeld, let next = waiting.popFirst() {
-            waitingBytes -= next.message.count
+    func resume() {
+        while let subscription, remaining > 0, !isHeld(), let next = waiting.popFirst() {
+            output.waitingForCredit -= next.message.count
+            starvedSince = nil
             subscription.hand(firstNumber: next.number, next.history, MessageBodies(next.message))
         }
         subscription?.feed?.wake()
@@ -99,11 +104,28 @@ package final class Credit {
     /// Returns whether a message can be delivered now. If not, it is kept until it can.
     @inline(__always)
     func admits(_ number: UInt64, _ history: MessageHistory, _ message: UnsafeRawBufferPointer) -> Bool {
-        guard remaining == 0 || isHeld else { return true }
-        waiting.append((number, history, Bytes(copying: message)))
-        waitingBytes += message.count
-        subscription?.channel.connection.wake()
+        guard remaining == 0 || isHeld() else { return true }
+        keep(number, history, message)
         return false
+    }
+
+    private func keep(_ number: UInt64, _ history: MessageHistory, _ message: UnsafeRawBufferPointer) {
+        guard let subscription else { return }
+        let limit = subscription.channel.broker.configuration.backlogLimit
+        if output.waitingForCredit >= limit { setOverfull(true) }
+        // Each subscription of the connection could otherwise add a large message before its pause takes effect.
+        guard output.waitingForCredit < 4 * limit || subscription.feed != nil else {
+            return subscription.requeue(number...number, .unused)
+        }
+        waiting.append((number, history, Bytes(copying: message)))
+        output.waitingForCredit += message.count
+        subscription.channel.connection.wake()
+    }
+
+    private func setOverfull(_ isOverfull: Bool) {
+        guard isOverfull != self.isOverfull else { return }
+        self.isOverfull = isOverfull
+        subscription?.updatePause()
     }
 
     @inline(__always)
@@ -134,22 +156,22 @@ package final class Credit {
         guard let subscription, subscription.state == .active else { return }
         if case .none = drain {} else if remaining == 0 { return finishDrain(available: drain.ready) }
         guard let session = subscription.session else { return }
-        let configuration = subscription.channel.broker.configuration
-        if isOverfull ? waiting.isEmpty : waitingBytes >= configuration.backlogLimit {
-            isOverfull.toggle()
-            subscription.updatePause()
-        }
+        let (configuration, isHeld) = (subscription.channel.broker.configuration, isHeld())
+        if waiting.isEmpty && !isHeld { setOverfull(false) }
         var ahead = min(remaining, UInt64(configuration.autoAckWindow))
         ahead -= min(ahead, UInt64(waiting.count))
         let (limit, given) = (received + ahead, max(granted, received))
         switch drain {
         case .none:
             // More credit is passed on in steps, so that it does not cost a command for each message.
-            guard limit < given || (limit > given && 4 * (limit - given) >= ahead) else { return }
+            guard limit < given || (limit > given && !isHeld && 4 * (limit - given) >= ahead) else { return }
             granted = limit
             session.setCredit(subscription.consumer, limit: limit)
         case .wanted:
-            guard waiting.isEmpty, !isHeld, subscription.throttle.flow == .full else { return }
+            // Settled deliveries that the queue has not heard of would count against its prefetch limit.
+            guard waiting.isEmpty, !isHeld, subscription.throttle.flow == .full, !subscription.awaitsSocket else {
+                return
+            }
             if subscription.channel.broker.planted(.drainsEarly) { return finishDrain(available: 0) }
             askForDrain(limit: limit, in: session, consumer: subscription.consumer)
         case .asked: return
@@ -194,18 +216,24 @@ package final class Credit {
 
     // MARK: Giving messages back
 
-    /// Requeues the messages for which the client has withdrawn its credit.
+    /// Requeues the messages that have waited too long: for credit that was withdrawn, or for the gate.
     ///
     /// - Returns: whether the next tick is needed.
     func tick(now: Instant) -> Bool {
-        guard UInt64(waiting.count) > remaining, subscription?.session != nil else {
+        guard let subscription, let session = subscription.session, !waiting.isEmpty else {
             starvedSince = nil
             return false
         }
         let since = starvedSince ?? now
         starvedSince = since
-        guard now - since >= Credit.waitLimit else { return true }
-        requeueWaiting(keeping: Int(remaining))
+        if now - since >= Credit.waitLimits.gate && subscription.mayRequeue {
+            // The queue would assign them again at once.
+            granted = 0
+            session.setCredit(subscription.consumer, limit: 0)
+            requeueWaiting(keeping: 0)
+        } else if now - since >= Credit.waitLimits.credit {
+            requeueWaiting(keeping: Int(clamping: remaining))
+        }
         update()
         return true
     }
@@ -213,7 +241,7 @@ package final class Credit {
     private func requeueWaiting(keeping count: Int) {
         var excess: [UInt64] = []
         while waiting.count > count, let last = waiting.popLast() {
-            waitingBytes -= last.message.count
+            output.waitingForCredit -= last.message.count
             excess.append(last.number)
         }
         for number in excess.reversed() { subscription?.requeue(number...number, .unused) }
@@ -222,6 +250,7 @@ package final class Credit {
     /// Requeues the waiting messages of a subscription that ends.
     func end() {
         requeueWaiting(keeping: 0)
-        (subscription, observer) = (nil, nil)
+        gate?.remove(self)
+        (subscription, observer, gate) = (nil, nil, nil)
     }
 }

@@ -31,7 +31,8 @@ struct StreamArguments {
         guard let position = StreamArguments.position(arguments[StreamArguments.offsetName] ?? "next", now: now) else {
             throw invalid(
                 StreamArguments.offsetName,
-                "expected 'first', 'last', 'next', an integer, a timestamp, or an age such as '1h'")
+                "expected 'first', 'last', 'next', an integer, a timestamp, or an age such as '1h' (Y, M, D, h, m or s)"
+            )
         }
         self.position = position
         guard let matchesUnfiltered = (arguments["x-stream-match-unfiltered"] ?? false).boolean else {

@@ -20,6 +20,8 @@ final class StreamFeed {
     private static let recordCost = 256
     /// An event loop may run a task without a delay before it looks at its sockets again.
     private static let yieldTime = Interval.microseconds(100)
+    /// RabbitMQ's Python client runs its message handler too early if transfers arrive together with the `attach`.
+    private static let firstTransferDelay = Interval.milliseconds(25)
 
     /// False for the history of a queue.
     let isStream: Bool
@@ -51,7 +53,7 @@ final class StreamFeed {
         name = Bytes(cursor.queue.name)
         cursor.onChunks = { [self] in wake() }
         cursor.onEnd = { subscription.endedByQueue() }
-        wake()
+        wake(after: readsAMQP10 ? StreamFeed.firstTransferDelay : .zero)
     }
 
     func close() {
@@ -164,6 +166,7 @@ final class StreamFeed {
 
     private func isSelected(_ message: UnsafeRawBufferPointer) -> Bool {
         guard let selection else { return true }
+        budget -= selection.cost(forMessageOf: message.count)
         let now = subscription.map { Int64(clamping: $0.channel.broker.node.wallTime.milliseconds) }
         return (try? AMQP10Message(message)).map { selection.matches($0, now: now) } ?? false
     }

@@ -113,7 +113,7 @@ extension Subscription {
 
     /// Whether a requeued message gets its old position. A queue that is over its length would drop it, and one that
     /// delays requeued messages would change their order.
-    private var mayRequeue: Bool {
+    var mayRequeue: Bool {
         guard let arguments = queueArguments else { return false }
         let delays = arguments["delayed-retry-type"]
         return !Subscription.isLimited(arguments) && delays != .string("all") && delays != .string("returned")

@@ -174,6 +174,9 @@ package final class Subscription: QueueConsumer {
         if state == .getting { table.free(self) }
     }
 
+    /// Whether auto-acknowledged deliveries are in the output and not settled.
+    var awaitsSocket: Bool { written != nil }
+
     // MARK: Settling
 
     /// Sends the client's decision about deliveries to the queue.

@@ -93,6 +93,8 @@ extension Publisher {
     func takeRoom(_ size: Int) {
         // Under an alarm not even the rest of the message is read.
         if let alarm = broker.alarms.reason { connection.blockForAlarm(alarm, size: 0) }
+        // The channel may hold room for an incomplete message, which is that of the largest one.
+        guard case .none = room else { return }
         if connection.bodiesWithRoom > 0 {
             // Whoever waits keeps the connection from being read, and the body that has room from being finished.
             broker.largeBodies.force(size)

@@ -23,6 +23,7 @@ package struct ArrivedMessage {
     private var creationTime: Int64?
     private var userID: UnsafeRawBufferPointer?
     private var headers: FieldTable?
+    private var directiveCount = 0
 
     /// Checks the structure of the message, so that it can later be delivered section by section.
     ///
@@ -62,6 +63,7 @@ package struct ArrivedMessage {
         case .subject?: subject = value.contents
         case .creationTime?: creationTime = value.integer
         case .userID?:
+            guard value.contents != nil || value.isNull else { throw .invalid("user-id: not binary") }
             // Some clients send an empty value for none.
             userID = value.contents?.isEmpty == false ? value.contents : nil
             guard userID?.count ?? 0 <= 255 else { throw .invalid("user-id: longer than 255 bytes") }
@@ -73,14 +75,22 @@ package struct ArrivedMessage {
     private mutating func readDirective(
         _ name: String, _ value: EncodedValue, in section: MessageSection, now: () -> WallTime
     ) throws(DecodingFailure) {
+        func decode() throws(DecodingFailure) -> FieldValue {
+            // Each value has a budget of its own for decoding.
+            directiveCount += 1
+            guard directiveCount <= 2 * ArrivedMessage.directives.count + 1 else { throw .invalid("\(name): repeated") }
+            return FieldValue(try value.decoded())
+        }
         let isAnnotation = section == .messageAnnotations
         var (header, replaces) = (FieldTable.Field(name, .void), isAnnotation)
         switch name {
-        case _ where ArrivedMessage.directives.contains(name): header.value = FieldValue(try value.decoded())
+        case _ where ArrivedMessage.directives.contains(name): header.value = try decode()
         case "x-exchange" where isAnnotation: return exchange = value.contents.flatMap { $0.count <= 255 ? $0 : nil }
         case "x-routing-key" where isAnnotation:
             return routingKey = value.contents.flatMap { $0.count <= 255 ? $0 : nil }
-        case "x-cc" where isAnnotation: header = FieldTable.Field("CC", FieldValue(try value.decoded()))
+        case "x-cc" where isAnnotation:
+            header = FieldTable.Field("CC", try decode())
+            guard case .array = header.value else { throw .invalid("x-cc: not a list") }
         case "x-opt-delivery-delay" where isAnnotation, "x-opt-delivery-time" where isAnnotation:
             guard let number = value.integer else { throw .invalid("\(name): not a number") }
             let start = name == "x-opt-delivery-time" ? Int64(clamping: now().milliseconds) : 0

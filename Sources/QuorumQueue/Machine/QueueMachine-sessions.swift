@@ -108,11 +108,11 @@ extension QueueMachine {
     /// Notes that the session's progress is to be reported at the end of the entry.
     mutating func touch(_ place: Int) {
         if sessions[place].touchedBy == appliedIndex {
-            touched[sessions[place].touchedPlace].through = sessions[place].lastApplied
+            scratch.touched[sessions[place].touchedPlace].through = sessions[place].lastApplied
         } else {
             sessions[place].touchedBy = appliedIndex
-            sessions[place].touchedPlace = touched.count
-            touched.append((sessions[place].id, sessions[place].lastApplied))
+            sessions[place].touchedPlace = scratch.touched.count
+            scratch.touched.append((sessions[place].id, sessions[place].lastApplied))
         }
     }
 

@@ -56,15 +56,21 @@ public struct QueueMachine: Sendable {
     /// The slot of the one consumer that is served, where only one is.
     var activeSlot: Int?
 
-    /// Sessions that the current entry touched, in order of first touch; empty between entries.
-    var touched: [(session: SessionID, through: UInt64)] = []
-    /// Scratch memory for runs that go back to the queue, and for those among them whose consumers have failed. Both
-    /// are empty between commands.
-    var scratch = (returning: [MessageRun](), failing: [MessageRun]())
+    var scratch = Scratch()
     /// Set if the group is a stream, or a queue that keeps or once kept a history.
     package internal(set) var stream: StreamState?
     /// The simulator's deliberate bugs; not part of the replicated state. `planted(…)` is always false in a server.
     package var planted = BugSwitch<QueueBug>()
+
+    /// Memory that is reused, and no part of the state.
+    struct Scratch: Sendable {
+        /// Sessions that the current entry touched, in order of first touch; empty between entries.
+        var touched: [(session: SessionID, through: UInt64)] = []
+        /// Runs that go back to the queue; empty between commands.
+        var returning: [MessageRun] = []
+        /// Those among them whose consumers have failed; empty between commands.
+        var failing: [MessageRun] = []
+    }
 
     /// The highest session that a gateway opened.
     struct GatewayRecord: Sendable {
@@ -116,8 +122,8 @@ public struct QueueMachine: Sendable {
         let formerlyActive = activeCreditConsumer
         wake()
         entry.headers.withUnsafeBytes { apply($0, of: entry, into: &effects) }
-        for touch in touched { effects.append(.applied(touch.session, through: touch.through)) }
-        touched.removeAll(keepingCapacity: touched.capacity <= 64)
+        for touch in scratch.touched { effects.append(.applied(touch.session, through: touch.through)) }
+        scratch.touched.removeAll(keepingCapacity: scratch.touched.capacity <= 64)
         settleArrivals(into: &effects)
         serveDeadLetters(into: &effects)
         reportActivity(formerly: formerlyActive, into: &effects)
