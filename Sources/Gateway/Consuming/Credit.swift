@@ -164,7 +164,7 @@ package final class Credit {
         switch drain {
         case .none:
             // More credit is passed on in steps, so that it does not cost a command for each message.
-            guard limit < given || (limit > given && !isHeld && 4 * (limit - given) >= ahead) else { return }
+            guard limit < given || (limit > given && !isHeld && 16 * (limit - given) >= ahead) else { return }
             granted = limit
             session.setCredit(subscription.consumer, limit: limit)
         case .wanted:
