@@ -136,8 +136,8 @@ let package = Package(
         module(
             "Links",
             [
-                "AMQP", "AMQPServer", "Gateway", "Primitives", "QuorumQueue", "Topology", nioCore, nioPosix, nioSSL,
-                logging,
+                "AMQP", "AMQP10", "AMQPServer", "Gateway", "Messages", "Primitives", "QuorumQueue", "Topology", nioCore,
+                nioPosix, nioSSL, logging,
             ]),
         module("AMQPClient", ["AMQP", "Primitives", nioCore, nioPosix, nioSSL]),
         module(
@@ -228,7 +228,7 @@ let package = Package(
         tests("SettingsTests", ["Settings", "Gateway", "Primitives", "Replication", "Topology"]),
         tests("FuzzTests", ["FuzzTargets"], exclude: ["Corpus"]),
         tests("HistoryTests", ["History", "Primitives"]),
-        tests("LinksTests", ["AMQP", "Links", "Primitives", "Topology"]),
+        tests("LinksTests", ["AMQP", "AMQP10", "Links", "Primitives", "Topology"]),
         tests("LogStoreTests", ["LogStore", "Primitives"], optimized),
         tests(
             "ManagementTests",

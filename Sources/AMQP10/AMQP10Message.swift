@@ -26,7 +26,7 @@ package enum MessageSection: UInt8, Sendable, CaseIterable {
         }
     }
 
-    init(reading reader: inout ByteReader) throws(DecodingFailure) {
+    package init(reading reader: inout ByteReader) throws(DecodingFailure) {
         guard try reader.readFormatCode() == .described else { throw .invalid("section") }
         let section: MessageSection? =
             if let number = try reader.readUnsigned() {

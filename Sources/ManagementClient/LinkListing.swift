@@ -57,7 +57,8 @@ package enum LinkListing {
 
     /// Describes one end of a shovel, such as `orders at amqp://paris`.
     private static func end(_ prefix: String, of shovel: JSON) -> String {
-        let name = shovel[prefix + "_queue"]?.text ?? shovel[prefix + "_exchange"].map { "exchange \($0.text)" }
+        let node = shovel[prefix + "_queue"] ?? shovel[prefix + "_address"]
+        let name = node?.text ?? shovel[prefix + "_exchange"].map { "exchange \($0.text)" }
         return [name, shovel[prefix + "_uri"]?.text].compactMap { $0 }.joined(separator: " at ")
     }
 

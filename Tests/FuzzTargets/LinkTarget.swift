@@ -104,6 +104,8 @@ private enum LinkInput {
             "src-delete-after queue-length\nsrc-delete-after-duration 90\nreconnect-delay 0.5",
             "ack-mode no-ack\nprefetch-count 70000\nadd-forward-headers true\ndelete-after 3",
             "dest-publish-properties {delivery_mode=2,priority=9,expiration=100,app_id=a",
+            "src-queue\nsrc-protocol amqp10\nsrc-address /queues/%61\nsrc-uri amqp://u@h?sasl=plain&idle_time_out=1",
+            "dest-queue\ndest-protocol amqp10\ndest-address b\ndest-properties {to=a\ndest-message-annotations {x-a=1",
             "src-queue-args {x-max-length=5,x-queue-type=quorum\nsrc-consumer-args {x-priority=1",
         ].map { Array("\($0)\nsrc-uri amqp://\nsrc-queue a\ndest-uri amqp://\ndest-queue b".utf8) }
     }

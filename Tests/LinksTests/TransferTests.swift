@@ -35,7 +35,7 @@ import Testing
                 let answered = unanswered.remove(at: Int(random.next(below: UInt64(unanswered.count))))
                 let isAck = !random.oneIn(10)
                 if isAck { confirmed.insert(answered.message) }
-                window.answer(tag: answered.tag, multiple: false, isAck: isAck)
+                window.answer(tags: answered.tag...answered.tag, isAck: isAck)
             } else if window.isRefused {
                 window.retry()
             } else if window.awaitsRelease {
@@ -55,7 +55,7 @@ import Testing
         window.keepsAnchor = true
         for tag in 1...3 as ClosedRange<UInt64> { window.append(message(tag)) }
         while window.takeNext() != nil {}
-        window.answer(tag: 3, multiple: true, isAck: true)
+        window.answer(tags: 0...3, isAck: true)
         #expect(window.takeAcknowledgement()?.tag == 2)
         #expect(window.awaitsRelease)
         window.release(before: window.confirmedEnd)
@@ -69,8 +69,8 @@ import Testing
         window.resetSource()
         window.append(message(1))
         _ = window.takeNext()
-        window.answer(tag: 1, multiple: false, isAck: true)
-        window.answer(tag: 99, multiple: true, isAck: true)
+        window.answer(tags: 1...1, isAck: true)
+        window.answer(tags: 0...99, isAck: true)
         #expect(window.takeAcknowledgement() == nil && window.inFlight == 1)
     }
 }

@@ -23,14 +23,19 @@ struct DefinitionFields {
 
     subscript(key: String) -> TopologyValue? { table[key].flatMap { $0 == .void ? nil : $0 } }
 
+    /// Whether a key is absent, or has the empty value that a form sends for an unused field.
+    func isBlank(_ key: String) -> Bool {
+        self[key].map { $0 == .string("") || $0.asTable?.fields.isEmpty == true } ?? true
+    }
+
     /// The name under which a renamed key is present. The current name wins.
     func key(_ current: String, formerly old: String) -> String {
         self[current] == nil && self[old] != nil ? old : current
     }
 
-    func uris(_ key: String) throws(InvalidDefinition) -> [LinkURI] {
+    func uris(_ key: String, isAMQP10: Bool = false) throws(InvalidDefinition) -> [LinkURI] {
         guard let value = self[key] else { throw InvalidDefinition("'\(key)' is required") }
-        return try LinkURI.list(value, key: key)
+        return try LinkURI.list(value, key: key, isAMQP10: isAMQP10)
     }
 
     /// Text that fits into an AMQP short string.
@@ -105,7 +110,7 @@ extension TopologyValue {
     }
 
     /// Erlang and PHP write an empty object as an empty list.
-    fileprivate var asTable: TopologyArguments? {
+    var asTable: TopologyArguments? {
         if case .table(let table) = self { return table }
         return self == .list([]) ? TopologyArguments() : nil
     }

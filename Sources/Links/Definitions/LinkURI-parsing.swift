@@ -2,7 +2,7 @@ import Primitives
 package import Topology
 
 extension LinkURI {
-    private typealias Part = ArraySlice<UInt8>
+    typealias Part = ArraySlice<UInt8>
 
     private static let maximumLength = 8_192
     private static let maximumListLength = 64
@@ -16,7 +16,7 @@ extension LinkURI {
     ///
     /// Unlike RabbitMQ, it refuses an unescaped `@` in the path or the query. Such a URI may have an unescaped `/` or
     /// `?` in its password, and then a part of the password would be shown as the host or the virtual host.
-    package init(parsing text: String) throws(InvalidDefinition) {
+    package init(parsing text: String, isAMQP10: Bool = false) throws(InvalidDefinition) {
         guard text.utf8.count <= Self.maximumLength else {
             throw InvalidDefinition("the URI is longer than \(Self.maximumLength) bytes")
         }
@@ -45,6 +45,7 @@ extension LinkURI {
         self.init(host: nil, vhost: nil, redacted: "\(scheme)://\(shown)")
 
         if scheme == "amqps" { (port, tls) = (5671, TLS()) }
+        if isAMQP10 { amqp10 = AMQP10Settings() }
         try readAddress(address)
         if let loginEnd, loginEnd > authority.startIndex {
             let (name, secret) = Self.split(authority[..<loginEnd], at: ":")
@@ -64,7 +65,9 @@ extension LinkURI {
     }
 
     /// Parses the value of a key that holds one URI or a list of them. The result is not empty.
-    package static func list(_ value: TopologyValue, key: String) throws(InvalidDefinition) -> [LinkURI] {
+    package static func list(_ value: TopologyValue, key: String, isAMQP10: Bool = false) throws(InvalidDefinition)
+        -> [LinkURI]
+    {
         let values = if case .list(let values) = value { values } else { [value] }
         guard (1...maximumListLength).contains(values.count) else {
             throw InvalidDefinition("'\(key)' must have between 1 and \(maximumListLength) URIs")
@@ -75,7 +78,7 @@ extension LinkURI {
                 throw InvalidDefinition("'\(key)' must be a URI or a list of URIs")
             }
             do {
-                uris.append(try LinkURI(parsing: text))
+                uris.append(try LinkURI(parsing: text, isAMQP10: isAMQP10))
             } catch {
                 let position = values.count > 1 ? " (entry \(uris.count + 1))" : ""
                 throw InvalidDefinition("'\(key)'\(position) is invalid: \(error)")
@@ -118,6 +121,7 @@ extension LinkURI {
     }
 
     private mutating func readParameter(_ key: String, _ value: String) throws(InvalidDefinition) {
+        if amqp10 != nil, try readAMQP10Parameter(key, value) { return }
         switch key {
         case "heartbeat": heartbeat = try Self.number(value, key: key)
         // A link uses few channels, so the limit has no effect.
@@ -176,7 +180,7 @@ extension LinkURI {
         }
     }
 
-    private static func number<Number: FixedWidthInteger>(
+    static func number<Number: FixedWidthInteger>(
         _ value: String, key: String
     ) throws(InvalidDefinition) -> Number {
         guard let number = Number(value) else {
@@ -192,7 +196,7 @@ extension LinkURI {
     }
 
     /// Replaces the percent escapes.
-    private static func decode(_ part: Part) throws(InvalidDefinition) -> String {
+    static func decode(_ part: Part) throws(InvalidDefinition) -> String {
         var bytes: [UInt8] = []
         var rest = part
         while let byte = rest.popFirst() {

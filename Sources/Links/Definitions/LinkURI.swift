@@ -21,7 +21,8 @@ package struct LinkURI: Hashable, Sendable {
     package var host: String?
     package var port = 5672
     package var tls: TLS?
-    /// Nil stands for `guest` at another broker. In this cluster it stands for all permissions in the virtual host.
+    /// Nil stands for `guest` at another broker, or for an anonymous login with AMQP 1.0. In this cluster it stands
+    /// for all permissions in the virtual host.
     package var user: String?
     package var password: String?
     /// Nil if the URI has no path. A shovel then uses `/`, and a federation link its own virtual host.
@@ -32,6 +33,8 @@ package struct LinkURI: Hashable, Sendable {
     package var heartbeat: UInt16 = 10
     package var frameMax = LinkConnection.frameLimit
     package var connectionTimeout = Interval.seconds(10)
+    /// Nil for an AMQP 0-9-1 end.
+    package var amqp10: AMQP10Settings?
     /// The URI without user, password and query. Only this form may appear in logs, headers and the status.
     package var redacted: String
 

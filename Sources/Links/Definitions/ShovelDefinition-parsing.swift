@@ -11,21 +11,30 @@ extension ShovelDefinition {
         "dest-protocol", "dest-uri", "dest-queue", "dest-queue-args", "dest-exchange", "dest-exchange-key",
         "dest-predeclared", "dest-add-forward-headers", "dest-add-timestamp-header", "dest-publish-properties",
         "dest-deduplicate", "dest-keep-routing",
+        "src-address", "dest-address", "dest-properties", "dest-application-properties", "dest-message-annotations",
         // The names that RabbitMQ used before 3.7.
         "prefetch-count", "delete-after", "add-forward-headers", "add-timestamp-header", "publish-properties",
     ]
 
+    /// The keys of each end that belong to one protocol only.
+    private static let protocolKeys: [String: (amqp091: [String], amqp10: [String])] = [
+        "src": (["src-queue", "src-queue-args", "src-exchange", "src-exchange-key"], ["src-address"]),
+        "dest": (
+            [
+                "dest-queue", "dest-queue-args", "dest-exchange", "dest-exchange-key", "dest-publish-properties",
+                "publish-properties",
+            ], ["dest-address", "dest-properties", "dest-application-properties", "dest-message-annotations"]
+        ),
+    ]
+
     /// Validates the value of a `shovel` parameter by RabbitMQ's rules.
     package init(_ value: TopologyValue) throws(InvalidDefinition) {
-        // This comes first, because such a shovel also has keys that are unknown here.
-        for key in ["src-protocol", "dest-protocol"] {
-            guard case .table(let table) = value, table[key] == .string("amqp10") else { continue }
-            throw InvalidDefinition("'\(key)' is amqp10, but shovels support only amqp091 and local")
-        }
         let fields = try DefinitionFields(value, of: "the shovel's definition", keys: Self.keys)
+        let (from, to) = (try Self.end("src", fields), try Self.end("dest", fields))
         self.init(
-            sourceURIs: try fields.uris("src-uri"), source: try Self.source(fields),
-            targetURIs: try fields.uris("dest-uri"), target: try Self.target(fields))
+            sourceURIs: from.uris, source: try Self.source(fields, address: from.address), targetURIs: to.uris,
+            target: try Self.target(fields, address: to.address))
+        (sourceProtocol, targetProtocol) = (from.protocolName, to.protocolName)
         try readSourceOptions(fields)
         try readTargetOptions(fields)
         try readLifetime(fields)
@@ -36,8 +45,27 @@ extension ShovelDefinition {
         }
     }
 
+    /// Reads what both ends have. Only an AMQP 1.0 end has an address.
+    private static func end(
+        _ end: String, _ fields: DefinitionFields
+    ) throws(InvalidDefinition) -> (protocolName: String, uris: [LinkURI], address: String?) {
+        let name = try fields.choice("\(end)-protocol", among: ["amqp091", "amqp10", "local"]) ?? "amqp091"
+        let isAMQP10 = name == "amqp10"
+        let foreign = protocolKeys[end].map { isAMQP10 ? $0.amqp091 : $0.amqp10 } ?? []
+        if let key = foreign.first(where: { !fields.isBlank($0) }) {
+            throw InvalidDefinition("'\(key)' cannot be set if '\(end)-protocol' is \(name)")
+        }
+        let uris = try fields.uris("\(end)-uri", isAMQP10: isAMQP10)
+        guard isAMQP10 else { return (name, uris, nil) }
+        guard case .string(let address)? = fields["\(end)-address"], (1...2_048).contains(address.utf8.count) else {
+            throw InvalidDefinition("'\(end)-address' is required for amqp10, as a string of at most 2048 bytes")
+        }
+        return (name, uris, address)
+    }
+
     /// Forms send an empty name for the alternative that was not chosen.
-    private static func source(_ fields: DefinitionFields) throws(InvalidDefinition) -> Source {
+    private static func source(_ fields: DefinitionFields, address: String?) throws(InvalidDefinition) -> Source {
+        if let address { return .address(address) }
         let (queue, exchange) = (try fields.name("src-queue") ?? "", try fields.name("src-exchange") ?? "")
         let key = try fields.name("src-exchange-key") ?? ""
         guard queue.isEmpty != exchange.isEmpty else {
@@ -46,7 +74,8 @@ extension ShovelDefinition {
         return queue.isEmpty ? .exchange(exchange, key: key) : .queue(queue)
     }
 
-    private static func target(_ fields: DefinitionFields) throws(InvalidDefinition) -> Target {
+    private static func target(_ fields: DefinitionFields, address: String?) throws(InvalidDefinition) -> Target {
+        if let address { return .address(address) }
         let (exchange, key) = (try fields.name("dest-exchange"), try fields.name("dest-exchange-key"))
         guard let queue = try fields.name("dest-queue"), !queue.isEmpty else { return .exchange(exchange, key: key) }
         guard exchange?.isEmpty ?? true else {
@@ -56,7 +85,6 @@ extension ShovelDefinition {
     }
 
     private mutating func readSourceOptions(_ fields: DefinitionFields) throws(InvalidDefinition) {
-        sourceProtocol = try fields.choice("src-protocol", among: ["amqp091", "local"]) ?? sourceProtocol
         sourceQueueArguments = try Self.queueArguments(fields, key: "src-queue-args")
         isSourcePredeclared = try fields.flag("src-predeclared") ?? false
         consumerArguments = try fields.arguments("src-consumer-args")
@@ -69,7 +97,7 @@ extension ShovelDefinition {
 
     private mutating func readTargetOptions(_ fields: DefinitionFields) throws(InvalidDefinition) {
         func key(_ name: String) -> String { fields.key("dest-" + name, formerly: name) }
-        targetProtocol = try fields.choice("dest-protocol", among: ["amqp091", "local"]) ?? targetProtocol
+        if case .address = target { sectionChanges = try SectionChanges(fields) }
         targetQueueArguments = try Self.queueArguments(fields, key: "dest-queue-args")
         isTargetPredeclared = try fields.flag("dest-predeclared") ?? false
         addsForwardHeaders = try fields.flag(key("add-forward-headers")) ?? false
@@ -93,7 +121,11 @@ extension ShovelDefinition {
         let key = fields.key("src-delete-after", formerly: "delete-after")
         switch fields[key] {
         case nil, .string("never")?: deleteAfter = .never
-        case .string("queue-length")?: deleteAfter = .queueLength
+        case .string("queue-length")?:
+            if case .address = source {
+                throw InvalidDefinition("'\(key)' cannot be queue-length if 'src-protocol' is amqp10")
+            }
+            deleteAfter = .queueLength
         case let value?:
             guard let count = value.asCount else {
                 throw InvalidDefinition("'\(key)' must be never, queue-length or a whole number, 0 or more")
@@ -159,10 +191,9 @@ extension ShovelDefinition {
         guard deleteAfter == .never else { return false }
         switch (source, target) {
         case (_, .exchange(nil, key: nil)): break
-        case (.queue(let from), .queue(let to)), (.queue(let from), .exchange(""?, key: let to?)),
-            (.exchange(let from, _), .exchange(let to?, key: nil)):
-            if !from.hasSameBytes(as: to) { return false }
-        default: return false
+        case (.exchange(let from, _), .exchange(let to?, key: nil)): if !from.hasSameBytes(as: to) { return false }
+        case (_, .exchange(""?, key: let to?)): if source.queue?.hasSameBytes(as: to) != true { return false }
+        default: guard let to = target.queue, source.queue?.hasSameBytes(as: to) == true else { return false }
         }
         return sourceURIs.contains { from in
             from.host == nil

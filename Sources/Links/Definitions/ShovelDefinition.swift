@@ -6,12 +6,34 @@ package struct ShovelDefinition: Hashable, Sendable {
     package enum Source: Hashable, Sendable {
         case queue(String)
         case exchange(String, key: String)
+        /// A node of an AMQP 1.0 broker.
+        case address(String)
+
+        /// The queue, if the definition names one.
+        var queue: String? {
+            switch self {
+            case .queue(let name): name
+            case .exchange: nil
+            case .address(let address): ShovelDefinition.queue(at: address)
+            }
+        }
     }
 
     package enum Target: Hashable, Sendable {
         case queue(String)
         /// A message keeps its own exchange or routing key where this has nil.
         case exchange(String?, key: String?)
+        /// A node of an AMQP 1.0 broker.
+        case address(String)
+
+        /// The queue, if the definition names one.
+        var queue: String? {
+            switch self {
+            case .queue(let name): name
+            case .exchange: nil
+            case .address(let address): ShovelDefinition.queue(at: address)
+            }
+        }
     }
 
     /// When the shovel deletes itself.
@@ -25,7 +47,7 @@ package struct ShovelDefinition: Hashable, Sendable {
     /// Not empty, like `targetURIs`.
     package var sourceURIs: [LinkURI]
     package var targetURIs: [LinkURI]
-    /// `amqp091` or `local`, as the status reports it. Both use the same code.
+    /// `amqp091`, `local` or `amqp10`, as the status reports it. The first two use the same code.
     package var sourceProtocol = "amqp091"
     package var targetProtocol = "amqp091"
     package var source: Source
@@ -49,6 +71,8 @@ package struct ShovelDefinition: Hashable, Sendable {
     package var addsTimestampHeader = false
     /// The properties that replace those of each message. It has no headers.
     package var publishProperties = BasicProperties()
+    /// What is set in each message for an AMQP 1.0 target.
+    package var sectionChanges = SectionChanges()
     /// Whether a Warren target recognizes redeliveries of another broker by their content (`dest-deduplicate`).
     package var deduplicatesByContent = true
     /// Whether messages enter the target queue with their own exchange and routing key (`dest-keep-routing`).
@@ -58,5 +82,12 @@ package struct ShovelDefinition: Hashable, Sendable {
 
     package init(sourceURIs: [LinkURI], source: Source, targetURIs: [LinkURI], target: Target) {
         (self.sourceURIs, self.source, self.targetURIs, self.target) = (sourceURIs, source, targetURIs, target)
+    }
+
+    /// The queue that an AMQP 1.0 address means in this cluster, if it is `/queues/NAME` or a plain name.
+    private static func queue(at address: String) -> String? {
+        guard address.hasPrefix("/") else { return address }
+        guard address.hasPrefix("/queues/") else { return nil }
+        return try? LinkURI.decode(Array(address.utf8).dropFirst("/queues/".utf8.count))
     }
 }

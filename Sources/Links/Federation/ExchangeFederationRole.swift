@@ -19,6 +19,8 @@ final class ExchangeFederationRole: LinkRole {
     private var current: InternalExchange?
     /// The link keeps the cluster's name until it restarts, because the name of its queue contains it.
     private let downstream: FederationSite
+    /// What the present connection to the upstream has found there.
+    private var upstream: FederationSite?
     private let filter: FederationFilter
     /// The last declaration of the exchange type `x-federation-upstream` has had no answer.
     private var isTypeUnanswered = false
@@ -46,6 +48,7 @@ final class ExchangeFederationRole: LinkRole {
     // MARK: Declaring
 
     func prepareSource(_ source: LinkConnection, done: @escaping (SourceQueue) -> Void) {
+        upstream = source.site
         let queue = queueName(at: source)
         let arguments = FederationNames.queueArguments(definition, serverProperties: source.serverProperties)
         ensureUpstreamExchange(at: source) { [self] in
@@ -137,9 +140,9 @@ final class ExchangeFederationRole: LinkRole {
         current?.update { for binding in due { $0.resend(binding) } }
     }
 
-    func rewrite(_ messages: inout [LinkMessage], from source: LinkConnection, to target: LinkURI) {
-        var hop: FieldTable = ["uri": .string(source.uri.redacted), "exchange": .string(id.name)]
-        hop.fields += source.site.fields
+    func rewrite(_ messages: inout [LinkMessage], from source: LinkURI, to target: LinkURI) {
+        var hop: FieldTable = ["uri": .string(source.redacted), "exchange": .string(id.name)]
+        hop.fields += upstream?.fields ?? []
         FederationHeaders.rewrite(&messages, trustsUserID: definition.trustsUserID) { message, headers in
             FederationHeaders.addExchangeHop(hop, isRedelivered: message.isRedelivered, to: &headers, filter: filter)
         }

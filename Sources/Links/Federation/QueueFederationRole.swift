@@ -87,8 +87,8 @@ final class QueueFederationRole: LinkRole {
 
     // MARK: Messages
 
-    func rewrite(_ messages: inout [LinkMessage], from source: LinkConnection, to target: LinkURI) {
-        let hop: FieldTable = ["uri": .string(source.uri.redacted), "queue": .string(id.name)]
+    func rewrite(_ messages: inout [LinkMessage], from source: LinkURI, to target: LinkURI) {
+        let hop: FieldTable = ["uri": .string(source.redacted), "queue": .string(id.name)]
         FederationHeaders.rewrite(&messages, trustsUserID: definition.trustsUserID) { message, headers in
             FederationHeaders.addQueueHop(hop, of: message, to: &headers)
             return true

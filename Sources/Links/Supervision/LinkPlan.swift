@@ -53,10 +53,10 @@ package struct LinkPlan: Hashable, Sendable {
         switch definition {
         case .federation: return id.kind == .queue ? topology.queue(id.name, vhost: id.vhost) : nil
         case .shovel(let shovel):
-            if let uri = shovel.sourceURIs.first, uri.host == nil, case .queue(let name) = shovel.source {
+            if let uri = shovel.sourceURIs.first, uri.host == nil, let name = shovel.source.queue {
                 return topology.queue(name, vhost: uri.vhost ?? "/")
             }
-            guard let uri = shovel.targetURIs.first, uri.host == nil, case .queue(let name) = shovel.target else {
+            guard let uri = shovel.targetURIs.first, uri.host == nil, let name = shovel.target.queue else {
                 return nil
             }
             return topology.queue(name, vhost: uri.vhost ?? "/")

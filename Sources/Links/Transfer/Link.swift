@@ -11,10 +11,7 @@ import QuorumQueue
 /// The two ends fail and reconnect independently. While the target is away or full, the link keeps its messages instead
 /// of requeueing them, because a source may count a requeue as a failed delivery and drop the message in the end.
 package final class Link {
-    private enum Consumer: Equatable {
-        case none, changing
-        case active(tag: String)
-    }
+    private enum Consumer { case none, changing, active }
 
     private enum Phase: Equatable {
         case running
@@ -71,16 +68,13 @@ package final class Link {
         (options, prefetch) = (role.options, role.options.prefetch)
         reporter = LinkReporter(id, context)
         let random = context.broker.randomNumber()
-        source = LinkEnd(options.sourceURIs, longestDelay: options.reconnectDelay, random: random)
-        target = LinkEnd(options.targetURIs, longestDelay: options.reconnectDelay, random: random >> 32)
+        let delay = options.reconnectDelay
+        source = LinkEnd(options.sourceURIs, address: options.amqp10Source?.name, longestDelay: delay, random: random)
+        target = LinkEnd(options.targetURIs, address: options.amqp10Target, longestDelay: delay, random: random >> 32)
         limit = TransferLimit(options.deleteAfter)
         lastFingerprint = context.broker.randomNumber() >> 1
         (startedAt, lastDelivery, lastAnswer) = (context.now, context.now, context.now)
     }
-
-    /// The connection to the source, if the role has prepared it.
-    package var preparedSource: LinkConnection? { source.prepared }
-    package var preparedTarget: LinkConnection? { target.prepared }
 
     var status: LinkStatus {
         var status = reporter.status
@@ -109,7 +103,9 @@ package final class Link {
         }
         if case .draining = phase { drain() }
         guard phase == .running else { return }
-        reporter.report(state, reason: source.failure ?? target.failure ?? target.connection?.blockedReason)
+        let state = state
+        let held = state == .refused ? target.connection?.refusalReason : target.connection?.blockedReason
+        reporter.report(state, reason: source.failure ?? target.failure ?? held)
     }
 
     /// A confirmed anchor does not count, because releasing it needs an answer from the source.
@@ -127,20 +123,19 @@ package final class Link {
     }
 
     private func send() {
-        guard let connection = target.prepared, connection.blockedReason == nil else { return }
-        while let (message, mayRepeat) = window.takeNext() {
-            if window.inFlight == 1 { lastAnswer = context.now }
-            if needsRound {
-                var round = LinkRound(
-                    link: token, epoch: epoch, number: context.nextNumber(), window: options.prefetch,
-                    matchesContent: hashesContent)
-                round.sharesSource = hashesContent && sharing.isShared != false
-                connection.begin(round)
-                needsRound = false
-            }
-            guard connection.publish(message, mayRepeat: mayRepeat, mandatory: options.hasSingleTarget) else { return }
+        guard let connection = target.prepared, connection.blockedReason == nil, window.findNext() else { return }
+        if window.inFlight == 0 { lastAnswer = context.now }
+        if needsRound {
+            var round = LinkRound(
+                link: token, epoch: epoch, number: context.nextNumber(), window: options.prefetch,
+                matchesContent: hashesContent)
+            round.sharesSource = hashesContent && sharing.isShared != false
+            target.amqp091?.begin(round)
+            needsRound = false
         }
-        connection.flush()
+        if let problem = connection.publish(from: &window, mandatory: options.hasSingleTarget) {
+            connection.fail(problem)
+        }
     }
 
     private func retryRefused() {
@@ -158,11 +153,11 @@ package final class Link {
         }
     }
 
-    private func adjustConsumer(_ connection: LinkConnection) {
+    private func adjustConsumer(_ connection: any EndConnection) {
         let wantsMessages = phase == .running && !limit.isReached && role.wantsMessages
-        if case .active(let tag) = consumer, !wantsMessages {
+        if consumer == .active && !wantsMessages {
             consumer = .changing
-            connection.call(.basicCancel(BasicCancel(consumerTag: tag))) { [self] _ in
+            connection.cancelConsumer { [self] in
                 consumer = .none
                 advance()
             }
@@ -172,8 +167,10 @@ package final class Link {
             target.blockedReason == nil, context.now >= sharing.nextCheck
         else { return }
         consumer = .changing
-        guard hashesContent, target.supportsLinks else { return consume(queue, on: connection) }
-        connection.countConsumers(of: queue.name) { [self] count in
+        guard hashesContent, target.supportsLinks, let source = source.amqp091 else {
+            return consume(queue, on: connection)
+        }
+        source.countConsumers(of: queue.name) { [self] count in
             let wasShared = sharing.isShared
             guard phase == .running, sharing.found(otherConsumers: count != 0, at: context.now) else {
                 return consumer = .none
@@ -183,19 +180,19 @@ package final class Link {
         }
     }
 
-    private func consume(_ queue: SourceQueue, on connection: LinkConnection) {
-        var consume = BasicConsume(
-            queue: queue.name, consumerTag: queue.consumerTag, arguments: queue.consumerArguments)
-        stream.resume(&consume.arguments, at: context.broker.node.wallTime)
-        if connection.supportsLinks { consume.arguments[LinkFrame.consumerArgument] = .int64(Int64(bitPattern: token)) }
-        connection.call(.basicConsume(consume)) { [self] reply in
-            guard case .basicConsumeOk(let accepted) = reply else { return connection.fail("unexpected \(reply.name)") }
-            (consumer, lastDelivery) = (.active(tag: accepted.consumerTag), context.now)
+    private func consume(_ queue: SourceQueue, on connection: any EndConnection) {
+        var queue = queue
+        stream.resume(&queue.consumerArguments, at: context.broker.node.wallTime)
+        if connection.supportsLinks {
+            queue.consumerArguments[LinkFrame.consumerArgument] = .int64(Int64(bitPattern: token))
+        }
+        connection.consume(from: queue) { [self] in
+            (consumer, lastDelivery) = (.active, context.now)
             advance()
         }
     }
 
-    private func take(_ messages: inout [LinkMessage], from connection: LinkConnection) {
+    private func take(_ messages: inout [LinkMessage], from connection: any EndConnection) {
         lastDelivery = context.now
         if limit.remaining != nil { messages = messages.filter { limit.admit(isRedelivered: $0.isRedelivered) } }
         guard window.count + messages.count <= 2 * Int(options.prefetch) else {
@@ -203,14 +200,14 @@ package final class Link {
         }
         for index in messages.indices { messages[index].fingerprint = fingerprint(of: messages[index]) }
         if let last = messages.last { stream.move(past: last) }
-        role.rewrite(&messages, from: connection, to: target.uri)
+        role.rewrite(&messages, from: connection.uri, to: target.uri)
         for message in messages { window.append(message) }
     }
 
     private func fingerprint(of message: LinkMessage) -> UInt64 {
         if hashesContent { return Fingerprint.ofContent(message) }
         if let identity = message.identity { return Fingerprint.of(identity: identity, message) }
-        // A stream does not identify its messages, because it never delivers one again.
+        // Neither a stream, which never delivers a message again, nor an AMQP 1.0 source identifies its messages.
         reporter.status.guarantee = .atLeastOnce
         lastFingerprint += 1
         return lastFingerprint
@@ -242,11 +239,11 @@ package final class Link {
     /// Acknowledges the last message of an idle link. The source first proves that it has seen all earlier
     /// acknowledgements, and the target then forgets the messages' content.
     private func releaseAnchor() {
-        guard window.awaitsRelease, !isAsking, let source = source.prepared, let target = target.prepared else {
+        guard window.awaitsRelease, !isAsking, let source = source.amqp091, let target = target.amqp091 else {
             return
         }
         isAsking = true
-        source.call(.basicQos(BasicQos(prefetchCount: prefetch))) { [self] _ in
+        source.synchronize { [self] in
             guard window.awaitsRelease, target === self.target.prepared, !needsRound else { return isAsking = false }
             let end = window.confirmedEnd
             target.forget { [self] in
@@ -259,9 +256,11 @@ package final class Link {
 
     private func checkLimit(now: Instant) {
         if let duration = options.deleteAfterDuration, now - startedAt >= duration { return finish() }
-        guard window.isEmpty, let connection = source.prepared, let queue else { return }
+        guard window.isEmpty, source.prepared != nil, let queue else { return }
         guard !limit.isReached else { return finish() }
-        guard limit.isByLength, case .active = consumer, now - lastDelivery >= Link.idleTime, !isAsking else { return }
+        guard limit.isByLength, consumer == .active, now - lastDelivery >= Link.idleTime, !isAsking,
+            let connection = source.amqp091
+        else { return }
         // Other consumers may have taken some of the messages, or they may have expired.
         isAsking = true
         let asked = lastDelivery
@@ -302,10 +301,7 @@ package final class Link {
             if open == 0 { abort() }
         }
         if let connection = target.connection { connection.close(then: closed) } else { closed() }
-        guard let connection = source.prepared else { return closed() }
-        // The reply shows that the source has taken the last acknowledgement.
-        connection.call(.basicQos(BasicQos(prefetchCount: prefetch))) { _ in connection.close(then: closed) }
-        connection.setReading(true)
+        if let connection = source.prepared { connection.closeSource(then: closed) } else { closed() }
     }
 
     /// Closes both sockets at once.
@@ -321,28 +317,24 @@ package final class Link {
 }
 
 extension Link: LinkConnectionOwner {
-    func opened(_ connection: LinkConnection) {
+    func opened(_ connection: any EndConnection) {
         guard phase == .running else { return }
         guard connection === source.connection else {
-            return role.prepareTarget(connection) { [self] in
-                connection.call(.confirmSelect(ConfirmSelect())) { [self] _ in
-                    target.notePrepared(at: context.now)
-                    endsChanged()
-                }
-            }
-        }
-        role.prepareSource(connection) { [self] queue in
-            connection.call(.basicQos(BasicQos(prefetchCount: prefetch))) { [self] _ in
-                self.queue = queue
-                source.notePrepared(at: context.now)
-                limit.sourceOpened(length: queue.length)
-                sharing.connected(heartbeat: connection.uri.heartbeat, at: context.now)
-                // With a prefetch count of 1, the anchor would keep the source from delivering.
-                hashesContent =
-                    !connection.supportsLinks && options.hasSingleTarget && options.deduplicatesByContent
-                    && options.prefetch > 1 && !isStream
+            return connection.prepareTarget(for: role) { [self] in
+                target.notePrepared(at: context.now)
                 endsChanged()
             }
+        }
+        connection.prepareSource(for: role, prefetch: prefetch) { [self] queue in
+            self.queue = queue
+            source.notePrepared(at: context.now)
+            limit.sourceOpened(length: queue.length)
+            sharing.connected(heartbeat: connection.uri.heartbeat, at: context.now)
+            // With a prefetch count of 1, the anchor would keep the source from delivering.
+            hashesContent =
+                source.amqp091?.supportsLinks == false && options.hasSingleTarget && options.deduplicatesByContent
+                && options.prefetch > 1 && !isStream
+            endsChanged()
         }
     }
 
@@ -360,7 +352,7 @@ extension Link: LinkConnectionOwner {
         advance()
     }
 
-    func received(from connection: LinkConnection) {
+    func received(from connection: any EndConnection) {
         var deliveries: [LinkMessage] = []
         swap(&deliveries, &connection.deliveries)
         if connection === source.prepared, !deliveries.isEmpty, phase == .running {
@@ -368,8 +360,8 @@ extension Link: LinkConnectionOwner {
         }
         if connection === target.prepared, !connection.confirms.isEmpty {
             let before = window.forwarded
-            for (tag, multiple, isAck) in connection.confirms {
-                window.answer(tag: tag, multiple: multiple, isAck: isAck || context.planted(.ignoresRefusals))
+            for (tags, isAck) in connection.confirms {
+                window.answer(tags: tags, isAck: isAck || context.planted(.ignoresRefusals))
             }
             lastAnswer = context.now
             if window.forwarded > before {
@@ -383,7 +375,7 @@ extension Link: LinkConnectionOwner {
         advance()
     }
 
-    func failed(_ connection: LinkConnection, _ reason: String) {
+    func failed(_ connection: any EndConnection, _ reason: String) {
         let delay: Interval?
         if connection === source.connection {
             delay = source.noteFailure(reason, at: context.now)

@@ -34,19 +34,20 @@ final class LinkCleanUp: LinkConnectionOwner {
         done.take()?()
     }
 
-    func opened(_ connection: LinkConnection) {
+    func opened(_: any EndConnection) {
+        guard let connection else { return }
         role.cleanUp(connection, reason) { [self] in
             closeDeadline = context.now + .seconds(2)
             connection.close { [self] in done.take()?() }
         }
     }
 
-    func failed(_ connection: LinkConnection, _ reason: String) {
+    func failed(_ connection: any EndConnection, _ reason: String) {
         guard untried.isEmpty else { return connect() }
         context.broker.logger.warning(
             "the queue of a deleted link may remain at \(connection.uri): \(reason)", metadata: id.metadata)
         abort()
     }
 
-    func received(from connection: LinkConnection) { (connection.deliveries, connection.confirms) = ([], []) }
+    func received(from connection: any EndConnection) { (connection.deliveries, connection.confirms) = ([], []) }
 }

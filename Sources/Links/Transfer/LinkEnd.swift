@@ -7,6 +7,8 @@ struct LinkEnd {
     private static let provenAfter = Interval.seconds(10)
 
     private let uris: [LinkURI]
+    /// The address of an AMQP 1.0 end; nil for AMQP 0-9-1.
+    private let address: String?
     private let longestDelay: Interval?
     private var index: Int
     /// The attempts that have failed since a connection last worked.
@@ -14,24 +16,32 @@ struct LinkEnd {
     private var preparedAt: Instant?
 
     /// Set from the attempt to connect until the failure.
-    var connection: LinkConnection?
+    var connection: (any EndConnection)?
     /// When to connect; nil while there is a connection, and after giving up.
     private(set) var nextAttempt: Instant? = .zero
     /// Why the last connection failed; nil once another one is prepared.
     private(set) var failure: String?
 
     /// - Parameter random: chooses the first URI, so that links spread over a cluster's nodes.
-    init(_ uris: [LinkURI], longestDelay: Interval?, random: UInt64) {
+    init(_ uris: [LinkURI], address: String?, longestDelay: Interval?, random: UInt64) {
+        self.address = address
         (self.uris, self.longestDelay, index) = (uris, longestDelay, Int(random % UInt64(uris.count)))
     }
 
     var uri: LinkURI { uris[index] }
     /// The connection, once the role has prepared it.
-    var prepared: LinkConnection? { preparedAt == nil ? nil : connection }
+    var prepared: (any EndConnection)? { preparedAt == nil ? nil : connection }
+    /// The prepared connection, for what only AMQP 0-9-1 can do: deduplication, and looking at a queue.
+    var amqp091: LinkConnection? { address == nil ? prepared as? LinkConnection : nil }
 
     mutating func connectIfDue(name: String, _ context: LinkContext, owner: any LinkConnectionOwner) {
         guard let due = nextAttempt, due <= context.now else { return }
-        (connection, nextAttempt) = (LinkConnection(to: uri, name: name, context, owner: owner), nil)
+        nextAttempt = nil
+        if let address {
+            connection = AMQP10EndConnection(to: uri, address: address, name: name, context, owner: owner)
+        } else {
+            connection = LinkConnection(to: uri, name: name, context, owner: owner)
+        }
     }
 
     mutating func notePrepared(at now: Instant) { (preparedAt, failure) = (now, nil) }

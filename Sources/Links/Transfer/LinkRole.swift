@@ -5,7 +5,8 @@ import Topology
 
 /// What distinguishes a shovel from the two kinds of federation link. A ``Link`` does everything else.
 ///
-/// The `prepare` calls are repeated for each new connection. A role reports a problem by failing the connection.
+/// The `prepare` calls are repeated for each new AMQP 0-9-1 connection. A role reports a problem by failing the
+/// connection.
 package protocol LinkRole: AnyObject {
     var options: LinkOptions { get }
     /// Whether the link should consume now. It is asked after every event, and several times a second.
@@ -13,11 +14,9 @@ package protocol LinkRole: AnyObject {
 
     func prepareSource(_ source: LinkConnection, done: @escaping (SourceQueue) -> Void)
     func prepareTarget(_ target: LinkConnection, done: @escaping () -> Void)
-    /// Sets the exchange, the routing key and the properties with which a batch of messages is published.
-    func rewrite(_ messages: inout [LinkMessage], from source: LinkConnection, to target: LinkURI)
+    /// Gives a batch of messages the format, the address and the properties with which it is published.
+    func rewrite(_ messages: inout [LinkMessage], from source: LinkURI, to target: LinkURI)
     /// Called several times a second, and whenever the metadata have changed.
-    ///
-    /// - Parameter link: has the connections that are prepared.
     func update(_ link: Link, topologyChanged: Bool)
 
     /// Whether `cleanUp` has anything to do.
@@ -38,6 +37,10 @@ package struct LinkOptions: Hashable, Sendable {
     /// Not empty, like `targetURIs`. A URI without a virtual host means `/`.
     package var sourceURIs: [LinkURI]
     package var targetURIs: [LinkURI]
+    /// What an AMQP 1.0 source is asked for, with its address as the name; nil for AMQP 0-9-1.
+    package var amqp10Source: SourceQueue?
+    /// The address of an AMQP 1.0 target; nil for AMQP 0-9-1.
+    package var amqp10Target: String?
     /// At least 1.
     package var prefetch: UInt16 = 1_000
     /// The longest wait before reconnecting; nil if the link gives up after a failure.
@@ -56,7 +59,7 @@ package struct LinkOptions: Hashable, Sendable {
 }
 
 /// The queue from which a link consumes.
-package struct SourceQueue: Sendable {
+package struct SourceQueue: Hashable, Sendable {
     package var name: String
     /// Empty to let the broker choose one.
     package var consumerTag: String

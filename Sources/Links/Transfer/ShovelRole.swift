@@ -1,4 +1,5 @@
 import AMQP
+import AMQP10
 import Gateway
 import Logging
 import Primitives
@@ -25,6 +26,11 @@ final class ShovelRole: LinkRole {
             options.prefetch = max(2, min(options.prefetch, UInt16(clamping: count)))
         }
         if case .queue = definition.target { options.hasSingleTarget = true }
+        if case .address(let address) = definition.target { options.amqp10Target = address }
+        if case .address(let address) = definition.source {
+            options.amqp10Source = SourceQueue(
+                address, consumerTag: definition.consumerTag, consumerArguments: definition.consumerArguments)
+        }
         options.deduplicatesByContent = definition.deduplicatesByContent
         self.options = options
         if case .exchange(let exchange, let key) = definition.source {
@@ -58,6 +64,7 @@ final class ShovelRole: LinkRole {
                     finish(name, 0)
                 }
             }
+        case .address: preconditionFailure("an AMQP 1.0 source has an AMQP 0-9-1 connection")
         }
     }
 
@@ -93,7 +100,7 @@ final class ShovelRole: LinkRole {
                 }
                 target.fail(refused.text)
             }
-        case .exchange: done()
+        case .exchange, .address: done()
         }
     }
 
@@ -118,12 +125,15 @@ final class ShovelRole: LinkRole {
 
     // MARK: Messages
 
-    func rewrite(_ messages: inout [LinkMessage], from source: LinkConnection, to target: LinkURI) {
-        let (exchange, key): (Bytes?, Bytes?) =
-            switch definition.target {
-            case .queue(let name): (Bytes(), Bytes(name))
-            case .exchange(let name, let key): (name.map { Bytes($0) }, key.map { Bytes($0) })
-            }
+    func rewrite(_ messages: inout [LinkMessage], from source: LinkURI, to target: LinkURI) {
+        let (exchange, key): (Bytes?, Bytes?)
+        switch definition.target {
+        case .queue(let name): (exchange, key) = (Bytes(), Bytes(name))
+        case .exchange(let name, let routingKey):
+            (exchange, key) = (name.map { Bytes($0) }, routingKey.map { Bytes($0) })
+        case .address: return rewriteForAMQP10(&messages)
+        }
+        if options.amqp10Source != nil { messages.convertToAMQP091() }
         for index in messages.indices {
             if definition.keepsRouting {
                 messages[index].origin = (messages[index].exchange, messages[index].routingKey)
@@ -133,7 +143,7 @@ final class ShovelRole: LinkRole {
         }
         let replaced = definition.publishProperties
         guard definition.addsForwardHeaders || definition.addsTimestampHeader || !replaced.flags.isEmpty else { return }
-        let record = definition.addsForwardHeaders ? forwardRecord(from: source.uri, to: target) : nil
+        let record = definition.addsForwardHeaders ? forwardRecord(from: source, to: target) : nil
         let seconds = Int64(clamping: context.broker.node.wallTime.milliseconds / 1_000)
         for index in messages.indices {
             // Properties that cannot be decoded are left for the target to judge.
@@ -152,6 +162,25 @@ final class ShovelRole: LinkRole {
         }
     }
 
+    /// The shovel's own marks are annotations, so that the bare message stays as it is.
+    private func rewriteForAMQP10(_ messages: inout [LinkMessage]) {
+        if options.amqp10Source == nil { messages.convertToAMQP10() }
+        var changes = definition.sectionChanges
+        func annotate(_ name: String, _ value: AMQP10Value) {
+            changes.annotations.removeAll { $0.key.text == name }
+            changes.annotations.append(AMQP10Value.Pair(.symbol(name), value))
+        }
+        if definition.addsForwardHeaders {
+            annotate("x-opt-shovelled-by", .string(context.clusterName))
+            annotate("x-opt-shovel-type", .string("dynamic"))
+            annotate("x-opt-shovel-name", .string(id.name))
+        }
+        if definition.addsTimestampHeader {
+            annotate("x-opt-shovelled-timestamp", .long(Int64(clamping: context.broker.node.wallTime.milliseconds)))
+        }
+        changes.apply(to: &messages)
+    }
+
     private func forwardRecord(from source: LinkURI, to target: LinkURI) -> FieldValue {
         var fields: [(String, String?)] = [
             ("shovelled-by", context.clusterName), ("shovel-type", "dynamic"), ("shovel-name", id.name),
@@ -160,10 +189,12 @@ final class ShovelRole: LinkRole {
         switch definition.source {
         case .queue(let name): fields.append(("src-queue", name))
         case .exchange(let name, let key): fields += [("src-exchange", name), ("src-exchange-key", key)]
+        case .address(let address): fields.append(("src-address", address))
         }
         switch definition.target {
         case .queue(let name): fields.append(("dest-queue", name))
         case .exchange(let name, let key): fields += [("dest-exchange", name), ("dest-exchange-key", key)]
+        case .address(let address): fields.append(("dest-address", address))
         }
         return .table(FieldTable(fields.compactMap { name, text in text.map { FieldTable.Field(name, .string($0)) } }))
     }

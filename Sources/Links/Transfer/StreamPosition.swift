@@ -1,10 +1,12 @@
 import AMQP
+import AMQP10
+import Messages
 import Primitives
 
 /// Where a link that reads a stream continues on a new connection. A stream does not redeliver, so the link would
 /// otherwise begin again at the offset in its definition.
 struct StreamPosition {
-    /// The name of the consumer's argument, and of the header with a message's offset.
+    /// The name of the consumer's argument, and of the header or the annotation with a message's offset.
     static let key = "x-stream-offset"
 
     private var isStream = false
@@ -29,6 +31,14 @@ struct StreamPosition {
 
     private func offset(of message: LinkMessage) -> Int64? {
         guard isStream else { return nil }
+        guard message.format == .amqp091 else {
+            let annotations = message.body.withUnsafeBytes { (try? AMQP10Message($0))?.annotations }
+            switch annotations?.last(where: { $0.key.text == StreamPosition.key })?.value {
+            case .long(let offset)?: return offset
+            case .ulong(let offset)?: return Int64(exactly: offset)
+            default: return nil
+            }
+        }
         let properties = try? message.properties.withUnsafeBytes { try BasicProperties(decoding: $0) }
         return properties?.headers?[StreamPosition.key]?.integer
     }

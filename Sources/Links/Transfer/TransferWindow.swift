@@ -57,11 +57,19 @@ package struct TransferWindow {
         if !message.isDropped { pending += 1 }
     }
 
+    /// Moves to the next message to publish, and returns whether there is one that may be sent now.
+    mutating func findNext() -> Bool {
+        guard !isRefused, inFlight < sendLimit else { return false }
+        while cursor < end && slots[cursor - base].state != .waiting { cursor += 1 }
+        return cursor < end
+    }
+
+    /// The size of the message that `findNext` has found.
+    var nextSize: Int { messages[cursor - base].size }
+
     /// Returns the next message to publish, and whether the target may have it already.
     package mutating func takeNext() -> (message: LinkMessage, mayRepeat: Bool)? {
-        guard !isRefused, inFlight < sendLimit else { return nil }
-        while cursor < end && slots[cursor - base].state != .waiting { cursor += 1 }
-        guard cursor < end else { return nil }
+        guard findNext() else { return nil }
         let index = cursor - base
         let (message, wasSent) = (messages[index], slots[index].wasSent)
         (slots[index].state, slots[index].wasSent) = (.sent, true)
@@ -70,11 +78,12 @@ package struct TransferWindow {
         return (message, wasSent || message.isRedelivered)
     }
 
-    /// Takes a `basic.ack` or a `basic.nack` of the target. Tags that are not in flight are ignored.
-    package mutating func answer(tag: UInt64, multiple: Bool, isAck: Bool) {
-        guard tag >= firstTag, tag - firstTag < UInt64(publishes.count) else { return }
-        let last = Int(tag - firstTag)
-        for index in (multiple ? 0 : last)...last where publishes[index] >= 0 {
+    /// Takes the target's answer to a range of publishes. Tags that are answered already are ignored, and so is a
+    /// range that goes beyond the last publish.
+    package mutating func answer(tags: ClosedRange<UInt64>, isAck: Bool) {
+        guard tags.upperBound >= firstTag, tags.upperBound - firstTag < UInt64(publishes.count) else { return }
+        let (first, last) = (Int(max(tags.lowerBound, firstTag) - firstTag), Int(tags.upperBound - firstTag))
+        for index in first...last where publishes[index] >= 0 {
             // A message before `base` came from a source connection that is gone.
             if publishes[index] >= base { settle(publishes[index] - base, isAck: isAck) }
             publishes[index] = -1

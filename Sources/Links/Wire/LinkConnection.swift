@@ -4,16 +4,7 @@ import Gateway
 import Primitives
 import QuorumQueue
 
-/// What a connection reports to its link. Messages and confirms come in batches.
-protocol LinkConnectionOwner: AnyObject {
-    func opened(_ connection: LinkConnection)
-    /// The connection is closed, and reports nothing more.
-    func failed(_ connection: LinkConnection, _ reason: String)
-    /// The connection has new `deliveries` or `confirms`, or another `blockedReason`.
-    func received(from connection: LinkConnection)
-}
-
-/// One end of a link: an AMQP 0-9-1 client with one channel for messages and one for declarations.
+/// An AMQP 0-9-1 end of a link: a client with one channel for messages and one for declarations.
 ///
 /// When the connection fails or is closed, the callbacks of its requests are dropped.
 package final class LinkConnection {
@@ -55,9 +46,10 @@ package final class LinkConnection {
     private var onForgotten: (() -> Void)?
     private var onClosed: (() -> Void)?
 
-    /// What has arrived and the owner has not taken yet.
+    var prefetch: UInt16 = 0
+    var consumerTag = ""
     var deliveries: [LinkMessage] = []
-    var confirms: [(tag: UInt64, multiple: Bool, isAck: Bool)] = []
+    var confirms: [TargetAnswer] = []
     /// Set while an alarm of the broker blocks the connection.
     private(set) var blockedReason: String?
 
@@ -72,7 +64,6 @@ package final class LinkConnection {
     package var serverProperties: FieldTable { handshake.serverProperties }
     /// Whether the broker is a Warren cluster that knows links.
     package var supportsLinks: Bool { handshake.supportsLinks }
-    package var isOpen: Bool { phase == .open }
 
     // MARK: Requests
 
@@ -116,15 +107,20 @@ package final class LinkConnection {
 
     // MARK: Messages
 
-    /// Buffers a message until `flush`.
-    ///
-    /// - Returns: false if its properties do not fit into a frame; the connection has failed then.
-    func publish(_ message: LinkMessage, mayRepeat: Bool, mandatory: Bool) -> Bool {
+    func publish(from window: inout TransferWindow, mandatory: Bool) -> String? {
         let frameMax = handshake.frameMax
-        guard message.properties.count + 12 + FrameFormat.overhead <= frameMax else {
-            fail("a message has \(message.properties.count) bytes of properties, but frame_max is \(frameMax)")
-            return false
+        while let (message, mayRepeat) = window.takeNext() {
+            guard message.properties.count + 12 + FrameFormat.overhead <= frameMax else {
+                return "a message has \(message.properties.count) bytes of properties, but frame_max is \(frameMax)"
+            }
+            write(message, mayRepeat: mayRepeat, mandatory: mandatory)
         }
+        flush()
+        return nil
+    }
+
+    private func write(_ message: LinkMessage, mayRepeat: Bool, mandatory: Bool) {
+        let frameMax = handshake.frameMax
         if supportsLinks { write(.mark(message.fingerprint, mayRepeat: mayRepeat)) }
         if supportsLinks, let (exchange, key) = message.origin { write(.origin(exchange: exchange, key: key)) }
         message.exchange.withUnsafeBytes { exchange in
@@ -140,7 +136,6 @@ package final class LinkConnection {
             }
         }
         if output.count >= 256 << 10 { flush() }
-        return true
     }
 
     func begin(_ round: LinkRound) { if supportsLinks { write(.round(round)) } }
@@ -159,7 +154,7 @@ package final class LinkConnection {
         flush()
     }
 
-    func flush() {
+    private func flush() {
         guard !output.isEmpty else { return }
         output.withUnsafeBytes { socket?.write($0) }
         if output.count > 1 << 20 { output = ByteWriter() } else { output.removeAll() }
@@ -175,12 +170,9 @@ package final class LinkConnection {
 
     // MARK: Time and ending
 
-    /// Sends heartbeats and enforces the time limits.
     func tick() {
         let now = context.now
-        if phase == .opening && now - openedAt > uri.connectionTimeout {
-            return fail("the connection was not established within \(uri.connectionTimeout.nanoseconds / 1_000_000) ms")
-        }
+        if phase == .opening && now - openedAt > uri.connectionTimeout { return fail(uri.timeoutReason) }
         guard phase == .open else { return }
         let heartbeat = Interval.seconds(UInt64(handshake.heartbeat))
         if heartbeat > .zero && now - lastSent >= heartbeat / 2 {
@@ -195,16 +187,12 @@ package final class LinkConnection {
         }
     }
 
-    /// Closes the connection because of a problem. The link reconnects.
-    ///
-    /// - Parameter reason: one line for an operator, without credentials.
     package func fail(_ reason: String) {
         let owner = owner
         abort()
         owner?.failed(self, reason)
     }
 
-    /// Closes the connection in order, and calls `done` when the broker has agreed or the socket has failed.
     func close(then done: @escaping () -> Void) {
         guard phase == .open else {
             abort()
@@ -217,7 +205,6 @@ package final class LinkConnection {
         )
     }
 
-    /// Closes the socket without telling the owner.
     func abort() {
         socket?.close()
         (phase, socket, owner, onForgotten) = (.closed, nil, nil, nil)
@@ -249,7 +236,7 @@ extension LinkConnection: LinkSocketDelegate {
         for event in events where phase != .closed {
             switch event {
             case .delivery(let message): deliveries.append(message)
-            case .confirm(let tag, let multiple, let isAck): confirms.append((tag, multiple, isAck))
+            case .confirm(let tag, let multiple, let isAck): confirms.append(((multiple ? 0 : tag)...tag, isAck))
             case .returned: failAfterConfirms("the target queue does not exist")
             case .forgotten: onForgotten.take()?()
             case .method(let method, channel: 0): take(method)

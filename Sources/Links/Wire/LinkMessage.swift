@@ -1,7 +1,10 @@
+package import Messages
 package import Primitives
 
 /// A message on its way through a link. Its parts share the memory into which it was read.
 package struct LinkMessage: Sendable {
+    /// In the format of AMQP 1.0, `body` has all sections, and the address and the properties are empty.
+    package var format = MessageFormat.amqp091
     /// At most 255 bytes, like `routingKey`.
     package var exchange = Bytes()
     package var routingKey = Bytes()

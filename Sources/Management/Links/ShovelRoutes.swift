@@ -87,10 +87,12 @@ struct ShovelRoutes {
         switch shovel.source {
         case .queue(let name): ends.append(("src_queue", name))
         case .exchange(let name, let key): ends += [("src_exchange", name), ("src_exchange_key", key)]
+        case .address(let address): ends.append(("src_address", address))
         }
         switch shovel.target {
         case .queue(let name): ends.append(("dest_queue", name))
         case .exchange(let name, let key): ends += [("dest_exchange", name), ("dest_exchange_key", key)]
+        case .address(let address): ends.append(("dest_address", address))
         }
         return ends
     }

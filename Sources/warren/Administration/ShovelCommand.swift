@@ -73,6 +73,9 @@ struct ShovelCommand: AsyncParsableCommand {
         @Option(help: ArgumentHelp("Binding key for the source exchange.", valueName: "key"))
         var srcExchangeKey: String?
 
+        @Option(help: ArgumentHelp("AMQP 1.0 address to take messages from, instead of a queue.", valueName: "address"))
+        var srcAddress: String?
+
         @Option(help: ArgumentHelp("URI of the destination. Repeat it for several nodes.", valueName: "uri"))
         var destUri: [String] = []
 
@@ -88,6 +91,9 @@ struct ShovelCommand: AsyncParsableCommand {
         @Option(help: ArgumentHelp("Routing key to publish with (default: each message's own).", valueName: "key"))
         var destExchangeKey: String?
 
+        @Option(help: ArgumentHelp("AMQP 1.0 address to send to, instead of a queue.", valueName: "address"))
+        var destAddress: String?
+
         @Option(
             help: ArgumentHelp(
                 "Delete the shovel after this many messages, or after those that the queue has at the start.",
@@ -101,6 +107,8 @@ struct ShovelCommand: AsyncParsableCommand {
             let names: [String: String?] = [
                 "src-queue": srcQueue, "src-exchange": srcExchange, "src-exchange-key": srcExchangeKey,
                 "dest-queue": destQueue, "dest-exchange": destExchange, "dest-exchange-key": destExchangeKey,
+                "src-address": srcAddress, "src-protocol": srcAddress == nil ? nil : "amqp10",
+                "dest-address": destAddress, "dest-protocol": destAddress == nil ? nil : "amqp10",
             ]
             var keys: [String: JSON?] = names.mapValues { $0.map(JSON.string) }
             keys["src-uri"] = try LinkOptions.uris(srcUri, file: srcUriFile)

@@ -1,0 +1,71 @@
+import AMQP10
+import Primitives
+
+extension LinkURI {
+    /// The options of an AMQP 1.0 end.
+    package struct AMQP10Settings: Hashable, Sendable {
+        /// The SASL mechanism, if the URI asks for one.
+        package enum Mechanism: String, Sendable { case anon, plain, external }
+
+        package var mechanism: Mechanism?
+        /// The host name of the `open` frame.
+        package var hostname: String?
+        package var containerID: String?
+        /// In milliseconds; 0 for none. Some hosted brokers refuse less than a minute.
+        package var idleTimeout: UInt32 = 60_000
+    }
+
+    /// Reads a query parameter by the names of RabbitMQ's AMQP 1.0 client, and returns whether it is one of them.
+    mutating func readAMQP10Parameter(_ key: String, _ value: String) throws(InvalidDefinition) -> Bool {
+        // These would reach another user or virtual host than the ones that the shovel's author is checked for.
+        if host == nil && (key == "sasl" || key == "hostname") {
+            throw InvalidDefinition("'\(key)' cannot be set in a URI without a host")
+        }
+        switch key {
+        case "sasl":
+            let mechanism = AMQP10Settings.Mechanism(rawValue: value)
+            // As in RabbitMQ, `none` leaves the choice to the rest of the URI.
+            guard mechanism != nil || value == "none" else {
+                throw InvalidDefinition("the URI's sasl must be anon, plain, external or none")
+            }
+            guard mechanism != .plain || user != nil else {
+                throw InvalidDefinition("the URI has sasl=plain but no user")
+            }
+            amqp10?.mechanism = mechanism
+        case "hostname": amqp10?.hostname = value
+        case "container_id": amqp10?.containerID = value
+        case "idle_time_out": amqp10?.idleTimeout = try Self.number(value, key: key)
+        case "heartbeat": amqp10?.idleTimeout = 1_000 * UInt32(try Self.number(value, key: key) as UInt16)
+        case "max_frame_size":
+            frameMax = try Self.number(value, key: key)
+            guard frameMax >= AMQP10Frame.minimumMaximumSize else {
+                throw InvalidDefinition("the URI's max_frame_size must be at least 512")
+            }
+        default: return false
+        }
+        return true
+    }
+
+    /// - Parameter containerID: used unless the URI has one.
+    func amqp10Configuration(containerID: String) -> AMQP10ClientConfiguration {
+        let settings = amqp10 ?? AMQP10Settings()
+        var configuration = AMQP10ClientConfiguration(
+            containerID: settings.containerID ?? containerID, authentication: authentication(settings.mechanism))
+        configuration.maximumFrameSize = min(frameMax, LinkConnection.frameLimit)
+        if let host {
+            configuration.hostname = settings.hostname ?? vhost.map { "vhost:\($0)" } ?? host
+            configuration.idleTimeout = settings.idleTimeout
+        } else {
+            configuration.hostname = "vhost:\(vhost ?? "/")"
+        }
+        return configuration
+    }
+
+    private func authentication(_ mechanism: AMQP10Settings.Mechanism?) -> AMQP10ClientConfiguration.Authentication {
+        // The adapter takes the user of a local end without a password from its socket.
+        if host == nil && password == nil { return .withoutSASL }
+        if mechanism == .external || usesExternalLogin { return .external }
+        guard let user, mechanism != .anon else { return .anonymous }
+        return .plain(user: user, password: password ?? "guest")
+    }
+}

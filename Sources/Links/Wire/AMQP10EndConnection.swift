@@ -1,0 +1,336 @@
+import AMQP
+import AMQP10
+import Gateway
+import Messages
+import Primitives
+
+/// An AMQP 1.0 end of a shovel: a connection with one session and one link.
+///
+/// A source's credit is the prefetch count less the unsettled messages. A target's `accepted` is a confirm, and any
+/// other outcome is a refusal.
+final class AMQP10EndConnection: EndConnection {
+    private enum Phase { case opening, open, closing, closed }
+
+    /// RabbitMQ's highest `max_message_size`.
+    private static let messageLimit = 512 << 20
+    private static let attachTimeout = Interval.seconds(60)
+    /// A target that allows no message and answers none for this long counts as blocked.
+    private static let blockedAfter = Interval.seconds(2)
+
+    let uri: LinkURI
+    private let address: String
+    /// The name of the link. It is unique, so that a broker does not take it for the resumption of another.
+    private let linkName: String
+    private let context: LinkContext
+    private let client: AMQP10Client
+    private var owner: (any LinkConnectionOwner)?
+    private var socket: (any LinkSocket)?
+    private var phase = Phase.opening
+    private var link: AMQP10ClientLink?
+    /// `askedAt` is when the connection or the link was asked for.
+    private var (askedAt, lastSent, lastReceived): (Instant, Instant, Instant)
+    private var isReading = true
+    private var onAttached: (() -> Void)?
+    private var onClosed: (() -> Void)?
+
+    var deliveries: [LinkMessage] = []
+    /// Zero while the link wants no messages.
+    private var prefetch = 0
+    /// The IDs of the deliveries that are not acknowledged. The last one has the tag `lastTag`.
+    private var unsettled = Ring<UInt32>()
+    /// The number of messages that were received or sent.
+    private var lastTag: UInt64 = 0
+
+    var confirms: [TargetAnswer] = []
+    private(set) var blockedReason: String?
+    private(set) var refusalReason: String?
+    /// When the target last allowed or answered a message.
+    private var lastProgress: Instant
+
+    init(to uri: LinkURI, address: String, name: String, _ context: LinkContext, owner: any LinkConnectionOwner) {
+        (self.uri, self.address, self.context, self.owner) = (uri, address, context, owner)
+        linkName = "\(name) \(String(context.broker.randomNumber(), radix: 16))"
+        (askedAt, lastSent, lastReceived, lastProgress) = (context.now, context.now, context.now, context.now)
+        var configuration = uri.amqp10Configuration(containerID: linkName)
+        configuration.maximumMessageSize = AMQP10EndConnection.messageLimit
+        configuration.properties = [("product", "Warren"), ("platform", "Swift"), ("connection_name", name)].map {
+            AMQP10Value.Pair(.symbol($0.0), .string($0.1))
+        }
+        client = AMQP10Client(configuration)
+        socket = context.dial(uri, for: self)
+    }
+
+    /// AMQP 1.0 has no counterpart of `LinkFrame`.
+    var supportsLinks: Bool { false }
+
+    private func attach(_ request: Performative.Attach, then done: @escaping () -> Void) {
+        (link, onAttached, askedAt) = (client.session.attach(request), done, context.now)
+        flush()
+    }
+
+    private func flush() {
+        client.flush { bytes in
+            socket?.write(bytes)
+            lastSent = context.now
+        }
+    }
+
+    /// Completes a request that needs no answer, in a later turn of the event loop like any other.
+    private func complete(_ done: @escaping () -> Void) {
+        context.broker.node.schedule(after: .zero) { [self] in if phase == .open { done() } }
+    }
+
+    // MARK: As a source
+
+    /// An AMQP 1.0 source has nothing to declare.
+    func prepareSource(for role: any LinkRole, prefetch: UInt16, done: @escaping (SourceQueue) -> Void) {
+        self.prefetch = Int(prefetch)
+        guard let queue = role.options.amqp10Source else { return fail("the source is not an AMQP 1.0 address") }
+        done(queue)
+    }
+
+    func consume(from queue: SourceQueue, done: @escaping () -> Void) {
+        var request = Performative.Attach.receiver(
+            name: queue.consumerTag.isEmpty ? linkName : queue.consumerTag, from: address)
+        // What the link holds when it is lost must return to the source.
+        request.source?.defaultOutcome = .released
+        request.source?.outcomes = ["amqp:accepted:list", "amqp:released:list"]
+        request.apply(consumerArguments: queue.consumerArguments)
+        attach(request) { [self] in
+            guard link?.answer?.senderSettleMode != .settled else {
+                return fail("the source settles messages before it sends them, so they could be lost")
+            }
+            done()
+        }
+    }
+
+    func cancelConsumer(done: @escaping () -> Void) {
+        prefetch = 0
+        if let link { client.session.grant(0, to: link) }
+        flush()
+        complete(done)
+    }
+
+    func acknowledge(through tag: UInt64) {
+        while lastTag - UInt64(unsettled.count) < tag, let id = unsettled.popFirst() {
+            client.session.settle(id, as: .accepted)
+        }
+        renewCredit()
+        flush()
+    }
+
+    private func renewCredit() {
+        guard let link, link.role == .receiver, prefetch > unsettled.count else { return }
+        let room = UInt32(prefetch - unsettled.count)
+        if link.credit <= room / 2 { client.session.grant(room, to: link) }
+    }
+
+    func setReading(_ isOn: Bool) {
+        guard isOn != isReading else { return }
+        (isReading, lastReceived) = (isOn, context.now)
+        socket?.setReading(isOn)
+    }
+
+    // MARK: As a target
+
+    func prepareTarget(for role: any LinkRole, done: @escaping () -> Void) {
+        var request = Performative.Attach.sender(name: linkName, to: address)
+        request.source?.outcomes = ["accepted", "rejected", "released", "modified"].map { "amqp:\($0):list" }
+        attach(request, then: done)
+    }
+
+    func publish(from window: inout TransferWindow, mandatory: Bool) -> String? {
+        guard let link else { return nil }
+        let (session, limit) = (client.session, link.answer?.maximumMessageSize ?? 0)
+        while session.canSend(on: link) && window.findNext() {
+            if limit > 0 && window.nextSize > limit {
+                // The messages before it are finished first.
+                guard window.inFlight == 0 else { break }
+                return "a message has \(window.nextSize) bytes, but the target's max-message-size is \(limit)"
+            }
+            guard let (message, _) = window.takeNext() else { break }
+            message.body.withUnsafeBytes { _ = session.send($0, on: link) }
+            (lastTag, lastProgress) = (lastTag + 1, context.now)
+            if client.bufferedByteCount >= 256 << 10 { flush() }
+        }
+        flush()
+        return nil
+    }
+
+    private func take(_ disposition: Performative.Disposition) {
+        // Delivery IDs wrap around, so they are compared by how far they are behind the next one.
+        func tag(of id: UInt32) -> Int64 {
+            Int64(lastTag) + 1 - Int64(Int32(bitPattern: client.session.nextDeliveryID &- id))
+        }
+        let (first, last) = (max(1, tag(of: disposition.first)), min(Int64(lastTag), tag(of: disposition.last)))
+        guard disposition.role == .receiver, link?.role == .sender, first <= last else { return }
+        switch disposition.state {
+        case .accepted?: break
+        case .rejected(let error)?:
+            refusalReason = "the target rejected a message" + (error.map { ": \($0.line)" } ?? "")
+        case .released?: refusalReason = "the target released a message, for example because it has no route"
+        case .modified?: refusalReason = "the target returned a message as modified"
+        default:
+            guard disposition.isSettled else { return }
+            refusalReason = "the target settled a message without accepting it"
+        }
+        confirms.append((UInt64(first)...UInt64(last), disposition.state == .accepted))
+        lastProgress = context.now
+    }
+
+    private func updateBlocked() {
+        guard let link, link.role == .sender, link.state == .attached else { return }
+        if client.session.canSend(on: link) { lastProgress = context.now }
+        let isBlocked = context.now - lastProgress >= AMQP10EndConnection.blockedAfter
+        blockedReason = isBlocked ? "the target grants no credit" : nil
+    }
+
+    // MARK: Time and ending
+
+    func tick() {
+        let now = context.now
+        if phase == .opening && now - askedAt > uri.connectionTimeout { return fail(uri.timeoutReason) }
+        guard phase == .open else { return }
+        if let interval = client.heartbeatInterval, now - lastSent >= interval {
+            client.sendHeartbeat()
+            flush()
+        }
+        updateBlocked()
+        guard isReading else { return }
+        let idleTimeout = Interval.milliseconds(UInt64(client.configuration.idleTimeout))
+        if idleTimeout > .zero && now - lastReceived > idleTimeout * 2 {
+            fail("the broker missed its heartbeats")
+        } else if onAttached != nil && now - askedAt > AMQP10EndConnection.attachTimeout {
+            fail("the broker did not answer attach")
+        }
+    }
+
+    func fail(_ reason: String) {
+        let owner = owner
+        abort()
+        owner?.failed(self, reason)
+    }
+
+    /// A link that is detached first returns its messages without counting a failed delivery.
+    func close(then done: @escaping () -> Void) {
+        guard phase == .open else {
+            abort()
+            return done()
+        }
+        (phase, owner, onAttached, onClosed) = (.closing, nil, nil, done)
+        setReading(true)
+        if let link { client.session.detach(link) } else { client.close() }
+        flush()
+    }
+
+    /// The broker answers the `detach` after it has taken the dispositions before it.
+    func closeSource(then done: @escaping () -> Void) { close(then: done) }
+
+    func abort() {
+        socket?.close()
+        (phase, socket, owner, onAttached) = (.closed, nil, nil, nil)
+        onClosed.take()?()
+    }
+}
+
+extension AMQP10EndConnection: LinkSocketDelegate {
+    func socketConnected() { flush() }
+
+    func socketFailed(_ reason: String) { fail(reason) }
+
+    func socketReceived(_ bytes: UnsafeRawBufferPointer) {
+        lastReceived = context.now
+        var rest = bytes
+        var batch = MessageBatch()
+        var failure: String?
+        do throws(AMQP10ClientFailure) {
+            while phase != .closed, failure == nil, let event = try client.nextEvent(from: &rest) {
+                guard case .message(let delivery) = event else {
+                    failure = handle(event)
+                    continue
+                }
+                if batch.isEmpty { batch.reserve(delivery.payload.count + rest.count) }
+                batch.append { $0.write(delivery.payload) }
+                unsettled.append(delivery.id)
+            }
+        } catch {
+            failure = error.description.asOneLine
+        }
+        for payload in batch.take() {
+            lastTag += 1
+            var message = LinkMessage()
+            (message.format, message.body, message.deliveryTag) = (.amqp10, payload, lastTag)
+            deliveries.append(message)
+        }
+        if let failure {
+            flush()
+            // The messages that were accepted before a failure need not be sent again.
+            if !confirms.isEmpty { owner?.received(from: self) }
+            return fail(failure)
+        }
+        renewCredit()
+        updateBlocked()
+        flush()
+        owner?.received(from: self)
+    }
+
+    /// Returns the reason if the event ends the connection.
+    private func handle(_ event: AMQP10ClientEvent) -> String? {
+        switch event {
+        case .opened:
+            phase = .open
+            owner?.opened(self)
+        case .attached:
+            lastProgress = context.now
+            onAttached.take()?()
+        case .disposition(let disposition): take(disposition)
+        case .message, .flow, .drained: break
+        case .detached(_, let error):
+            client.close()
+            if phase != .closing { return error?.line ?? "the broker detached the link" }
+        case .ended(let error):
+            client.close()
+            return error?.line ?? "the broker ended the session"
+        case .closed(let error): return error?.line ?? "the broker closed the connection"
+        }
+        return nil
+    }
+}
+
+extension AMQP10Error {
+    fileprivate var line: String { summary.asOneLine }
+}
+
+extension String {
+    /// A broker's text as it may appear in a log line. Some brokers send whole stack traces.
+    fileprivate var asOneLine: String {
+        String(decoding: clipped(toBytes: 400).utf8.map { $0 < 0x20 ? 0x20 : $0 }, as: UTF8.self)
+    }
+}
+
+extension Performative.Attach {
+    /// Asks for what RabbitMQ's consumer arguments mean in AMQP 1.0. Other arguments have no counterpart.
+    fileprivate mutating func apply(consumerArguments arguments: FieldTable) {
+        if let priority = arguments["x-priority"]?.integer {
+            extensions.properties = [AMQP10Value.Pair(.symbol("rabbitmq:priority"), .int(Int32(clamping: priority)))]
+        }
+        for (argument, filter) in [
+            (StreamPosition.key, "rabbitmq:stream-offset-spec"), ("x-stream-filter", "rabbitmq:stream-filter"),
+            ("x-stream-match-unfiltered", "rabbitmq:stream-match-unfiltered"),
+        ] {
+            guard let value = arguments[argument].flatMap(Self.filterValue) else { continue }
+            let described = AMQP10Value.described(descriptor: .symbol(filter), value)
+            source?.filters.append(AMQP10Value.Pair(.symbol(filter), described))
+        }
+    }
+
+    private static func filterValue(of argument: FieldValue) -> AMQP10Value? {
+        switch argument {
+        case .string(let text): .string(text)
+        case .bool(let flag): .boolean(flag)
+        case .timestamp(let seconds): .timestamp(Int64(min(seconds, UInt64(Int64.max) / 1_000)) * 1_000)
+        case .array(let values): .list(values.compactMap(filterValue))
+        default: argument.integer.map { .ulong(UInt64(clamping: $0)) }
+        }
+    }
+}

@@ -1,0 +1,72 @@
+import AMQP
+import Primitives
+
+/// What a connection reports to its link. Messages and confirms come in batches.
+protocol LinkConnectionOwner: AnyObject {
+    func opened(_ connection: any EndConnection)
+    /// The connection is closed, and reports nothing more.
+    func failed(_ connection: any EndConnection, _ reason: String)
+    /// The connection has new `deliveries` or `confirms`, another `blockedReason`, or room for more messages.
+    func received(from connection: any EndConnection)
+}
+
+/// The target's answer to a range of publishes. The publishes of a connection are numbered from 1.
+typealias TargetAnswer = (tags: ClosedRange<UInt64>, isAck: Bool)
+
+/// The connection to the source or the target of a link, in any protocol. It is called once for a batch of messages.
+///
+/// When the connection fails or is closed, the callbacks of its requests are dropped.
+protocol EndConnection: AnyObject {
+    var uri: LinkURI { get }
+    /// Whether the broker is a Warren cluster that identifies messages and recognizes repeated ones.
+    var supportsLinks: Bool { get }
+
+    // MARK: As a source
+
+    /// The messages that have arrived and that the owner has not taken yet.
+    var deliveries: [LinkMessage] { get set }
+    /// - Parameter prefetch: the most messages that the source may deliver without an acknowledgement.
+    func prepareSource(for role: any LinkRole, prefetch: UInt16, done: @escaping (SourceQueue) -> Void)
+    func consume(from queue: SourceQueue, done: @escaping () -> Void)
+    /// Asks for no more messages. Those that were delivered can still be acknowledged.
+    func cancelConsumer(done: @escaping () -> Void)
+    func acknowledge(through tag: UInt64)
+    func setReading(_ isOn: Bool)
+
+    // MARK: As a target
+
+    /// The answers that have arrived and that the owner has not taken yet.
+    var confirms: [TargetAnswer] { get set }
+    /// Set while the broker takes no messages.
+    var blockedReason: String? { get }
+    /// Why the broker last refused a message, if the protocol tells.
+    var refusalReason: String? { get }
+    func prepareTarget(for role: any LinkRole, done: @escaping () -> Void)
+    /// Sends as many of the window's waiting messages as the window and the broker allow.
+    ///
+    /// - Parameter mandatory: whether a message without a route is an error, where the protocol has the choice.
+    /// - Returns: why a message cannot be sent. The caller then fails the connection.
+    func publish(from window: inout TransferWindow, mandatory: Bool) -> String?
+
+    // MARK: Time and ending
+
+    /// Sends heartbeats and enforces the time limits.
+    func tick()
+    /// Closes the connection because of a problem. The link reconnects.
+    ///
+    /// - Parameter reason: one line for an operator, without credentials.
+    func fail(_ reason: String)
+    /// Closes the connection in order, and calls `done` when the broker has agreed or the socket has failed.
+    func close(then done: @escaping () -> Void)
+    /// Closes a prepared source once the broker has taken the last acknowledgement.
+    func closeSource(then done: @escaping () -> Void)
+    /// Closes the socket without telling the owner.
+    func abort()
+}
+
+extension LinkURI {
+    /// Why a connection fails that is still opening after `connectionTimeout`.
+    var timeoutReason: String {
+        "the connection was not established within \(connectionTimeout.nanoseconds / 1_000_000) ms"
+    }
+}
