@@ -136,8 +136,8 @@ let package = Package(
         module(
             "Links",
             [
-                "AMQP", "AMQP10", "AMQPServer", "Gateway", "Messages", "Primitives", "QuorumQueue", "Topology", nioCore,
-                nioPosix, nioSSL, logging,
+                "AMQP", "AMQP10", "AMQP10Server", "AMQPServer", "Gateway", "Messages", "Primitives", "QuorumQueue",
+                "Topology", nioCore, nioPosix, nioSSL, logging,
             ]),
         module("AMQPClient", ["AMQP", "Primitives", nioCore, nioPosix, nioSSL]),
         module(

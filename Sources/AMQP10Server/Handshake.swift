@@ -76,7 +76,7 @@ struct Handshake {
             writer.send(.mechanisms(mechanisms))
             state = .saslInit
         case (.firstHeader, .amqp?):
-            guard let anonymousCredentials else {
+            guard anonymousCredentials != nil || gateway.isAuthenticatedByTransport else {
                 gateway.log(
                     "connection refused: the client skipped SASL, and anonymous logins are off", level: .warning)
                 writer.send(.sasl)

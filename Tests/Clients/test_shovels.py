@@ -278,6 +278,15 @@ def test_tls_with_a_client_certificate(here, secure, name, authority, query):
         assert bodies(server, name, 2) == sent
 
 
+def test_tls_with_amqp10(here, secure, name):
+    server, port, files = secure
+    uri = f"amqps://127.0.0.1:{port}?sasl=external&" + (TRUSTING + GUEST).format(files)
+    with Shovel(here, name, target=uri, src_queue=name, dest_protocol="amqp10", dest_address=name) as shovel:
+        shovel.wait_until(state="running")
+        here.publish(name, [b"sent"])
+        assert bodies(server, name, 1) == [b"sent"]
+
+
 @pytest.mark.parametrize("query, reason", [
     (GUEST, "not signed by a trusted authority"),
     (TRUSTING + GUEST + "&server_name_indication=other", "not valid for its host name"),

@@ -80,7 +80,8 @@ const shovelForm = () => form("New shovel", "Save shovel", [
 /** @param {string} title @param {string} end @returns {Column} */
 const endColumn = (title, end) => ({
   title, kind: "name",
-  value: row => [row[end + "_queue"] ?? (row[end + "_exchange"] != null && "exchange " + row[end + "_exchange"]),
+  value: row => [row[end + "_queue"] ?? row[end + "_address"] ??
+    (row[end + "_exchange"] != null && "exchange " + row[end + "_exchange"]),
     h("div", { class: "faint" }, row[end + "_uri"])],
 })
 

@@ -7,6 +7,9 @@ extension GatewayConnection {
     /// The credentials in the HTTP request that opened the connection's WebSocket.
     package var httpCredentials: Credentials? { httpAuthorization.flatMap { Credentials(httpAuthorization: $0) } }
 
+    /// Whether the transport names the client's user, so that any login succeeds. That of a local shovel end does.
+    package var isAuthenticatedByTransport: Bool { output.transport.principal != nil }
+
     /// Authenticates the client.
     ///
     /// - Parameter done: called once, immediately or later, unless the connection closes first. The text of a refusal

@@ -1,10 +1,11 @@
+import AMQP10Server
 import AMQPServer
 import Gateway
 import Primitives
 import Topology
 
-/// Connects a link to this node's AMQP adapter without a network, so that a local end has the same permissions, limits,
-/// alarms and flow control as any client. Bytes cross in a later turn of the event loop, never within a call.
+/// Connects a link to one of this node's AMQP adapters without a network, so that a local end has the same permissions,
+/// limits, alarms and flow control as any client. Bytes cross in a later turn of the event loop, never within a call.
 final class LocalSocket: LinkSocket {
     /// The adapter's end.
     private final class Transport: ConnectionTransport {
@@ -37,7 +38,7 @@ final class LocalSocket: LinkSocket {
 
     private let broker: BrokerLoop
     private var delegate: (any LinkSocketDelegate)?
-    private var adapter: ClientConnection?
+    private var adapter: (any ProtocolAdapter)?
     /// Each element holds whole frames, because a link writes nothing else.
     private var toBroker = Ring<Bytes>()
     private var toLink = ByteWriter()
@@ -49,7 +50,11 @@ final class LocalSocket: LinkSocket {
         let endpoints = ConnectionEndpoints(
             peerHost: "link", peerPort: number, host: "local", port: 0, isLoopback: true)
         let transport = Transport(self, principal: LocalSocket.principal(for: uri, broker.node.topology))
-        adapter = broker.accept(ClientConnection.self, transport: transport, endpoints: endpoints)
+        if uri.amqp10 == nil {
+            adapter = broker.accept(ClientConnection.self, transport: transport, endpoints: endpoints)
+        } else {
+            adapter = broker.accept(AMQP10Connection.self, transport: transport, endpoints: endpoints)
+        }
         broker.node.schedule(after: .zero) { [self] in
             guard adapter == nil else { return self.delegate?.socketConnected() ?? () }
             self.delegate.take()?.socketFailed("this node accepts no more connections")
