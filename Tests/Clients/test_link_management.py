@@ -329,6 +329,14 @@ def test_boot_definitions_start_links_and_a_restore_pauses_them(node, tmp_path):
         started.stop()
 
 
+def test_the_command_for_an_amqp10_end(host):
+    here = ("--vhost", host.name)
+    host.publish("a", 1)
+    fine("shovel", "create", "s", *here, "--src-address", "/queues/a", "--dest-queue", "b")
+    host.shovel("s", forwarded=1, src_protocol="amqp10", src_address="/queues/a")
+    assert "/queues/a at amqp:///" in fine("shovel", "list", *here)
+
+
 def test_the_commands(api, host, hosts, tmp_path):
     here = ("--vhost", host.name)
     host.publish("a", 1)

@@ -109,6 +109,13 @@ def test_a_message_without_a_route_waits_for_a_binding(here, there, queue):
         assert bodies(there, queue, 1) == [b"kept"]
 
 
+def test_a_target_with_an_alarm_blocks_the_shovel(here, warren_cluster, name):
+    full = warren_cluster(1, "disk_free_limit.absolute=1000000GB", name="full")[0]
+    full.declare(name)
+    with Shovel(here, name, target=full.uri(), **ends(name, name, ("amqp091", "amqp10"))) as shovel:
+        shovel.wait_until(detailed_state="blocked", reason="no credit")
+
+
 def test_a_message_that_is_too_large_stays_at_the_source(here, there, queue):
     here.publish(queue, [b"small", bytes(4_100_000)])
     with Shovel(here, queue, target=there.uri(), **ends(queue, queue)) as shovel:
@@ -118,7 +125,8 @@ def test_a_message_that_is_too_large_stays_at_the_source(here, there, queue):
 
 def test_a_shovel_with_a_count_leaves_the_rest(here, there, queue):
     there.publish(queue, numbered(0, 50))
-    Shovel(here, queue, there.uri(), src_delete_after=20, src_prefetch_count=8, **ends(queue, queue)).wait_until_deleted()
+    shovel = Shovel(here, queue, there.uri(), src_delete_after=20, src_prefetch_count=8, **ends(queue, queue))
+    shovel.wait_until_deleted()
     assert bodies(here, queue, 20) == numbered(0, 20)
     wait_for(lambda: there.depth(queue) == 30)
     assert here.depth(queue) == 0
