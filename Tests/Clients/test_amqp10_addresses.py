@@ -5,8 +5,8 @@ import pika
 import pytest
 import rabbitmq_amqp_python_client as rabbitmq
 from amqp10 import data, exchange_address, queue_address, symbols
-from amqp10_wire import RECEIVER, SENDER, SETTLED, bodies, composite
-from conftest import amqp_port, process_until, take
+from amqp10_wire import RECEIVER, SENDER, SETTLED, bodies, composite, encode, frame
+from conftest import Management, amqp_port, process_until, take
 from proton import Delivery, Message
 from proton.utils import LinkDetached, SyncRequestResponse
 from rabbitmq_amqp_python_client.qpid.proton.utils import SendException
@@ -40,6 +40,9 @@ def exists(api, queue):
     ("/queue/{q}", None, "", "{q}"),
     ("/queue", "{q}", "", "{q}"),
     ("{q}", None, "", "{q}"),
+    ("queue://{q}", None, "", "{q}"),
+    ("topic://{q}", None, "amq.topic", "{q}"),
+    ("amqp://broker.example/queues/{q}", None, "", "{q}"),
 ])
 def test_a_target_address_selects_the_exchange_and_the_key(proton_connect, new_queue, target, subject, exchange, key):
     client, queue = proton_connect(), new_queue()
@@ -50,14 +53,15 @@ def test_a_target_address_selects_the_exchange_and_the_key(proton_connect, new_q
     assert client.take(queue.address)[0].annotations == {"x-exchange": exchange, "x-routing-key": key}
 
 
-@pytest.mark.parametrize("source", ["/queues/{}", "/amq/queue/{}", "/queue/{}", "{}"])
+@pytest.mark.parametrize(
+    "source", ["/queues/{}", "/amq/queue/{}", "/queue/{}", "{}", "queue://{}", "amqp://broker.example/queues/{}"])
 def test_a_source_address_selects_an_existing_queue_whatever_its_arguments(proton_connect, new_queue, source):
     client, queue = proton_connect(), new_queue(max_length=5)
     client.publish(queue.address, b"found")
     assert client.take(source.format(queue.name))[0].body == b"found"
 
 
-@pytest.mark.parametrize("source", ["/topic/{}.*", "/exchange/amq.topic/{}.*"])
+@pytest.mark.parametrize("source", ["/topic/{}.*", "topic://{}.*", "/exchange/amq.topic/{}.*"])
 def test_a_version_1_exchange_source_subscribes_to_a_pattern(proton_connect, name, source):
     client = proton_connect()
     receiver = client.receiver(source.format(name))
@@ -102,7 +106,7 @@ def test_a_bad_address_refuses_only_its_link(proton_connect, connect, management
         (client.receiver, queue_address(exclusive), "resource-locked"),
         (client.sender, "/exchanges/amq.default/q", "invalid-field"), (client.sender, "/queues/", "invalid-field"),
         (client.sender, "/queues/%zz", "invalid-field"), (client.receiver, "/exchanges/amq.direct/k", "invalid-field"),
-        (client.sender, "q" * 300, "invalid-field"),
+        (client.sender, "q" * 300, "invalid-field"), (client.sender, "queues/x", "invalid-field"),
     ]:
         with pytest.raises(LinkDetached, match=condition):
             attach(address)
@@ -158,6 +162,19 @@ def test_a_dynamic_queue_is_deleted_with_its_link(wire_session, management, term
     assert api.get(f"queues/%2F/{queue}")["exclusive"]
     owner.detach()
     api.wait(lambda: not exists(api, queue))
+
+
+@pytest.mark.parametrize("ending", ["detach", "end"])
+def test_a_dynamic_queue_is_deleted_if_its_link_ends_before_it_is_attached(wire_connect, node, ending):
+    server = node()
+    session = wire_connect(port=server.amqp).log_in().begin()
+    attach = composite("attach", name="brief", handle=0, role=RECEIVER, source=composite("source", dynamic=True))
+    end = composite("detach", handle=0, closed=True) if ending == "detach" else composite("end")
+    session.wire.stream.sendall(frame(encode(attach)) + frame(encode(end)))
+    session.expect(ending)
+    # This queue is declared after the dynamic one.
+    session.wire.begin().sender("later")
+    Management.wait(lambda: [queue["name"] for queue in server.get("queues")[1]] == ["later"])
 
 
 def test_protons_request_client_gets_its_reply_from_another_node(proton_connect, new_queue):

@@ -275,6 +275,7 @@ def test_an_alarm_withholds_credit_while_the_connection_goes_on_consuming(warren
 # Protocol errors
 
 BEGIN = encode(composite("begin", next_outgoing_id=0, incoming_window=10, outgoing_window=10))
+NULL_BODY = b"\0\x53\x77\x40"
 BAD_FRAMES = {
     "size-below-the-header": struct.pack(">IBBH", 4, 2, 0, 0),
     "size-above-the-limit": struct.pack(">IBBH", 1 << 30, 2, 0, 0),
@@ -354,6 +355,38 @@ def test_late_frames_of_a_failed_link_are_ignored(wire_session, new_queue):
     wire_session.sender(queue.address).publish(b"next")
     assert bodies(wire_session.receiver(queue.address).drain()) == [b"next"]
     assert "detach" not in [kept.kind for kept in wire_session.wire.kept]
+
+
+def compound(constructor, count, content):
+    return constructor + struct.pack(">II", len(content) + 4, count) + content
+
+
+def test_a_described_user_id_cannot_name_another_user(wire_session, new_queue):
+    queue = new_queue()
+    sender = wire_session.sender(queue.address)
+    for user_id in b"\xa0\5admin", b"\0\x53\1\xa0\5admin":
+        payload = b"\0\x53\x73" + compound(b"\xd0", 2, b"\x40" + user_id) + NULL_BODY
+        assert wire_session.disposition(sender.start(payload)).state.kind == "rejected"
+    assert wire_session.receiver(queue.address).drain() == []
+
+
+def test_nested_array_descriptors_do_not_multiply_the_work(wire_session):
+    # Each level would double the message ID if every element of an array had its own copy of the descriptor.
+    value = b"\xb0" + long(b"x" * 100_000)
+    for _ in range(14):
+        value = compound(b"\xf0", 2, b"\0" + value + b"\x40")
+    wire_session.receiver("/management", credit=1, name="pair")
+    requests = wire_session.sender("/management", name="pair")
+    request = requests.start(b"\0\x53\x73" + compound(b"\xd0", 1, value) + NULL_BODY)
+    assert wire_session.disposition(request).state.error.condition == "amqp:decode-error"
+
+
+def test_a_repeated_annotation_does_not_multiply_the_work(wire_session, new_queue):
+    pair = b"\xa3\7x-trace" + compound(b"\xf0", 256, b"\0\x40" * 30 + b"\x40")
+    sender = wire_session.sender(new_queue().address)
+    payload = b"\0\x53\x72" + compound(b"\xd1", 2000, pair * 1000) + NULL_BODY
+    assert wire_session.disposition(sender.start(payload)).settled
+    sender.publish(b"next")
 
 
 @pytest.mark.parametrize("payload", [b"\xff\xff", b"\0\x53\x75\xa0\x09short", b"\0\x53\x75\xa0\0\0\x53\x70\x45"],

@@ -44,6 +44,18 @@ def test_a_closed_session_window_holds_transfers_until_it_reopens(wire_connect, 
     assert bodies(receive(receiver, 7)) == TEN[3:]
 
 
+@pytest.mark.parametrize("queue_type", ["quorum", "stream"])
+def test_credit_that_comes_while_the_window_is_closed_keeps_the_order(wire_connect, new_queue, queue_type):
+    session, queue = wire_connect().log_in().begin(window=1), new_queue(queue_type=queue_type)
+    receiver = session.receiver(queue.address, credit=10)
+    session.sender(queue.address).publish(*TEN)
+    assert receiver.receive().body == TEN[0] and receiver.is_silent(0.1)
+    for window, credit in (0, 0), (1, 0), (0, 0), (0, 9), (100, 9):
+        session.window = window
+        receiver.grant(credit)
+    assert bodies(receive(receiver, 9)) == TEN[1:]
+
+
 def test_the_session_window_counts_the_frames_of_a_message(wire_connect, new_queue):
     queue, body = new_queue(), os.urandom(5000)
     session = wire_connect().log_in(max_frame_size=512).begin(window=4)
@@ -56,6 +68,12 @@ def test_the_session_window_counts_the_frames_of_a_message(wire_connect, new_que
         session.flow()
         frames.append(receiver.expect("transfer"))
     assert b"".join(frame.payload for frame in frames).endswith(body)
+
+
+def test_messages_behind_a_window_that_stays_closed_go_to_other_consumers(wire_connect, wire_session, filled):
+    stalled = wire_connect().log_in().begin(window=1).receiver(filled.address, credit=10)
+    stalled.receive()
+    assert sorted(bodies(receive(wire_session.receiver(filled.address, credit=10), 9))) == TEN[1:]
 
 
 def test_only_a_flow_frame_renews_credit(wire_session, filled):
@@ -113,10 +131,11 @@ def test_drain_uses_up_the_credit_after_the_last_frame(wire_connect, new_queue, 
     assert receiver.receive().body == b"later"
 
 
-def test_proton_drains_more_than_the_server_sends_at_once(proton_connect, new_queue):
+@pytest.mark.parametrize("options", [[], [AtMostOnce()]], ids=["unsettled", "settled"])
+def test_proton_drains_more_than_the_server_sends_at_once(proton_connect, new_queue, options):
     client, queue = proton_connect(), new_queue()
     client.publish(queue.address, *[b"x"] * 2500)
-    receiver = client.receiver(queue.address)
+    receiver = client.receiver(queue.address, *options)
     assert len(receiver.drain(100_000)) == 2500 and receiver.link.credit == 0
 
 
@@ -279,13 +298,11 @@ def test_the_server_settles_when_a_receiver_sends_an_unsettled_outcome(wire_sess
     filled.await_counts(ready=9)
 
 
-def test_a_publisher_that_asks_for_mode_second_gets_the_mode_that_the_server_announces(wire_session, new_queue):
+def test_a_publisher_that_asks_for_mode_second_gets_mode_first(wire_session, new_queue):
     sender = wire_session.sender(new_queue().address, rcv_settle_mode=SECOND)
     disposition = wire_session.disposition(sender.send(b"x"))
     assert disposition.state.kind == "accepted"
-    assert bool(disposition.settled) == (sender.attached.rcv_settle_mode != SECOND)
-    wire_session.send("disposition", role=SENDER, first=disposition.first, settled=True)
-    sender.publish(b"next")
+    assert disposition.settled and sender.attached.rcv_settle_mode in (None, FIRST)
 
 
 # Messages

@@ -193,6 +193,13 @@ def test_a_stream_is_read_from_an_offset(proton_connect, new_queue):
             (offset, b"%d" % offset) for offset in range(start, 6)]
 
 
+def test_the_distribution_mode_copy_reads_a_stream_as_usual(wire_session, new_queue):
+    stream = new_queue(queue_type="stream")
+    wire_session.sender(stream.address).publish(b"stored")
+    source = composite("source", address=stream.address, distribution_mode="copy", filter=filter_set(FROM_FIRST))
+    assert bodies(wire_session.receiver(None, source=source).drain()) == [b"stored"]
+
+
 ORDERS = [
     data(b"0", {"x-stream-filter-value": "eu"}, subject="order.new", priority=9, properties={"size": 1, "to": "Paris"}),
     data(b"1", {"x-stream-filter-value": "us"}, subject="order.paid", group_id="g", properties={"size": 20}),

@@ -1,7 +1,7 @@
 """AMQP 1.0 local transactions."""
 import pytest
 from amqp10 import data
-from amqp10_wire import ACCEPTED, REJECTED, bodies, composite, encode
+from amqp10_wire import ACCEPTED, REJECTED, bodies, composite, encode, frame
 from proton import Described, ulong
 from proton.handlers import TransactionHandler
 
@@ -74,6 +74,65 @@ def test_a_rollback_returns_a_delivery_that_the_client_has_settled(wire_session,
     wire_session.settle(receiver.receive().delivery_id, state=within(txn_id, ACCEPTED))
     coordinator.roll_back(txn_id)
     assert receiver.receive().body == b"request"
+
+
+def test_a_rollback_returns_a_delivery_that_was_settled_after_its_outcome(wire_session, coordinator, new_queue):
+    queue = new_queue()
+    wire_session.sender(queue.address).publish(b"request")
+    receiver, txn_id = wire_session.receiver(queue.address, credit=2), coordinator.declare()
+    delivery_id = receiver.receive().delivery_id
+    wire_session.settle(delivery_id, state=within(txn_id, ACCEPTED), settled=False)
+    wire_session.settle(delivery_id, state=within(txn_id))
+    coordinator.roll_back(txn_id)
+    assert receiver.receive().body == b"request"
+
+
+def test_a_late_settlement_of_a_rolled_back_transaction_removes_nothing(wire_session, coordinator, new_queue):
+    queue = new_queue()
+    wire_session.sender(queue.address).publish(b"request")
+    receiver, txn_id = wire_session.receiver(queue.address, credit=2), coordinator.declare()
+    delivery_id = receiver.receive().delivery_id
+    wire_session.settle(delivery_id, state=within(txn_id, ACCEPTED), settled=False)
+    coordinator.roll_back(txn_id)
+    wire_session.settle(delivery_id, state=within(txn_id, ACCEPTED))
+    assert receiver.receive().body == b"request"
+
+
+def test_a_channel_can_be_reused_right_behind_a_commit(wire_session, coordinator, new_queue):
+    queue, txn_id = new_queue(), coordinator.declare()
+    wire_session.sender(queue.address).outcome(b"committed", state=within(txn_id))
+    transfer = composite(
+        "transfer", handle=coordinator.link.handle, delivery_id=wire_session.next_delivery_id, delivery_tag=b"last")
+    discharge = Described(ulong(0x77), composite("discharge", txn_id=txn_id))
+    begin = composite("begin", next_outgoing_id=0, incoming_window=10, outgoing_window=10)
+    wire_session.wire.stream.sendall(
+        frame(encode(transfer) + encode(discharge)) + frame(encode(composite("end"))) + frame(encode(begin)))
+    wire_session.expect("end", error=None)
+    wire_session.expect("begin")
+    queue.await_counts(ready=1)
+
+
+def test_a_commit_during_a_large_message_leaks_no_reservation(wire_session, coordinator, proton_connect, new_queue):
+    address, large = new_queue().address, data(b"x" * 300_000).encode()
+    inside, outside = wire_session.sender(address), wire_session.sender(address)
+
+    def send_all_but_the_end(link, **fields):
+        delivery_id = link.start(large[:100_000], more=True, **fields)
+        link.transfer(large[100_000:200_000], more=True)
+        link.transfer(large[200_000:290_000], more=True)
+        return delivery_id
+
+    # This many leaked reservations would hold up every large message.
+    for _ in range(40):
+        txn_id = coordinator.declare()
+        send_all_but_the_end(inside, state=within(txn_id))
+        inside.transfer(large[290_000:])
+        delivery_id = send_all_but_the_end(outside)
+        coordinator.commit(txn_id)
+        outside.transfer(large[290_000:])
+        assert wire_session.disposition(delivery_id).state.kind == "accepted"
+    wire_session.wire.stream.close()
+    proton_connect().publish(address, b"x" * 1_000_000)
 
 
 def test_a_rejection_takes_effect_at_the_commit(wire_session, coordinator, new_queue):
