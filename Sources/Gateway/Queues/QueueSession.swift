@@ -280,7 +280,8 @@ final class QueueSession: QueueUser {
         var passed = Ring<Waiting>()
         var found: Waiting?
         while let first = waiting.popFirst() {
-            if first.sequence == sequence { found = first } else { passed.append(first) }
+            // Later waiters for the same command only wait for its commit.
+            if found == nil && first.sequence == sequence { found = first } else { passed.append(first) }
         }
         waiting = passed
         found?.answer(.outcome(outcome))
