@@ -11,6 +11,7 @@ import socket
 import ssl
 import struct
 
+import amqp10_wire
 import mqtt_wire
 import pytest
 import rstream
@@ -123,6 +124,126 @@ class AMQPClient:
                 body += self._read_payload()
             self.deliveries.append(Delivery(body, bool(redelivered), tag))
         return name
+
+
+class AMQP10Client:
+    """AMQP 1.0 on one session. A message waits in the client until its link has credit."""
+
+    # A durable header, and the beginning of a data section.
+    HEAD = b"\0\x53\x70\xc0\x02\x01\x41\0\x53\x75\xb0"
+    # `Ended` has the names of AMQP 0-9-1 for these error conditions, so that the tests need only one pattern.
+    REPLY_NAMES = {"amqp:unauthorized-access": "ACCESS_REFUSED", "amqp:connection:forced": "CONNECTION_FORCED"}
+
+    def __init__(self, stream):
+        self.stream, self.wire = stream, amqp10_wire.Wire(stream)
+        self.deliveries, self.waiting, self.awaited = collections.deque(), collections.deque(), set()
+        # The links are listed by the server's handle, with the delivery count that each sender may reach.
+        self.senders, self.links, self.limits, self.partial = {}, {}, {}, None
+
+    def log_in(self, user="guest", password="guest", vhost="/", heartbeat=0):
+        """A client cannot choose how soon the server gives up on it, so `heartbeat` is ignored."""
+        login = ("PLAIN", f"\0{user}\0{password}".encode()) if user else ("EXTERNAL", b"")
+        try:
+            if code := self.wire.authenticate(*login):
+                raise Ended(f"refused with SASL code {code}")
+            self.wire.open(hostname=f"vhost:{vhost}", properties={amqp10_wire.symbol("product"): "contract"})
+        except EOFError:
+            raise Ended("") from None
+        self.session = self.wire.sessions[0] = amqp10_wire.Session(self.wire, 0, 100_000)
+        self.session.send("begin", next_outgoing_id=0, incoming_window=100_000, outgoing_window=100_000)
+        self.session.next_incoming_id = self._expect("begin").next_outgoing_id
+        return self
+
+    def declare(self, queue):
+        """Uses an address of version 1, which declares its queue."""
+        link = self._attach(amqp10_wire.RECEIVER, "source", f"/queue/{queue}")
+        self.session.send("detach", handle=link.handle, closed=True)
+        self._expect("detach")
+
+    def send(self, queue, body):
+        if queue not in self.senders:
+            self.senders[queue] = self._attach(amqp10_wire.SENDER, "target", f"/queues/{queue}")
+        self.waiting.append((self.senders[queue], self.HEAD + long(body)))
+        self._send_waiting()
+
+    def await_confirms(self):
+        while self.waiting or self.awaited:
+            self._read_frame()
+
+    def subscribe(self, queue, prefetch=0, acknowledges=True):
+        """Each acknowledgement renews one credit, so that the credit works as a prefetch limit."""
+        mode = amqp10_wire.UNSETTLED if acknowledges else amqp10_wire.SETTLED
+        link = self._attach(amqp10_wire.RECEIVER, "source", f"/queues/{queue}", snd_settle_mode=mode)
+        self._grant(link, prefetch or 1_000_000)
+
+    def receive(self):
+        while not self.deliveries:
+            self._read_frame()
+        return self.deliveries.popleft()
+
+    def acknowledge(self, delivery):
+        link, delivery_id = delivery.handle
+        self.session.settle(delivery_id)
+        self._grant(link, 1)
+
+    def _grant(self, link, more):
+        self.limits[link] += more
+        link.grant(self.limits[link] - link.delivery_count)
+
+    def _attach(self, role, terminus, address, **fields):
+        handle, self.session.next_handle = self.session.next_handle, self.session.next_handle + 1
+        self.session.send(
+            "attach", name=f"link-{handle}", handle=handle, role=role, initial_delivery_count=0,
+            **{terminus: amqp10_wire.composite(terminus, address=address)}, **fields)
+        attached = self._expect("attach")
+        if getattr(attached, terminus) is None:
+            self._expect("detach")
+        link = self.links[attached.handle] = amqp10_wire.Link(self.session, handle, attached)
+        self.limits[link] = link.delivery_count
+        return link
+
+    def _send_waiting(self):
+        while self.waiting and self.waiting[0][0].delivery_count < self.limits[self.waiting[0][0]]:
+            link, payload = self.waiting.popleft()
+            for start in range(0, len(payload), 100_000):
+                part, more = payload[start:start + 100_000], start + 100_000 < len(payload)
+                if start:
+                    link.transfer(part, more=more)
+                else:
+                    self.awaited.add(link.start(part, more=more))
+
+    def _expect(self, kind):
+        while (received := self._read_frame()).kind != kind:
+            pass
+        return received
+
+    def _read_frame(self):
+        try:
+            received = self.wire.read()
+        except EOFError:
+            raise Ended("") from None
+        state = getattr(received, "state", None)
+        if error := getattr(state or received, "error", None):
+            raise Ended(f"{self.REPLY_NAMES.get(error.condition, error.condition)} - {error.description}")
+        if received.kind == "disposition":
+            assert state.kind == "accepted"
+            self.awaited.difference_update(range(received.first, (received.last or received.first) + 1))
+        if received.kind == "flow" and received.handle is not None and self.links[received.handle].attached.role:
+            self.limits[self.links[received.handle]] = received.delivery_count + received.link_credit
+            self._send_waiting()
+        if received.kind == "transfer":
+            self._take_transfer(received)
+        return received
+
+    def _take_transfer(self, transfer):
+        delivery_id, parts = self.partial = self.partial or (transfer.delivery_id, [])
+        parts.append(transfer.payload)
+        if not transfer.more:
+            link, message, self.partial = self.links[transfer.handle], amqp10_wire.Message(), None
+            link.delivery_count += 1
+            message.decode(b"".join(parts))
+            body = bytes(message.body or b"")
+            self.deliveries.append(Delivery(body, not message.first_acquirer, (link, delivery_id)))
 
 
 class STOMPClient:
@@ -350,6 +471,10 @@ class Protocol:
         return self.client is MQTTClient
 
     @property
+    def is_amqp10(self):
+        return self.client is AMQP10Client
+
+    @property
     def marks_redeliveries(self):
         """Whether a message says that another consumer had it. MQTT's DUP flag refers only to the same session."""
         return not self.is_stream and not self.is_mqtt
@@ -402,12 +527,15 @@ MQTT_LOGIN = ("mqtt.ssl_cert_login=true", "mqtt.login_timeout=1000")
 PROTOCOLS = [
     Protocol("amqp", AMQPClient, "AMQP 0-9-1", 5671, "", *AMQP_LOGIN),
     Protocol("web-amqp", AMQPClient, "Web AMQP 0-9-1", 15720, "web_amqp.", *AMQP_LOGIN, "amqp"),
+    Protocol("amqp10", AMQP10Client, "AMQP 1-0", 5671, "", *AMQP_LOGIN),
     Protocol("stomp", STOMPClient, "STOMP 1.2", 61612, "stomp.", *STOMP_LOGIN),
     Protocol("web-stomp", STOMPClient, "Web STOMP 1.2", 15710, "web_stomp.", *STOMP_LOGIN, "v12.stomp"),
     Protocol("stream", StreamClient, "stream", 5551, "stream.", "stream.ssl_cert_login=true", "handshake_timeout=1000"),
     Protocol("mqtt", MQTTClient, "MQTT 5-0", 1882, "mqtt.", *MQTT_LOGIN),
     Protocol("web-mqtt", MQTTClient, "Web MQTT 5-0", 15700, "web_mqtt.", *MQTT_LOGIN, "mqtt"),
 ]
+# Its listener and its adapter are both in the list already, so only one test uses their combination.
+WEB_AMQP10 = Protocol("web-amqp10", AMQP10Client, "Web AMQP 1-0", 15720, "web_amqp.", *AMQP_LOGIN, "amqp")
 
 
 def publish(client, queue, *bodies):

@@ -9,7 +9,7 @@ import pika
 import pytest
 from authority import Authority
 from conftest import Management
-from protocols import PROTOCOLS, Ended, is_silent, publish
+from protocols import PROTOCOLS, WEB_AMQP10, Ended, is_silent, publish
 from single import free_port
 from websocket import WebSocketBadStatusException, WebSocketException
 
@@ -18,7 +18,7 @@ wait = Management.wait
 websockets = pytest.mark.parametrize(
     "protocol", [each for each in PROTOCOLS if each.subprotocol], ids=lambda each: each.name)
 acknowledging = pytest.mark.parametrize(
-    "protocol", [each for each in PROTOCOLS if not each.is_stream], ids=lambda each: each.name)
+    "protocol", [each for each in PROTOCOLS if not each.is_stream] + [WEB_AMQP10], ids=lambda each: each.name)
 declaring = pytest.mark.parametrize(
     "protocol", [each for each in PROTOCOLS if not each.is_mqtt], ids=lambda each: each.name)
 ALICE = {"user": "alice", "password": "secret"}
@@ -147,7 +147,8 @@ def test_the_message_size_limit_applies(serve, dial, protocol):
     server = serve("max_message_size=5000")
     client = dial(server.port).log_in()
     # MQTT announces its limit for the whole packet, and this one has nine bytes before its payload.
-    largest = 5000 - 9 * protocol.is_mqtt
+    # The limit of AMQP 1.0 covers all sections, which here take 15 bytes besides the body.
+    largest = 5000 - 9 * protocol.is_mqtt - 15 * protocol.is_amqp10
     publish(client, "q", b"x" * largest)
     with pytest.raises(Ended, match=protocol.reason("5000", "code 17", "code 0x95")):
         publish(client, "q", b"x" * (largest + 1))
@@ -180,6 +181,7 @@ def test_a_slow_reader_holds_little_memory_and_delays_nobody(serve, dial, protoc
     assert [int(slow.receive().body[:2]) for _ in range(count)] == list(range(count))
 
 
+@pytest.mark.parametrize("protocol", [each for each in PROTOCOLS if not each.is_amqp10], ids=lambda each: each.name)
 def test_only_clients_that_miss_a_deadline_are_closed(serve, dial, protocol):
     server = serve(protocol.login_timeout)
     without_heartbeats = dial(server.port).log_in()
@@ -190,6 +192,18 @@ def test_only_clients_that_miss_a_deadline_are_closed(serve, dial, protocol):
         assert time.monotonic() - began > 0.9
     wait(lambda: "handshake timeout" in server.text() and "missed heartbeats" in server.text())
     publish(without_heartbeats, "q", b"x")
+
+
+@pytest.mark.parametrize("protocol", [each for each in PROTOCOLS if each.is_amqp10], ids=lambda each: each.name)
+def test_clients_that_miss_a_deadline_of_the_server_are_closed(serve, dial, protocol):
+    """In AMQP 1.0 the server alone decides how long a client may be silent."""
+    server = serve(protocol.login_timeout, "heartbeat=1")
+    began, anonymous, silent = time.monotonic(), dial(server.port), dial(server.port).log_in()
+    for client in (anonymous, silent):
+        with pytest.raises(Ended):
+            client.receive()
+        assert time.monotonic() - began > 0.9
+    wait(lambda: "handshake timeout" in server.text() and "missed heartbeats" in server.text())
 
 
 @websockets
@@ -205,7 +219,7 @@ def test_a_client_that_never_opens_its_websocket_is_closed(serve, protocol):
 def test_another_protocol_gets_one_log_line(serve, protocol):
     server = serve()
     greetings = {"AMQP 0-9-1": b"AMQP\0\0\x09\x01", "STOMP": b"CONNECT\naccept-version:1.2\n\n\0"}
-    name = "STOMP" if protocol.name.endswith("amqp") else "AMQP 0-9-1"
+    name = "STOMP" if "amqp" in protocol.name else "AMQP 0-9-1"
     with socket.create_connection(("127.0.0.1", server.port), timeout=30) as client:
         client.sendall(greetings[name])
         while client.recv(1000):
