@@ -184,7 +184,8 @@ let package = Package(
         module(
             "Simulation",
             [
-                "AMQP", "AMQPServer", "Gateway", "Links", "LogStore", "Messages", "PeerLink", "Primitives",
+                "AMQP", "AMQP10", "AMQP10Server",
+                "AMQPServer", "Gateway", "Links", "LogStore", "Messages", "PeerLink", "Primitives",
                 "QueueClient",
                 "QueueHost", "QuorumQueue", "Raft", "Replication", "STOMP", "STOMPServer", "StreamLog",
                 "StreamProtocol", "StreamServer", "MQTT", "MQTTHost", "MQTTServer", "MQTTStore", "Topology", logging,

@@ -73,7 +73,9 @@ package final class Simulation {
     package init(_ options: SimulationOptions) {
         self.options = options
         var random = SeededRandom(seed: options.seed &* 0x9E37_79B9 &+ 0x5EED)
-        plan = FaultPlan(&random, plant: options.plant)
+        var plan = FaultPlan(&random, plant: options.plant)
+        if options.leaderKills > 0 { plan.prepareForLeaderKills() }
+        self.plan = plan
         let scheduler = Scheduler(start: Simulation.start)
         self.scheduler = scheduler
         trace = Trace(listener: options.traceLine, clock: { scheduler.now })
@@ -325,7 +327,11 @@ package final class Simulation {
         shovels?.start()
         mqtt?.start()
         scheduler.after(.milliseconds(250)) { [unowned self] in compare() }
-        scheduler.after(.milliseconds(800)) { [unowned self] in beginFaults() }
+        if options.leaderKills > 0 {
+            killLeaders()
+        } else {
+            scheduler.after(.milliseconds(800)) { [unowned self] in beginFaults() }
+        }
         advance(to: end)
         if failure == nil { finish() }
         let simulated = now - Simulation.start

@@ -16,14 +16,19 @@ package struct SimulationOptions: Sendable {
     package var hasShovels: Bool
     /// The run also has MQTT clients. A bug of MQTT turns this on.
     package var hasMQTT: Bool
+    /// Most clients of queues speak AMQP 1.0. A bug of its adapter turns this on.
+    package var hasAMQP10: Bool
+    /// If it is above 0, the only fault is that the first queue's leader is killed this many times. The run then lasts
+    /// as long as that takes, and at least `duration`.
+    package var leaderKills: Int
     /// Called with each line of the trace, when set.
     package var traceLine: (@Sendable (String) -> Void)?
 
     /// A run of `seed`; a minute under faults unless told otherwise.
     package init(
         seed: UInt64, duration: Interval = .seconds(60), plant: PlantedBug? = nil, losesRecords: Bool = false,
-        hasStreams: Bool = false, hasShovels: Bool = false, hasMQTT: Bool = false,
-        traceLine: (@Sendable (String) -> Void)? = nil
+        hasStreams: Bool = false, hasShovels: Bool = false, hasMQTT: Bool = false, hasAMQP10: Bool = false,
+        leaderKills: Int = 0, traceLine: (@Sendable (String) -> Void)? = nil
     ) {
         self.seed = seed
         self.duration = duration
@@ -32,6 +37,8 @@ package struct SimulationOptions: Sendable {
         self.hasStreams = hasStreams || plant?.streamBug != nil
         self.hasShovels = hasShovels || plant?.needsShovels == true
         self.hasMQTT = hasMQTT || plant?.mqttBug != nil
+        self.hasAMQP10 = hasAMQP10 || plant?.needsAMQP10 == true
+        self.leaderKills = leaderKills
         self.traceLine = traceLine
     }
 }

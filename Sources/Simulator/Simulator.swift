@@ -102,6 +102,7 @@ struct Simulator: ParsableCommand {
             SimulationOptions(
                 seed: seed, duration: arguments.time.interval, plant: plant, losesRecords: arguments.loseRecords,
                 hasStreams: arguments.streams, hasShovels: arguments.shovels, hasMQTT: arguments.mqtt,
+                hasAMQP10: arguments.amqp10, leaderKills: arguments.killLeader,
                 traceLine: arguments.trace ? printed : listener)
         ).run()
     }
@@ -129,7 +130,9 @@ struct Simulator: ParsableCommand {
         print(
             "replay: warren simulate --replay --seed \(seed) --for \(arguments.time)"
                 + (arguments.loseRecords ? " --lose-records" : "") + (arguments.streams ? " --streams" : "")
-                + (arguments.shovels ? " --shovels" : "") + (arguments.mqtt ? " --mqtt" : ""))
+                + (arguments.shovels ? " --shovels" : "") + (arguments.mqtt ? " --mqtt" : "")
+                + (arguments.amqp10 ? " --amqp10" : "")
+                + (arguments.killLeader > 0 ? " --kill-leader \(arguments.killLeader)" : ""))
         throw ExitCode.failure
     }
 

@@ -50,6 +50,12 @@ package struct SimulatorArguments: ParsableArguments {
     @Flag(help: "Add MQTT clients, which lose their connections at every step.")
     package var mqtt = false
 
+    @Flag(name: .customLong("amqp10"), help: "Let most clients speak AMQP 1.0, with changing credit and windows.")
+    package var amqp10 = false
+
+    @Option(help: ArgumentHelp("Kill a queue's leader this many times, and inject no other fault.", valueName: "count"))
+    package var killLeader = 0
+
     @Flag(help: "List the bugs that can be planted.")
     package var listBugs = false
 
@@ -62,6 +68,7 @@ package struct SimulatorArguments: ParsableArguments {
         if seed != nil && seeds != nil { throw ValidationError("Give --seed or --seeds, not both.") }
         if census != nil && plant == nil { throw ValidationError("--census needs --plant.") }
         if let census, !(1...1_000).contains(census) { throw ValidationError("--census must be between 1 and 1000.") }
+        if !(0...1_000).contains(killLeader) { throw ValidationError("--kill-leader must be between 0 and 1000.") }
         if replay && seed == nil { throw ValidationError("Give the --seed to replay.") }
     }
 }

@@ -109,6 +109,29 @@ import Testing
         Issue.record("30 seeds have not reached \(points.filter { coverage[$0] == 0 })")
     }
 
+    @Test func amqp10ClientsChangeTheirCreditAndUseEveryFeature() {
+        let points: [CoveragePoint] = [
+            .amqp10Confirm, .amqp10Delivery, .amqp10Drain, .amqp10LoweredCredit, .amqp10ClosedWindow, .amqp10Annotation,
+            .amqp10Transaction,
+        ]
+        var coverage = Coverage()
+        for seed in 1...30 as ClosedRange<UInt64> {
+            let result = Simulation(SimulationOptions(seed: seed, duration: .seconds(10), hasAMQP10: true)).run()
+            #expect(result.failure == nil)
+            coverage.add(result.coverage)
+            if points.allSatisfy({ coverage[$0] > 0 }) { return }
+        }
+        Issue.record("30 seeds have not reached \(points.filter { coverage[$0] == 0 })")
+    }
+
+    @Test func amqp10LinksSurviveTwentyLeaderKills() {
+        let options = SimulationOptions(seed: 1, duration: .seconds(1), hasAMQP10: true, leaderKills: 20)
+        let result = Simulation(options).run()
+        #expect(result.failure == nil)
+        #expect(result.coverage[.leaderKill] == 20 && result.coverage[.amqp10Error] == 0)
+        #expect(result.coverage[.amqp10Confirm] > 0 && result.coverage[.amqp10Delivery] > 0)
+    }
+
     /// `Tests/run simulation` has every planted bug caught; this checks what counts as a catch.
     @Test func aPlantedBugIsCaughtOnlyByItsOwnInvariant() throws {
         let failures = (1...120 as ClosedRange<UInt64>).lazy.compactMap { seed in

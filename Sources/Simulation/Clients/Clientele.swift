@@ -10,7 +10,7 @@ final class Clientele {
     var simulation: Simulation { process.simulation }
     var random: SeededRandom
     private var connections: [SimulatedConnection] = []
-    private var stompClients: [SimulatedSTOMPClient] = []
+    private var connectionClients: [any SimulatedConnectionClient] = []
     private var users: [QueueUser] = []
     private var movers: [QueueMover] = []
     /// Declares and deletes.
@@ -38,7 +38,7 @@ final class Clientele {
             connection.socket.read()
             connection.leave()
         }
-        for client in stompClients { client.crash() }
+        for client in connectionClients { client.crash() }
         for user in users { user.nodeDied() }
         simulation.streams?.crashed(process)
         simulation.shovels?.crashed(process)
@@ -49,7 +49,7 @@ final class Clientele {
     var isSettled: Bool {
         openCounts == 0 && steward?.isSettled ?? true && users.allSatisfy(\.isSettled)
             && movers.allSatisfy(\.isSettled) && connections.allSatisfy(\.isConfirmed)
-            && stompClients.allSatisfy(\.isSettled)
+            && connectionClients.allSatisfy(\.isSettled)
     }
     /// What is not settled, in words.
     var unsettled: String {
@@ -57,7 +57,7 @@ final class Clientele {
         let changes = steward?.isSettled ?? true ? [] : ["a change of the metadata"]
         let held = connections.contains(where: \.socket.isBlocked) ? ["a connection is not read"] : []
         let publishers = connections.allSatisfy(\.isConfirmed) ? [] : ["a publisher to a new queue"]
-        let closing = stompClients.allSatisfy(\.isSettled) ? [] : ["a STOMP connection does not finish closing"]
+        let closing = connectionClients.allSatisfy(\.isSettled) ? [] : ["a connection does not finish closing"]
         let own = users.filter { !$0.isSettled }.map(\.description)
         return (held + counts + changes + publishers + closing + own).joined(separator: ", ")
     }
@@ -66,7 +66,7 @@ final class Clientele {
     /// No delivery waits for a client's answer.
     var isIdle: Bool {
         users.allSatisfy(\.isIdle) && connections.allSatisfy(\.socket.hasReadAll)
-            && stompClients.allSatisfy(\.socket.hasReadAll)
+            && connectionClients.allSatisfy(\.socket.hasReadAll)
     }
 
     func forget(_ user: QueueUser) { users.removeAll { $0 === user } }
@@ -139,7 +139,9 @@ final class Clientele {
 
     /// Connects a new user of `queue`; nil before the node serves clients.
     @discardableResult func open(_ queue: QueueRecord, speaksSTOMP: Bool = false) -> QueueUser? {
-        guard let client = speaksSTOMP ? openSTOMPClient() : openAMQPClient() else { return nil }
+        let client =
+            speaksSTOMP ? openSTOMPClient() : choosesAMQP10(for: queue) ? openAMQP10Client(queue) : openAMQPClient()
+        guard let client else { return nil }
         let user = QueueUser(self, client, queue)
         users.append(user)
         return user
@@ -149,8 +151,25 @@ final class Clientele {
 
     private func openSTOMPClient() -> (any SimulatedClient)? {
         guard isServing, let client = SimulatedSTOMPClient(newSocket(), seed: random.next()) else { return nil }
-        stompClients.removeAll(where: \.isGone)
-        stompClients.append(client)
+        return adopt(client)
+    }
+
+    /// In a run with AMQP 1.0, three users in four speak it, unless the queue needs exclusive consumers.
+    private func choosesAMQP10(for queue: QueueRecord) -> Bool {
+        simulation.options.hasAMQP10 && process.broker.oldestTopology.isEnabled(.amqp10)
+            && !simulation.plan.habits(of: queue.name).isExclusive && !random.oneIn(4)
+    }
+
+    private func openAMQP10Client(_ queue: QueueRecord) -> (any SimulatedClient)? {
+        guard isServing, let client = SimulatedAMQP10Client(newSocket(), queue: queue, seed: random.next()) else {
+            return nil
+        }
+        return adopt(client)
+    }
+
+    private func adopt(_ client: any SimulatedConnectionClient) -> any SimulatedClient {
+        connectionClients.removeAll(where: \.isGone)
+        connectionClients.append(client)
         return client
     }
 

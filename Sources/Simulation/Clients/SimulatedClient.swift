@@ -22,6 +22,20 @@ protocol SimulatedClient: AnyObject {
     func close(_ done: @escaping () -> Void)
 }
 
+/// A client that has a connection of its own.
+protocol SimulatedConnectionClient: SimulatedClient {
+    var socket: SimulatedSocket { get }
+    /// Whether both the client and the broker have ended the connection.
+    var isGone: Bool { get }
+    /// Ends the connection of a process that has died, so that no reference cycle is left in memory.
+    func crash()
+}
+
+extension SimulatedConnectionClient {
+    /// Whether neither end is waiting for the other to finish closing.
+    var isSettled: Bool { isOpen || isGone }
+}
+
 /// A message to publish.
 struct OutgoingMessage {
     let stamp: MessageStamp
@@ -68,6 +82,8 @@ enum ClientEvent {
     /// A message came back as unroutable.
     case returned
     case delivered(IncomingMessage, consumer: String)
+    /// Unsubscribing has returned these deliveries to their queue.
+    case requeued(tags: [UInt64])
     /// The broker cancelled a consumer.
     case cancelled(consumer: String)
     /// The broker closed the client with an error. No further event follows.

@@ -8,7 +8,7 @@ import STOMPServer
 ///
 /// It draws the protocol version for the connection, and the acknowledgement mode for each subscription. It does not
 /// wait for an answer before the next frame, and its frames reach the broker in pieces of any size.
-final class SimulatedSTOMPClient: SimulatedClient {
+final class SimulatedSTOMPClient: SimulatedConnectionClient {
     private enum State {
         case open
         /// DISCONNECT was sent. `done` is called when its receipt arrives.
@@ -27,8 +27,6 @@ final class SimulatedSTOMPClient: SimulatedClient {
     private let parser = STOMPParser()
     private var random: SeededRandom
     private var state = State.open
-    /// What the client has written and the network has not passed on yet.
-    private var unsent: [UInt8] = []
 
     private var lastReceipt = 0
     /// The messages that are not confirmed, in order. A receipt also confirms the earlier ones that asked for none.
@@ -65,13 +63,9 @@ final class SimulatedSTOMPClient: SimulatedClient {
         if case .open = state { socket.isConnected } else { false }
     }
 
-    /// Whether both the client and the broker have ended the connection.
     var isGone: Bool {
         if case .ended = state { gateway.adapter == nil } else { false }
     }
-
-    /// Whether neither end is waiting for the other to finish closing.
-    var isSettled: Bool { isOpen || isGone }
 
     var unconfirmed: [UInt64] {
         publishes[..<((publishes.lastIndex { $0.receipt != nil } ?? -1) + 1)].map(\.message)
@@ -147,7 +141,6 @@ final class SimulatedSTOMPClient: SimulatedClient {
         socket.disconnect()
     }
 
-    /// Ends the connection of a process that has died, so that no reference cycle is left in memory.
     func crash() {
         leave()
         gateway.adapter?.shutDown("the process has died")
@@ -174,20 +167,7 @@ final class SimulatedSTOMPClient: SimulatedClient {
         body.withUnsafeBytes { writer.writeSTOMPBody($0) }
         // A line feed between frames is a heart-beat.
         if random.oneIn(4) { writer.write(UInt8(10)) }
-        let isTransmitting = !unsent.isEmpty
-        writer.withUnsafeBytes { unsent += $0 }
-        if !isTransmitting { transmit() }
-    }
-
-    /// Passes on some of the unsent bytes now, and the rest a moment later.
-    private func transmit() {
-        let count = random.oneIn(2) ? unsent.count : 1 + Int(random.next(below: UInt64(unsent.count)))
-        socket.output.write(Array(unsent[..<count]))
-        unsent.removeFirst(count)
-        if !unsent.isEmpty {
-            socket.process.loop(after: .microseconds(random.next(below: 300))) { [weak self] in self?.transmit() }
-        }
-        socket.flush()
+        socket.sendInPieces(writer.take().toArray()) { [weak self] in self?.random.next(below: $0) ?? 0 }
     }
 
     // MARK: Receiving

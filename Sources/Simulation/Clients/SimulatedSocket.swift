@@ -11,6 +11,8 @@ final class SimulatedSocket: ConnectionTransport {
     private var adapter: (any ProtocolAdapter)?
     /// What the client has written and the broker has not read. An AMQP 0-9-1 client writes whole frames.
     var output = ByteWriter()
+    /// What `sendInPieces` has not passed on yet.
+    private var unsent: [UInt8] = []
     private var input = ByteWriter()
     private var isBrokerReading = true
     private var isReadScheduled = false
@@ -49,6 +51,25 @@ final class SimulatedSocket: ConnectionTransport {
     func disconnect() {
         adapter?.disconnected()
         adapter = nil
+    }
+
+    /// Passes on some of the bytes now, and the rest a moment later.
+    ///
+    /// - Parameter random: returns a number below its argument.
+    func sendInPieces(_ bytes: [UInt8], random: @escaping (UInt64) -> UInt64) {
+        let isTransmitting = !unsent.isEmpty
+        unsent += bytes
+        if !isTransmitting && !unsent.isEmpty { transmit(random) }
+    }
+
+    private func transmit(_ random: @escaping (UInt64) -> UInt64) {
+        let count = random(2) == 0 ? unsent.count : 1 + Int(random(UInt64(unsent.count)))
+        output.write(Array(unsent[..<count]))
+        unsent.removeFirst(count)
+        if !unsent.isEmpty {
+            process.loop(after: .microseconds(random(300))) { [weak self] in self?.transmit(random) }
+        }
+        flush()
     }
 
     /// Passes `output` to the broker, if it is reading.

@@ -33,7 +33,7 @@ extension PlantedBug {
         case .survivorsNotHeard: "longest survivor"
         case .ownClockCounts: "the cluster's time"
         case .oldMetadataTrusted, .ackAcrossSubscriptions: "no surprise"
-        case .refusalForgotten, .receiptBeforeConfirm: "confirm after commit"
+        case .refusalForgotten, .receiptBeforeConfirm, .acceptedBeforeStore: "confirm after commit"
         case .settledBeforeStored: "transactions"
         case .buriedEarly: "no loss"
         case .deletionNotSealed: "conditional deletions"
@@ -54,6 +54,8 @@ extension PlantedBug {
         case .willsLostWithNode: "MQTT wills"
         case .subackBeforeMesh: "MQTT subscriptions"
         case .claimIgnored: "one MQTT connection"
+        case .linkCreditIgnored: "link credit"
+        case .drainedWithoutQueue: "drains"
         }
     }
 

@@ -155,6 +155,12 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case subackBeforeMesh = "suback-before-mesh"
     /// A connection stays open although another node has a newer one with the same client identifier.
     case claimIgnored = "claim-ignored"
+    /// The node sends one more message than an AMQP 1.0 receiver has granted credit for.
+    case linkCreditIgnored = "link-credit-ignored"
+    /// The outcome `accepted` is sent before the message is stored.
+    case acceptedBeforeStore = "accepted-before-store"
+    /// A drain is answered without asking the queue.
+    case drainedWithoutQueue = "drained-without-queue"
 }
 
 extension PlantedBug {
@@ -252,12 +258,18 @@ extension PlantedBug {
         case .answeredForMainLoop: .reportsForMainLoop
         case .receiptBeforeConfirm: .writesReceiptsEarly
         case .ackAcrossSubscriptions: .settlesOtherSubscriptions
+        case .linkCreditIgnored: .ignoresCredit
+        case .acceptedBeforeStore: .acceptsEarly
+        case .drainedWithoutQueue: .drainsEarly
         default: nil
         }
     }
 
     /// Whether only a STOMP client can reach the bug.
     var needsSTOMP: Bool { self == .receiptBeforeConfirm || self == .ackAcrossSubscriptions }
+
+    /// Whether only an AMQP 1.0 client can reach the bug.
+    var needsAMQP10: Bool { [.linkCreditIgnored, .acceptedBeforeStore, .drainedWithoutQueue].contains(self) }
 
     /// It lies above the queues, and shows where clients use all that there is.
     var isBrokers: Bool { brokerBug != nil || self == .leaseNotSealed }

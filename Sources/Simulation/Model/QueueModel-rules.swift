@@ -11,7 +11,8 @@ extension QueueModel {
 
     // MARK: What consumers say
 
-    mutating func requeue(_ position: UInt64, _ reason: ReturnReason) {
+    /// - Parameter due: replaces the queue's delayed retry.
+    mutating func requeue(_ position: UInt64, _ reason: ReturnReason, until due: WallTime? = nil) {
         guard var message = live[position] else { return }
         message.place = .waiting
         message.isReturned = true
@@ -20,7 +21,8 @@ extension QueueModel {
             if let limit = rules.deliveryLimit, message.failures > limit {
                 message.isSpent = true
             } else {
-                message.due = time + retryDelay(after: message.failures, reason)
+                message.due =
+                    due.map { max(time, $0.milliseconds) } ?? time + retryDelay(after: message.failures, reason)
             }
         }
         live[position] = message
@@ -196,6 +198,9 @@ extension QueueModel {
             }
             message.place = .held(id, number: number)
             message.wasDelivered = true
+            if consumer.creditLimit != nil && !message.isMarked {
+                credit.unmarked.insert(.init(tag: consumer.tag, message: message.stamp.message))
+            }
             live[position] = message
             consumers[id]?.held[number] = position
             let receiver = Receiver(node: id.session.gateway.node, incarnation: id.session.incarnation)
@@ -204,6 +209,9 @@ extension QueueModel {
             }
         }
         consumers[id]?.nextNumber += UInt64(delivery.count)
+        if let limit = consumer.creditLimit, consumer.nextNumber + UInt64(delivery.count) - 1 > limit {
+            fail("link credit", "\(id) was given messages beyond the delivery number \(limit)")
+        }
         if let consumer = consumers[id], id.number != 0, consumer.held.count > Int(consumer.prefetch) {
             fail("credit", "\(id) holds \(consumer.held.count) messages, its prefetch limit is \(consumer.prefetch)")
         }

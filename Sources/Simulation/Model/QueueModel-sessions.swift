@@ -88,6 +88,7 @@ extension QueueModel {
 
     private mutating func detach(_ consumer: ConsumerID) {
         consumers[consumer]?.isAttached = false
+        if let tag = consumers[consumer]?.tag, credit.attached[tag] == consumer { credit.attached[tag] = nil }
         if deadLetterConsumer == consumer { deadLetterConsumer = nil }
     }
 
@@ -102,8 +103,10 @@ extension QueueModel {
         case .setPrefetch(let number, let prefetch):
             consumers[ConsumerID(session: session, number: number)]?.prefetch = prefetch == 0 ? 2_000 : prefetch
         case .settle(let number, let numbers):
-            for position in take(numbers, from: ConsumerID(session: session, number: number)) {
-                end(position, as: live[position]?.death == nil ? .settled : .deadLettered)
+            let id = ConsumerID(session: session, number: number)
+            let isAtMostOnce = consumers[id].map { $0.isAutoAck && $0.creditLimit != nil } ?? false
+            for position in take(numbers, from: id) {
+                end(position, as: live[position]?.death != nil ? .deadLettered : isAtMostOnce ? .dropped : .settled)
             }
         case .discard(let number, let numbers):
             for position in take(numbers, from: ConsumerID(session: session, number: number)) { discard(position) }
@@ -111,6 +114,14 @@ extension QueueModel {
             for position in take(numbers, from: ConsumerID(session: session, number: number)) {
                 requeue(position, reason)
             }
+        case .postpone(let number, let numbers, let reason, let due):
+            hasOptions = true
+            for position in take(numbers, from: ConsumerID(session: session, number: number)) {
+                requeue(position, reason, until: due)
+            }
+        case .annotate(let number, let numbers, let annotations):
+            annotate(numbers, of: ConsumerID(session: session, number: number), with: annotations)
+        case .credit(let number, let limit, _): setCredit(limit, of: ConsumerID(session: session, number: number))
         case .get:
             let consumer = ConsumerID(session: session, number: 0)
             if consumers[consumer] == nil { attach(consumer, ConsumerOptions(prefetch: .max)) }
@@ -126,6 +137,8 @@ extension QueueModel {
         consumer.takesDeadLetters = options.takesDeadLetters
         consumer.isAutoAck = options.autoAck
         consumer.isExclusive = options.exclusive
+        consumer.tag = options.tag
+        if options.usesCredit { (consumer.creditLimit, credit.attached[options.tag]) = (0, id) }
         makeWay(for: id, consumer)
         consumers[id] = consumer
         consumersOf[id.session, default: []].append(id.number)
@@ -174,7 +187,7 @@ extension QueueModel {
 
     private func canTakeOver(_ id: ConsumerID, _ consumer: Consumer) -> Bool {
         id.number != 0 && consumer.isAttached && !consumer.takesDeadLetters && !suspended.contains(id.session)
-            && consumer.held.count < Int(consumer.prefetch)
+            && consumer.room > 0
     }
 
     /// Takes messages from their consumer.

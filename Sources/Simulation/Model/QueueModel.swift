@@ -27,6 +27,8 @@ struct QueueModel {
         var isRejected = false
         /// It failed too often.
         var isSpent = false
+        /// An AMQP 1.0 receiver has annotated it with its mark.
+        var isMarked = false
         /// Set once it is known to be a dead letter.
         var death: DeathReason?
         /// No consumer gets it any more.
@@ -43,6 +45,12 @@ struct QueueModel {
         var nextNumber: UInt64 = 1
         /// Positions held, by delivery number.
         var held: [UInt64: UInt64] = [:]
+        var tag = ""
+        /// The highest delivery number that it may get; nil unless it uses credit.
+        var creditLimit: UInt64?
+
+        /// How many more messages it may get now.
+        var room: Int { min(Int(prefetch) - held.count, creditLimit.map { Int($0) + 1 - Int(nextNumber) } ?? .max) }
     }
 
     /// A process whose clients consume.
@@ -56,7 +64,8 @@ struct QueueModel {
         case settled, discarded, purged
         /// The queue was full.
         case refused
-        /// A rule of the queue ended it, and there was no dead letter exchange.
+        /// A rule of the queue ended it, and there was no dead letter exchange. Or it was sent as settled on an
+        /// AMQP 1.0 link, whose client may have discarded it while it detached.
         case dropped
         /// Taken and settled as a dead letter.
         case deadLettered
@@ -88,8 +97,9 @@ struct QueueModel {
     var version: UInt32 = 1 { didSet { if version >= 3, oldValue < 3 { numbered.beginGaps() } } }
     var rules = QueueRules()
     var rulesIndex = LogIndex.zero
-    /// Publishers have asked for something.
-    private var hasOptions = false
+    /// Whether clients have asked for priorities, expirations, delays or deduplication.
+    var hasOptions = false
+    var credit = CreditRecords()
     var order = ReadyOrder()
     var active = ActiveConsumer()
     /// The queue is being deleted, and takes nothing any more.
@@ -157,7 +167,7 @@ struct QueueModel {
         waits = nil
         isStepwise = false
         order.forgetGiven()
-        var news = EntryNews(effects)
+        var news = EntryNews(effects, applied: sessions)
         let table = MessageTable(entry)
         let bodies = entry.bodies
         entry.headers.withUnsafeBytes { headers in
@@ -189,9 +199,15 @@ struct QueueModel {
                     if command.isLeaders { perform(leaders: command, &news.closed) }
                     guard accept(command, &turn, &news.closed) > 0, let session = turn.session else { continue }
                     let name = CommandName(session: session, sequence: turn.sequence - 1)
-                    if news.gets[name] != nil { news.getsDone += 1 }
+                    if news.gets[name] != nil { news.answersDone += 1 }
                     perform(command, session, get: news.gets[name], isRefused: news.refused.contains(name))
                     if news.sealed.contains(name) { seal(command) }
+                    if case .credit(let number, _, _) = command, let (through, ready) = news.drains[name] {
+                        replaceSuspendedActive()
+                        deliverEarly(&news)
+                        news.answersDone += 1
+                        drain(ConsumerID(session: session, number: number), through: through, ready: ready)
+                    }
                 }
             }
         }
@@ -200,7 +216,9 @@ struct QueueModel {
         }
         replaceSuspendedActive()
         for delivery in news.deliveries { deliver(delivery, isLast: true) }
+        takeActivity(news.activity)
         if hasRules { reconcile() }
+        checkCredit()
         let waiting = machine.messagesReady + machine.messagesDelayed + machine.messagesDead
         if live.count != waiting + machine.messagesUnacknowledged {
             fail(
@@ -224,7 +242,7 @@ struct QueueModel {
     /// is possible now was possible then.
     private mutating func deliverEarly(_ news: inout EntryNews) {
         if !news.early.isEmpty || hasActiveGivenBack(news) { replaceSuspendedActive() }
-        while let (gets, delivery) = news.early.first, gets <= news.getsDone, isPossible(delivery) {
+        while let (answers, delivery) = news.early.first, answers <= news.answersDone, isPossible(delivery) {
             news.early.removeFirst()
             deliver(delivery, isLast: false)
         }
@@ -243,7 +261,7 @@ struct QueueModel {
     private func isPossible(_ delivery: Delivery) -> Bool {
         guard let consumer = consumers[delivery.consumer], consumer.isAttached,
             !suspended.contains(delivery.consumer.session),
-            consumer.held.count + Int(delivery.count) <= Int(consumer.prefetch),
+            Int(delivery.count) <= consumer.room,
             !rules.singleActiveConsumer || active.yields(to: delivery.consumer, of: consumer.priority, rules, consumers)
         else { return false }
         return delivery.ordinals.allSatisfy {
@@ -273,7 +291,7 @@ struct QueueModel {
         if options.priority != nil || options.expiration != nil || options.delay != nil || options.publishingID != nil {
             hasOptions = true
         }
-        let found = body.withUnsafeBytes { (try? MessageView($0)).flatMap { MessageStamp($0.body) } }
+        let found = body.withUnsafeBytes { (try? MessageView($0))?.withAMQP091 { MessageStamp($0.body) } }
         guard var stamp = found, let number = identify(stamp) else {
             return fail("no invention", "an entry holds a message that was never published, or was altered")
         }
@@ -372,58 +390,6 @@ struct NumberedMessages {
     }
 
     mutating func beginGaps() { hasGaps = true }
-}
-
-/// A command of a session.
-struct CommandName: Hashable {
-    var session: SessionID
-    var sequence: UInt64
-}
-
-/// The effects of an entry, by what they concern.
-struct EntryNews {
-    /// What gets were given.
-    var gets: [CommandName: Delivery] = [:]
-    /// Deletions on conditions that hold.
-    var sealed: Set<CommandName> = []
-    /// Messages that were not taken, and consumers.
-    var refused: Set<CommandName> = []
-    /// Sessions that had commands in the entry.
-    var heard: Set<SessionID> = []
-    /// Sessions that the leader's commands closed.
-    var closed: [SessionID] = []
-    /// Given to consumers while the entry was being applied, behind so many gets.
-    var early: [(gets: Int, delivery: Delivery)] = []
-    /// Gets that the model has come to.
-    var getsDone = 0
-    /// Given to consumers at its end.
-    var deliveries: [Delivery] = []
-
-    init(_ effects: [QueueEffect]) {
-        let end = effects.firstIndex { if case .applied = $0 { true } else { false } } ?? 0
-        var place = 0
-        while place < effects.count {
-            defer { place += 1 }
-            switch effects[place] {
-            case .outcome(let session, let sequence, .got(let number, _)):
-                if place + 1 < effects.count, case .deliver(let delivery) = effects[place + 1],
-                    delivery.consumer == ConsumerID(session: session, number: 0), delivery.firstNumber == number
-                {
-                    gets[CommandName(session: session, sequence: sequence)] = delivery
-                    place += 1
-                }
-            case .outcome(let session, let sequence, .rejected), .outcome(let session, let sequence, .consumerRefused):
-                refused.insert(CommandName(session: session, sequence: sequence))
-            case .outcome(let session, let sequence, .sealed):
-                sealed.insert(CommandName(session: session, sequence: sequence))
-            case .sessionClosed(let session): closed.append(session)
-            case .applied(let session, _): heard.insert(session)
-            case .deliver(let delivery):
-                if place < end { early.append((gets.count, delivery)) } else { deliveries.append(delivery) }
-            default: break
-            }
-        }
-    }
 }
 
 extension Command {

@@ -141,6 +141,7 @@ final class QueueUser: CustomStringConvertible {
                 return simulation.fail("consumers", "\(queue.name) sends messages to '\(tag)'")
             }
             take(delivery, for: consumer)
+        case .requeued(let tags): forgetDeliveries(tags, areRequeued: true)
         case .cancelled(let tag):
             consumers.first { $0.tag == tag }?.isCancelled = true
             if habits.isExclusive { return }
@@ -190,12 +191,14 @@ final class QueueUser: CustomStringConvertible {
             default: .acknowledge
             }
         let settled = client.settle(tag, as: settlement, isCumulative: isCumulative)
-        if settlement == .fail || settlement == .requeue {
-            for case (let tag, _, let message?) in deliveries where settled.contains(tag) {
-                simulation.checker.released(message)
-            }
+        forgetDeliveries(settled, areRequeued: settlement == .fail || settlement == .requeue)
+    }
+
+    private func forgetDeliveries(_ tags: [UInt64], areRequeued: Bool) {
+        for case (let tag, _, let message?) in deliveries where areRequeued && tags.contains(tag) {
+            simulation.checker.released(message)
         }
-        deliveries.removeAll { settled.contains($0.tag) }
+        deliveries.removeAll { tags.contains($0.tag) }
     }
 }
 

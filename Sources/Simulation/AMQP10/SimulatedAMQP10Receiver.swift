@@ -1,0 +1,112 @@
+import AMQP10
+import Primitives
+import Topology
+
+/// A receiving link of a `SimulatedAMQP10Client`. It raises, lowers and drains its credit at random.
+final class SimulatedAMQP10Receiver {
+    /// The annotation with which the outcome `modified` marks a message. Its value is the message's own number.
+    static let mark = "x-opt-returned"
+
+    let consumer: SimulatedConsumer
+    /// Nil until the session has begun.
+    private(set) var link: AMQP10ClientLink?
+    /// The link's name becomes the consumer's tag in the queue. It is unique in the run.
+    private let name: String
+    private let queue: QueueRecord
+    private let session: AMQP10ClientSession
+    private unowned let simulation: Simulation
+    private var random: SeededRandom
+    /// Only a transfer beyond the highest grant is an error, so some links never grant much.
+    private let largestCredit: UInt64
+    private var isDraining = false
+    /// The number of the queue's entries that were committed when the oldest drain that may still be answered was sent.
+    private var drainStart: Int?
+    /// Whether a later `flow` has replaced a drain, whose answer can then be taken for that of any later drain.
+    private var hasReplacedDrain = false
+
+    init(
+        _ consumer: SimulatedConsumer, of queue: QueueRecord, _ session: AMQP10ClientSession, _ simulation: Simulation,
+        seed: UInt64
+    ) {
+        (self.consumer, self.queue, self.session, self.simulation) = (consumer, queue, session, simulation)
+        random = SeededRandom(seed: seed)
+        largestCredit = random.pick(1, 3, 20, 5_000)
+        name = "\(consumer.tag)-\(seed)"
+    }
+
+    /// What the broker still owes the link.
+    var pendingRequest: String? {
+        guard let link, link.state != .attaching else { return "attach" }
+        if link.state == .detaching { return "detach" }
+        if isDraining { return "a drain" }
+        let isKnown = model?.hasCredit(consumerNamed: name) ?? true
+        return link.credit == 0 || isKnown ? nil : "a flow, whose credit the queue does not have"
+    }
+
+    private var model: QueueModel? { simulation.checker.models[queue.group] }
+
+    func attach() {
+        var request = Performative.Attach.receiver(
+            name: name, from: "/queues/\(queue.name)", mode: consumer.isAutoAck ? .settled : .unsettled)
+        if consumer.hasPriority { request.extensions.properties = [.init(.symbol("rabbitmq:priority"), .int(1))] }
+        link = session.attach(request)
+    }
+
+    func changeCredit() {
+        guard let link, link.state == .attached else { return }
+        guard !simulation.isDraining else { return renewCredit() }
+        guard !isDraining || random.oneIn(20) else { return }
+        switch random.next(below: 8) {
+        case 0: grant(random.oneIn(2) ? 0 : link.credit / 2)
+        case 1, 2: grant(anyCredit(), drains: true)
+        case 3: grant(link.credit, drains: link.credit > 0)
+        case 4, 5: grant(anyCredit())
+        default: break
+        }
+    }
+
+    /// Grants more credit to a link that has none: sometimes, and in the final phase always.
+    func renewCredit() {
+        guard link?.state == .attached, link?.credit == 0, !isDraining else { return }
+        if simulation.isDraining { grant(UInt32(largestCredit)) } else if random.oneIn(2) { grant(anyCredit()) }
+    }
+
+    private func anyCredit() -> UInt32 { 1 + UInt32(random.next(below: largestCredit)) }
+
+    private func grant(_ credit: UInt32, drains: Bool = false) {
+        guard let link else { return }
+        if isDraining { hasReplacedDrain = true }
+        if credit < link.credit { simulation.coverage.add(.amqp10LoweredCredit) }
+        if drains && (drainStart == nil || !hasReplacedDrain) {
+            drainStart = simulation.checker.applied(of: queue.group)
+        }
+        isDraining = drains
+        simulation.trace.tell("\(name) of \(queue.name) grants \(credit)\(drains ? " and drains" : "")")
+        session.grant(credit, to: link, drains: drains, wantsEcho: random.oneIn(8))
+    }
+
+    /// The broker has given up the rest of the credit, unless messages have used all of it.
+    func drained() {
+        guard isDraining, let drainStart else { return }
+        isDraining = false
+        simulation.coverage.add(.amqp10Drain)
+        if let model, model.credit.emptyDrains[name] ?? -1 < drainStart {
+            simulation.fail("drains", "\(name) lost its credit, but \(queue.name) has not run out of messages for it")
+        }
+    }
+
+    func received(_ message: AMQP10Message, _ stamp: MessageStamp) {
+        simulation.coverage.add(.amqp10Delivery)
+        if link?.credit == 0 { isDraining = false }
+        guard let mark = message.annotations.first(where: { $0.key == .symbol(Self.mark) }) else {
+            guard let model, let number = simulation.checker.message(stamp, in: queue.group, takesLetters: false),
+                !model.credit.unmarked.contains(.init(tag: name, message: number))
+            else { return }
+            return simulation.fail("annotations", "\(name) got message \(number) without its annotation")
+        }
+        simulation.coverage.add(.amqp10Annotation)
+        if mark.value != .long(Int64(stamp.message)) {
+            simulation.fail("annotations", "message \(stamp.message) has the annotation of another: \(mark.value)")
+        }
+    }
+}

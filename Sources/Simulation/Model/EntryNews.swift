@@ -1,0 +1,68 @@
+import Primitives
+import QuorumQueue
+
+/// A command of a session.
+struct CommandName: Hashable {
+    var session: SessionID
+    var sequence: UInt64
+}
+
+/// The effects of an entry, by what they concern.
+struct EntryNews {
+    /// What gets were given.
+    var gets: [CommandName: Delivery] = [:]
+    /// The answers to drains.
+    var drains: [CommandName: (through: UInt64, ready: UInt64)] = [:]
+    /// Changes of the single active consumer: first the former one, then the new one.
+    var activity: [(id: ConsumerID, isActive: Bool)] = []
+    /// Deletions on conditions that hold.
+    var sealed: Set<CommandName> = []
+    /// Messages that were not taken, and consumers.
+    var refused: Set<CommandName> = []
+    /// Sessions that had commands in the entry.
+    var heard: Set<SessionID> = []
+    /// Sessions that the leader's commands closed.
+    var closed: [SessionID] = []
+    /// Given to consumers while the entry was being applied, each with the number of gets and drains before it.
+    var early: [(answers: Int, delivery: Delivery)] = []
+    /// The gets and drains that the model has applied.
+    var answersDone = 0
+    /// Given to consumers at its end.
+    var deliveries: [Delivery] = []
+
+    /// - Parameter applied: the last sequence number of each session before the entry.
+    init(_ effects: [QueueEffect], applied: [SessionID: UInt64]) {
+        let end = effects.firstIndex { if case .applied = $0 { true } else { false } } ?? 0
+        var place = 0
+        while place < effects.count {
+            defer { place += 1 }
+            switch effects[place] {
+            case .outcome(let session, let sequence, .got(let number, _)):
+                if place + 1 < effects.count, case .deliver(let delivery) = effects[place + 1],
+                    delivery.consumer == ConsumerID(session: session, number: 0), delivery.firstNumber == number
+                {
+                    gets[CommandName(session: session, sequence: sequence)] = delivery
+                    place += 1
+                }
+            case .outcome(let session, let sequence, .rejected), .outcome(let session, let sequence, .consumerRefused):
+                refused.insert(CommandName(session: session, sequence: sequence))
+            case .outcome(let session, let sequence, .sealed):
+                sealed.insert(CommandName(session: session, sequence: sequence))
+            case .outcome(let session, let sequence, .drained(let through, let ready)):
+                // A repeated command gets its old answer again.
+                guard sequence > applied[session] ?? 0 else { break }
+                drains[CommandName(session: session, sequence: sequence)] = (through, ready)
+            case .activity(let id, let isActive): activity.append((id, isActive))
+            case .sessionClosed(let session): closed.append(session)
+            case .applied(let session, _): heard.insert(session)
+            case .deliver(let delivery):
+                if place < end {
+                    early.append((gets.count + drains.count, delivery))
+                } else {
+                    deliveries.append(delivery)
+                }
+            default: break
+            }
+        }
+    }
+}

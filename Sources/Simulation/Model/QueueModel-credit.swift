@@ -1,0 +1,74 @@
+import Primitives
+import QuorumQueue
+
+/// What a queue's log says about its consumers with credit. Their tags are unique in a run.
+struct CreditRecords {
+    struct Assignment: Hashable {
+        var tag: String
+        var message: UInt64
+    }
+
+    var attached: [String: ConsumerID] = [:]
+    /// The number of entries before the consumer's latest drain that found no further message for it.
+    var emptyDrains: [String: Int] = [:]
+    /// The deliveries of messages that no consumer had marked before.
+    var unmarked: Set<Assignment> = []
+}
+
+// Consumers with credit, and the commands of the outcome `modified`.
+extension QueueModel {
+    /// Whether the consumer is attached and may get another delivery.
+    func hasCredit(consumerNamed tag: String) -> Bool {
+        guard let id = credit.attached[tag], let consumer = consumers[id] else { return false }
+        return consumer.creditLimit ?? 0 >= consumer.nextNumber
+    }
+
+    mutating func setCredit(_ limit: UInt64, of id: ConsumerID) {
+        if consumers[id]?.creditLimit != nil { consumers[id]?.creditLimit = limit }
+    }
+
+    /// Checks the answer to a drain, after the deliveries that precede it, and withdraws the remaining credit.
+    mutating func drain(_ id: ConsumerID, through: UInt64, ready: UInt64) {
+        guard let consumer = consumers[id], let limit = consumer.creditLimit, through == consumer.nextNumber - 1 else {
+            return fail("drains", "\(id) was drained through \(through), which is not its last delivery")
+        }
+        if ready > 0 && isServed(id) { fail("drains", "\(id) lost its credit while \(ready) messages were ready") }
+        if ready == 0 || through < limit { credit.emptyDrains[consumer.tag] = counts.count - 1 }
+        consumers[id]?.creditLimit = through
+    }
+
+    /// Whether the queue must give the consumer a message if it has one.
+    private func isServed(_ id: ConsumerID) -> Bool {
+        guard let consumer = consumers[id], consumer.isAttached, consumer.room > 0 else { return false }
+        return !suspended.contains(id.session) && !rules.singleActiveConsumer
+    }
+
+    mutating func annotate(_ numbers: ClosedRange<UInt64>, of id: ConsumerID, with annotations: [Annotation]) {
+        guard annotations.contains(where: { $0.key == Bytes(SimulatedAMQP10Receiver.mark) }) else { return }
+        for (number, position) in consumers[id]?.held ?? [:] where numbers.contains(number) {
+            live[position]?.isMarked = true
+        }
+    }
+
+    /// A consumer with credit can become the single active one without getting a message.
+    mutating func takeActivity(_ changes: [(id: ConsumerID, isActive: Bool)]) {
+        for (id, isActive) in changes.reversed() {
+            guard isActive else {
+                if active.id == id { active = ActiveConsumer() }
+                continue
+            }
+            if !active.yields(to: id, of: consumers[id]?.priority ?? 0, rules, consumers) {
+                fail("single active consumer", "\(id) was reported as active while \(active) was")
+            }
+            if active.id != id { active = ActiveConsumer(id: id) }
+        }
+    }
+
+    /// Checks the state after an entry.
+    mutating func checkCredit() {
+        if machine.messagesReady > 0, let id = credit.attached.values.filter(isServed).min() {
+            fail("credit is used", "\(id) has credit while \(machine.messagesReady) messages are ready")
+        }
+        if live.isEmpty && !machine.annotations.isEmpty { fail("annotations", "an empty queue keeps annotations") }
+    }
+}
