@@ -17,7 +17,13 @@ struct CommandStream {
     /// Of the machine: a later one knows more commands.
     private let version: UInt32
 
-    init(seed: UInt64, hasRules: Bool = false, version: UInt32 = 1) {
+    /// Whether some consumers use credit, and annotate and postpone messages.
+    private let hasCredit: Bool
+    /// The number of entries so far, which the tests use as the time.
+    private var time: UInt64 = 0
+
+    init(seed: UInt64, hasRules: Bool = false, version: UInt32 = 1, hasCredit: Bool = false) {
+        self.hasCredit = hasCredit
         random = SeededRandom(seed: seed)
         self.version = version
         self.hasRules = hasRules
@@ -25,6 +31,7 @@ struct CommandStream {
 
     /// The commands of one entry: several session headers with their commands, and commands of the leader.
     mutating func next() -> [Command] {
+        time += 1
         var commands: [Command] = []
         for _ in 0..<1 + random.next(below: 4) {
             if random.oneIn(8) { commands.append(leaders()) } else { commands += turn() }
@@ -91,6 +98,7 @@ struct CommandStream {
 
     private mutating func sessionCommand(_ id: SessionID) -> Command {
         let consumer = UInt32(1 + random.next(below: UInt64(consumers[id, default: 0] + 1)))
+        if hasCredit && random.oneIn(3) { return creditCommand(consumer) }
         switch random.next(below: 30) {
         case 0..<9:
             let options = options()
@@ -98,9 +106,10 @@ struct CommandStream {
             return .enqueue(Int(count), length: Int(random.next(below: 2)), options)
         case 9..<12:
             consumers[id, default: 0] += random.oneIn(6) ? 0 : 1
-            let options = ConsumerOptions(
+            var options = ConsumerOptions(
                 prefetch: random.oneIn(4) ? 0 : UInt32(1 + random.next(below: 20)), exclusive: random.oneIn(12),
                 priority: random.oneIn(5) ? 1 : 0, tag: "c", takesDeadLetters: hasRules && random.oneIn(5))
+            options.usesCredit = hasCredit && !options.takesDeadLetters && !random.oneIn(4)
             return .attach(consumer: max(1, consumers[id, default: 0]), options)
         case 12: return .detach(consumer: consumer)
         case 13: return .setPrefetch(consumer: consumer, UInt32(random.next(below: 30)))
@@ -124,6 +133,26 @@ struct CommandStream {
             }
             return random.oneIn(3) ? .close : .enqueue(2)
         }
+    }
+
+    private mutating func creditCommand(_ consumer: UInt32) -> Command {
+        let numbers = random.oneIn(2) ? 1...1 + random.next(below: 20) : numberRange()
+        switch random.next(below: 4) {
+        case 0:
+            // Three large values exceed the limit of a message.
+            let annotations = (0..<4).filter { _ in random.oneIn(3) }.suffix(2).map { key in
+                Annotation(key: Bytes("k\(key)"), value: value())
+            }
+            return .annotate(consumer: consumer, numbers, annotations + [Annotation(key: Bytes("k"), value: Bytes())])
+        case 1:
+            let due = WallTime(milliseconds: max(5, time + random.next(below: 20)) - 5)
+            return .postpone(consumer: consumer, numbers, reason(), until: due)
+        default: return .credit(consumer: consumer, limit: random.next(below: 40), drains: random.oneIn(3))
+        }
+    }
+
+    private mutating func value() -> Bytes {
+        Bytes(String(repeating: "v", count: random.oneIn(8) ? 3_000 : Int(random.next(below: 9))))
     }
 
     private mutating func options() -> PublishOptions {

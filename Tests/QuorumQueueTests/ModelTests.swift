@@ -21,8 +21,16 @@ struct ModelTests {
 
     @Test(arguments: 0..<UInt64(40), QueueMachine.versions)
     func theMachineDoesWhatTheModelDoes(seed: UInt64, version: UInt32) throws {
-        let hasRules = seed >= 10
-        var stream = CommandStream(seed: seed, hasRules: hasRules, version: version)
+        try compareWithModel(seed: seed, version: version, hasRules: seed >= 10, hasCredit: false)
+    }
+
+    @Test(arguments: 0..<UInt64(16)) func creditAndAnnotationsFollowTheModel(seed: UInt64) throws {
+        try compareWithModel(
+            seed: seed, version: QueueMachine.versions.upperBound, hasRules: seed >= 4, hasCredit: true)
+    }
+
+    private func compareWithModel(seed: UInt64, version: UInt32, hasRules: Bool, hasCredit: Bool) throws {
+        var stream = CommandStream(seed: seed, hasRules: hasRules, version: version, hasCredit: hasCredit)
         var model = ReferenceModel()
         model.version = version
         var machine = QueueMachine(settings: QueueSettings(version: version))
@@ -56,6 +64,11 @@ struct ModelTests {
         try #require(machine.messagesUnacknowledged == model.messages.filter { $0.holder != nil }.count)
         try #require(machine.consumerCount == model.attached.count)
         try #require(machine.sessionCount == model.sessions.count)
+        for message in model.messages {
+            let position = Position(index: message.id.index, ordinal: Int(message.id.ordinal))
+            try #require(machine.annotations[position] ?? [] == message.annotations)
+        }
+        try #require(machine.annotations.isEmpty == model.messages.allSatisfy(\.annotations.isEmpty))
         let heldBy = Dictionary(grouping: model.messages, by: \.holder)
         for (id, session) in model.sessions {
             try #require(machine.lastApplied(id) == session.last)
@@ -102,8 +115,8 @@ struct ModelTests {
         #expect(machine.stateHash() == 884_550_499_621_778_341)
     }
 
-    @Test(arguments: 0..<UInt64(60)) func damagedEntriesAreIgnoredAlikeAndNeverTrap(seed: UInt64) throws {
-        var stream = CommandStream(seed: seed, hasRules: seed % 2 == 1)
+    @Test(arguments: 0..<UInt64(80)) func damagedEntriesAreIgnoredAlikeAndNeverTrap(seed: UInt64) throws {
+        var stream = CommandStream(seed: seed, hasRules: seed % 2 == 1, hasCredit: seed >= 60)
         var random = SeededRandom(seed: seed ^ 0xdada)
         var machines = [QueueMachine(), QueueMachine()]
         for step in 1...UInt64(60) {

@@ -21,7 +21,7 @@ extension ReferenceModel {
         sessions[id.session]?.consumers[id.number] = Consumer(
             prefetch: options.prefetch == 0 ? 2_000 : Int(options.prefetch), priority: options.priority,
             exclusive: options.exclusive, attached: true, takesDeadLetters: options.takesDeadLetters,
-            autoAck: options.autoAck)
+            autoAck: options.autoAck, creditLimit: options.usesCredit ? 0 : nil)
         enlist(id)
         return nil
     }
@@ -64,6 +64,7 @@ extension ReferenceModel {
     func isEligible(_ id: ConsumerID) -> Bool {
         guard let session = sessions[id.session], let consumer = session.consumers[id.number] else { return false }
         return consumer.attached && !session.suspended && held(id) < consumer.prefetch
+            && consumer.next <= consumer.creditLimit ?? .max
     }
 
     mutating func enlist(_ id: ConsumerID) {
@@ -129,27 +130,45 @@ extension ReferenceModel {
         return turn.remove(at: at)
     }
 
+    /// The next message for a consumer, or the next of those that `isMeant` picks.
+    func front(where isMeant: (Message) -> Bool = { _ in true }) -> Int? {
+        let ready = messages.indices.filter { messages[$0].isReady && isMeant(messages[$0]) }
+        guard let highest = ready.map({ messages[$0].priority }).max() else { return nil }
+        let first = ready.filter { messages[$0].priority == highest }
+        // From version 3 on a delayed one waits its turn.
+        return version < 3 ? first.first { messages[$0].isReturned } ?? first.first : first.first
+    }
+
+    /// Whether a consumer can have a message: what has expired before now is gone by then.
+    mutating func hasMessage() -> Bool {
+        expire(before: now)
+        return readyCount > 0
+    }
+
+    func isOutranked(_ id: ConsumerID) -> Bool {
+        !rules.isClassic && turn.contains { priority($0) > priority(id) && isEligible($0) }
+    }
+
     mutating func serveActive() {
-        func isOutranked(_ id: ConsumerID) -> Bool {
-            !rules.isClassic && turn.contains { priority($0) > priority(id) && isEligible($0) }
-        }
         if let id = active, sessions[id.session]?.suspended == true {
             guard turn.contains(where: isEligible) else { return }
             active = nil
             takeLeft { $0 == id }
         }
         while hasMessage() {
-            if let id = active, held(id) == 0 && isOutranked(id) {
-                active = nil
-                enlist(id)
-            }
-            while active == nil {
-                guard let id = takeTurn() else { return }
-                if isEligible(id) { active = id }
-            }
-            guard let id = active, isEligible(id), !isOutranked(id) else { return }
+            activate()
+            guard let id = active, isEligible(id), !isOutranked(id) else { break }
             deliver(to: id)
         }
+        activateWithoutMessage()
+    }
+
+    mutating func activate() {
+        if let id = active, held(id) == 0 && isOutranked(id) {
+            active = nil
+            enlist(id)
+        }
+        while active == nil, let id = takeTurn() { if isEligible(id) { active = id } }
     }
 
     mutating func serveDead() {

@@ -16,6 +16,7 @@ struct ReferenceModel {
         var due: UInt64?
         var holder: ConsumerID?
         var number: UInt64 = 0
+        var annotations: [Annotation] = []
 
         var isReady: Bool { holder == nil && due == nil && history.death == nil }
     }
@@ -27,6 +28,8 @@ struct ReferenceModel {
         var takesDeadLetters = false
         var autoAck = false
         var next: UInt64 = 1
+        /// The highest delivery number that it may get; nil unless it uses credit.
+        var creditLimit: UInt64?
     }
     struct Session {
         var last: UInt64 = 1
@@ -64,6 +67,7 @@ struct ReferenceModel {
     mutating func apply(index: LogIndex, _ commands: [Command]) -> [QueueEffect] {
         effects = []
         now = index.rawValue
+        let formerlyActive = activeWithCredit
         let lengths = commands.flatMap { command -> [Int] in
             guard case .enqueue(let run) = command else { return [] }
             return Array(repeating: max(0, run.length - Int(run.options.headLength)), count: run.count)
@@ -134,6 +138,7 @@ struct ReferenceModel {
         expire()
         trim()
         serveDead()
+        reportActivity(formerly: formerlyActive)
         return effects
     }
 
@@ -186,7 +191,7 @@ struct ReferenceModel {
     }
 
     /// Takes messages back from consumers, in the order in which each of them got them.
-    mutating func takeBack(_ reason: ReturnReason, where isMeant: (Message) -> Bool) {
+    mutating func takeBack(_ reason: ReturnReason, until due: UInt64? = nil, where isMeant: (Message) -> Bool) {
         var returned: [(holder: ConsumerID, number: UInt64, id: MessageID)] = []
         for at in messages.indices where isMeant(messages[at]) {
             guard let holder = messages[at].holder else { continue }
@@ -204,11 +209,11 @@ struct ReferenceModel {
         }
         let isDead = Set(messages.filter { $0.history.death != nil }.map(\.id))
         dead = returned.map(\.id).filter(isDead.contains) + dead
-        settleReturned(returned.map(\.id), reason)
+        settleReturned(returned.map(\.id), reason, until: due)
     }
 
     /// What came back goes on: it dies, waits or is ready. In the order of delivery numbers, as consumers gave it back.
-    mutating func settleReturned(_ ids: [MessageID], _ reason: ReturnReason) {
+    mutating func settleReturned(_ ids: [MessageID], _ reason: ReturnReason, until due: UInt64?) {
         for id in ids {
             guard let at = messages.firstIndex(where: { $0.id == id }), messages[at].history.death == nil else {
                 continue
@@ -216,6 +221,8 @@ struct ReferenceModel {
             let failures = messages[at].history.deliveryCount
             if let limit = rules.deliveryLimit, failures > limit {
                 deadLetter(at, .deliveryLimit)
+            } else if let due {
+                if due > now { messages[at].due = due }
             } else if rules.delayedRetry == .all || rules.delayedRetry == (reason.isFailure ? .failed : .returned) {
                 let delay = min(
                     rules.delayedRetryMin * UInt64(max(1, failures)), rules.delayedRetryMax ?? rules.delayedRetryMin)
@@ -232,21 +239,6 @@ struct ReferenceModel {
         messages[at].history.death = reason
         messages[at].expiry = nil
         dead.append(messages[at].id)
-    }
-
-    /// The next message for a consumer, or the next of those that `isMeant` picks.
-    func front(where isMeant: (Message) -> Bool = { _ in true }) -> Int? {
-        let ready = messages.indices.filter { messages[$0].isReady && isMeant(messages[$0]) }
-        guard let highest = ready.map({ messages[$0].priority }).max() else { return nil }
-        let first = ready.filter { messages[$0].priority == highest }
-        // From version 3 on a delayed one waits its turn.
-        return version < 3 ? first.first { messages[$0].isReturned } ?? first.first : first.first
-    }
-
-    /// Whether a consumer can have a message: what has expired before now is gone by then.
-    mutating func hasMessage() -> Bool {
-        expire(before: now)
-        return readyCount > 0
     }
 
     mutating func expire() { expire(before: now + 1) }
@@ -417,6 +409,14 @@ struct ReferenceModel {
             let consumer = ConsumerID(session: id, number: number)
             takeBack(reason) { numbers.contains($0.number) && $0.holder == consumer }
             released(consumer)
+        case .postpone(let number, let numbers, let reason, let due):
+            let consumer = ConsumerID(session: id, number: number)
+            takeBack(reason, until: due.milliseconds) { numbers.contains($0.number) && $0.holder == consumer }
+            released(consumer)
+        case .annotate(let number, let numbers, let annotations):
+            annotate(numbers, of: ConsumerID(session: id, number: number), with: annotations)
+        case .credit(let number, let limit, let drains):
+            setCredit(limit, drains: drains, of: ConsumerID(session: id, number: number), sequence)
         case .get: get(id, sequence)
         case .purge:
             let before = messages.count

@@ -17,7 +17,15 @@ struct SnapshotTests {
     /// effects.
     @Test(arguments: 1_000..<UInt64(1_120)) func aRestoredMachineGoesOnAlike(seed: UInt64) throws {
         let version: UInt32 = seed >= 1_100 ? 3 : seed >= 1_080 ? 2 : 1
-        var stream = CommandStream(seed: seed, hasRules: seed >= 1_040, version: version)
+        try compareRestored(seed: seed, version: version, hasRules: seed >= 1_040, hasCredit: false)
+    }
+
+    @Test(arguments: 0..<UInt64(12)) func creditAndAnnotationsSurviveSnapshots(seed: UInt64) throws {
+        try compareRestored(seed: seed, version: QueueMachine.versions.upperBound, hasRules: seed >= 2, hasCredit: true)
+    }
+
+    private func compareRestored(seed: UInt64, version: UInt32, hasRules: Bool, hasCredit: Bool) throws {
+        var stream = CommandStream(seed: seed, hasRules: hasRules, version: version, hasCredit: hasCredit)
         var random = SeededRandom(seed: seed ^ 0x5afe)
         // Tight limits show what is counted anew.
         let settings =

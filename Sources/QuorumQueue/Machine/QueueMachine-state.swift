@@ -172,7 +172,8 @@ extension QueueMachine {
     /// Costs time in proportion to sessions and consumers.
     public var approximateSnapshotSize: Int {
         var size = 48 + nodes.count * 6 + gateways.count * 11 + publishers.records.count * 16
-        size += (stream?.approximateSnapshotSize ?? 0) + publishers.links.approximateSnapshotSize + annotations.size / 2
+        size += (stream?.approximateSnapshotSize ?? 0) + publishers.links.approximateSnapshotSize
+        size += annotations.approximateSnapshotSize
         size += (ready.returned.storedRunCount + delayed.runCount + deadLetters.runCount) * 9
         ready.forEachLevel { size += 3 + $1.storedRunCount * 6 + $1.states.runCount * 6 }
         for session in sessions {

@@ -14,7 +14,9 @@ public struct Annotation: Hashable, Sendable {
     public init(key: Bytes, value: Bytes) { (self.key, self.value) = (key, value) }
 
     /// An estimate of the memory that it takes.
-    public var size: Int { 128 + key.count + value.count }
+    public var size: Int { Annotation.overhead + key.count + value.count }
+
+    fileprivate static let overhead = 128
 }
 
 extension [Annotation] {
@@ -54,7 +56,11 @@ package struct MessageAnnotations: Sendable {
 
     /// It is iterated only in sorted order.
     private var byMessage: [Position: [Annotation]] = [:]
-    private(set) var size = 0
+    private var size = 0
+    private var count = 0
+
+    /// An annotation's overhead in memory is much larger than its two lengths in a snapshot.
+    var approximateSnapshotSize: Int { size - count * (Annotation.overhead - 4) }
 
     package var isEmpty: Bool { byMessage.isEmpty }
 
@@ -69,6 +75,7 @@ package struct MessageAnnotations: Sendable {
             while merged.size > Annotation.sizeLimit { merged.removeFirst() }
             guard size + merged.size - old.size <= MessageAnnotations.sizeLimit else { continue }
             size += merged.size - old.size
+            count += merged.count - old.count
             byMessage[position] = merged
         }
     }
@@ -77,7 +84,9 @@ package struct MessageAnnotations: Sendable {
     mutating func remove(_ run: MessageRun) {
         guard !isEmpty else { return }
         for offset in 0..<Int(run.count) {
-            size -= byMessage.removeValue(forKey: run.first.advanced(by: offset))?.size ?? 0
+            guard let removed = byMessage.removeValue(forKey: run.first.advanced(by: offset)) else { continue }
+            size -= removed.size
+            count -= removed.count
         }
         if isEmpty { byMessage = [:] }
     }
@@ -106,6 +115,7 @@ package struct MessageAnnotations: Sendable {
             position += step
             let annotations = try [Annotation](decoding: &reader)
             size += annotations.size
+            count += annotations.count
             guard size <= MessageAnnotations.sizeLimit else { throw .invalid("size of annotations") }
             byMessage[Position(rawValue: position)] = annotations
         }
