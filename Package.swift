@@ -139,6 +139,10 @@ let package = Package(
                 "AMQP", "AMQP10", "AMQP10Server", "AMQPServer", "Gateway", "Messages", "Primitives", "QuorumQueue",
                 "Topology", nioCore, nioPosix, nioSSL, logging,
             ]),
+        module(
+            "Authentication",
+            ["CCrypto", "Gateway", "Primitives", "Topology", nioCore, nioHTTP1, nioPosix, nioSSL, logging],
+            offMessagePath),
         module("AMQPClient", ["AMQP", "Primitives", nioCore, nioPosix, nioSSL]),
         module(
             "Bench",
@@ -151,7 +155,8 @@ let package = Package(
             ["AMQP", "AMQPClient", "Bench", "MQTT", "ManagementFormat", "Primitives", nioCore, nioPosix],
             offMessagePath),
         module(
-            "Settings", ["Gateway", "PeerLink", "Primitives", "QuorumQueue", "Replication", "Topology"],
+            "Settings",
+            ["Authentication", "Gateway", "PeerLink", "Primitives", "QuorumQueue", "Replication", "Topology"],
             offMessagePath),
         module("History", ["Primitives"]),
         module("ManagementFormat", ["Primitives"], offMessagePath),
@@ -173,7 +178,8 @@ let package = Package(
         .executableTarget(
             name: "warren",
             dependencies: [
-                "AMQP10Server", "AMQPClient", "AMQPServer", "Bench", "CPlatform", "FaultProbes", "Gateway", "Links",
+                "AMQP10Server", "AMQPClient", "AMQPServer", "Authentication", "Bench", "CPlatform", "FaultProbes",
+                "Gateway", "Links",
                 "LogStore",
                 "MQTTHost", "MQTTServer", "MQTTStore", "Management", "ManagementClient", "ManagementFormat",
                 "Migration", "PeerLink", "Primitives", "QueueHost", "QuorumQueue", "Replication", "STOMPServer",

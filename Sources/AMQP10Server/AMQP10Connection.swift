@@ -125,6 +125,13 @@ package final class AMQP10Connection: ProtocolAdapter {
         case .none: break
         case .opened: state = .open
         case .close: finish()
+        case .prepare(let vhost, let request):
+            input.pause()
+            gateway.prepareToOpen(vhost) { [self] in
+                input.unpause()
+                do throws(AMQP10Error) { perform(try handshake.open(vhost, request)) } catch { fail(error) }
+                resume()
+            }
         case .logIn(let credentials):
             input.pause()
             let done = { [self] (refusal: Refusal?) in

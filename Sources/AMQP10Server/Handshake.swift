@@ -12,6 +12,8 @@ struct Handshake {
         case none
         /// Check these credentials, or the client's certificate for nil, and then call `loggedIn`.
         case logIn(Credentials?)
+        /// Let the gateway prepare to open this virtual host, and then call `open`.
+        case prepare(vhost: String, Performative.Open)
         case opened
         /// The client has been told what it can be told.
         case close
@@ -99,7 +101,10 @@ struct Handshake {
         switch (state, frame) {
         case (.saslInit, .sasl(.initial(let mechanism, let response, _))): return logIn(by: mechanism, response)
         case (.saslResponse(let mechanism), .sasl(.response(let response))): return logIn(by: mechanism, response)
-        case (.open, .performative(.open(let request), _)): return try open(request)
+        case (.open, .performative(.open(let request), _)):
+            let prefix = "vhost:"
+            let named = request.hostname.flatMap { $0.hasPrefix(prefix) ? String($0.dropFirst(prefix.count)) : nil }
+            return .prepare(vhost: named ?? configuration.amqp10.defaultVirtualHost, request)
         case (.open, .heartbeat): return .none
         case (.open, _): throw AMQP10Error(.illegalState, "the first frame must be 'open'")
         default: throw AMQP10Error(.illegalState, "unexpected frame during SASL")
@@ -144,7 +149,7 @@ struct Handshake {
 
     // MARK: Opening
 
-    private mutating func open(_ request: Performative.Open) throws(AMQP10Error) -> Action {
+    mutating func open(_ vhost: String, _ request: Performative.Open) throws(AMQP10Error) -> Action {
         guard request.maximumFrameSize >= AMQP10Frame.minimumMaximumSize else {
             throw AMQP10Error(.invalidField, "max-frame-size must be at least \(AMQP10Frame.minimumMaximumSize)")
         }
@@ -156,9 +161,7 @@ struct Handshake {
         }
         gateway.clientProperties = FieldTable(amqp10: request.extensions.properties)
         gateway.clientProperties["container_id"] = .string(request.containerID)
-        let prefix = "vhost:"
-        let named = request.hostname.flatMap { $0.hasPrefix(prefix) ? String($0.dropFirst(prefix.count)) : nil }
-        do { try gateway.open(named ?? configuration.amqp10.defaultVirtualHost) } catch {
+        do { try gateway.open(vhost) } catch {
             // RabbitMQ's Python client, which sends no properties, takes a `close` here for a lost connection and
             // reconnects without end. It reports an error only if the socket is closed, as RabbitMQ does it.
             guard request.extensions.properties.isEmpty else { throw AMQP10Error(error) }

@@ -16,12 +16,15 @@ extension ClientConnection {
             guard tuned.heartbeat > 0 else { return }
             gateway.deadlines.heartbeatAfter = .milliseconds(UInt64(tuned.heartbeat) * 500)
             gateway.deadlines.silenceLimit = .seconds(UInt64(tuned.heartbeat) * 2)
-        case .open(let vhost):
-            try asking(for: ConnectionOpen.id) { () throws(Refusal) in try gateway.open(vhost) }
-            stage = .open
-            let servesLink = capabilities.links && broker.node.topology.isEnabled(.links)
-            send(.connectionOpenOk(ConnectionOpenOk(knownHosts: servesLink ? LinkFrame.capability : "")), channel: 0)
+        case .open(let vhost): gateway.prepareToOpen(vhost) { [self] in open(vhost) }
         }
+    }
+
+    private func open(_ vhost: String) {
+        do { try gateway.open(vhost) } catch { return fail(AMQPError(error, method: ConnectionOpen.id)) }
+        stage = .open
+        let servesLink = capabilities.links && broker.node.topology.isEnabled(.links)
+        send(.connectionOpenOk(ConnectionOpenOk(knownHosts: servesLink ? LinkFrame.capability : "")), channel: 0)
     }
 
     private func logIn(_ attempt: (@escaping (Refusal?) -> Void) -> Void) {

@@ -17,6 +17,7 @@ struct Flushing {
     /// Publishers that wait for their turn or for room, in order.
     var pausedPublishers: [Publisher] = []
     var isResumptionScheduled = false
+    var isRouteRefreshScheduled = false
     fileprivate var hasAskedForFlush = false
     var spareRouteBuffer: RouteBuffer?
     var spareEvents: [QueueClientEvent] = []

@@ -70,11 +70,11 @@ extension Principal {
 
     /// Whether the user sees and sets the policies of a virtual host.
     package func makesPolicies(vhost: String, in topology: Topology) -> Bool {
-        isAdministrator || (isPolicymaker && permissions(in: vhost, topology) != nil)
+        isAdministrator || (isPolicymaker && mayEnter(vhost, topology))
     }
 
     /// Whether the user sees what is in a virtual host.
     package func sees(vhost: String, in topology: Topology) -> Bool {
-        seesEverything || permissions(in: vhost, topology) != nil
+        seesEverything || mayEnter(vhost, topology)
     }
 }

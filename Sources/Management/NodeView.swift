@@ -98,6 +98,24 @@ extension NodeView {
         guard isCurrent else { throw ProposeFailure.unavailable }
     }
 
+    /// The principal in the form in which other nodes can tell what it may see.
+    func listed(_ principal: Principal) async throws -> Principal {
+        guard principal.authorization != nil else { return principal }
+        return principal.listingVirtualHosts(in: try await look { $0.topology })
+    }
+
+    /// Waits until `checks` needs no more answers from the user's login backend.
+    func decide(
+        for principal: Principal, in vhost: String, _ checks: @escaping @Sendable (Access, Topology) -> Void
+    ) async throws {
+        guard principal.authorization != nil else { return }
+        try await ask(within: NodeView.changeLimit) { broker, done in
+            guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
+            let access = Access(loop, principal, vhost: vhost)
+            access.whenDecided({ checks(access, broker.topology) }, { done(.success(())) })
+        }
+    }
+
     /// Has the gateway do something for a user, without a connection.
     ///
     /// - Throws: 404 or 401 for a virtual host that he does not see, the refusal in few words, `Timeout`.
@@ -110,7 +128,17 @@ extension NodeView {
                 _ = try VirtualHosts.find(vhost, principal, broker)
                 guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
                 let access = Access(loop, principal, vhost: vhost)
-                try start(Operations(access, within: NodeView.changePatience), broker) { done($0.mapError { $0 }) }
+                let operations = Operations(access, within: NodeView.changePatience)
+                func attempt() {
+                    do {
+                        try start(operations, broker) { done($0.mapError { $0 }) }
+                    } catch Refusal.forbidden where operations.isAwaited() && access.awaitDecisions(attempt) {
+                        // The checks are repeated when the user's login backend has answered.
+                    } catch {
+                        done(.failure(error))
+                    }
+                }
+                attempt()
             }
         } catch let refusal as Refusal {
             throw refusal.terse

@@ -13,7 +13,8 @@ struct Traces {
         group.get("warren/traces") { request, context in
             // A longer name was cut where it was noted.
             let name = request.query.get("name")?.clipped(toBytes: TraceRecord.nameLimit)
-            let nodes = try await view.askAll(TracesQuestion(trace: name, principal: context.principal))
+            let nodes = try await view.askAll(
+                TracesQuestion(trace: name, principal: try await view.listed(context.principal)))
             let answered = Set(nodes.map(\.node))
             return TracesView(
                 traces: TraceView.list(nodes.flatMap(\.steps)),

@@ -61,7 +61,7 @@ extension NodeView {
             guard broker.topology.virtualHost(vhost) != nil || !principal.seesEverything else {
                 throw HTTPError(.notFound, message: "vhost '\(vhost)' not found")
             }
-            guard principal.permissions(in: vhost, broker.topology) != nil, let loop = broker.loop else {
+            guard principal.mayEnter(vhost, broker.topology), let loop = broker.loop else {
                 throw Refusals.accessRefused
             }
             guard let connection = loop.accept(.http, endpoints: endpoints) else {

@@ -171,11 +171,7 @@ package final class STOMPConnection: ProtocolAdapter {
         let credentials = http ?? .password(user: name, password ?? fallback)
         let usesCertificate = user == nil && options.logsInByCertificate && gateway.certificateSubject != nil
         let namesHost = frame["host"] != nil && vhost != "/"
-        let done = { [self] (refusal: Refusal?) in
-            guard refusal == nil else {
-                let who = usesCertificate ? "the certificate's user" : "user '\(credentials.user)'"
-                return close(with: STOMPFailure("Bad CONNECT", "Access refused for \(who)"))
-            }
+        let open = { [self] in
             do throws(Refusal) {
                 try gateway.open(vhost)
                 let session = STOMPSession(try gateway.openChannel(), connection: self)
@@ -187,6 +183,11 @@ package final class STOMPConnection: ProtocolAdapter {
                     STOMPFailure(
                         "Bad CONNECT", error.text + (namesHost ? " (the 'host' header names the virtual host)" : "")))
             }
+        }
+        let done = { [self] (refusal: Refusal?) in
+            guard refusal != nil else { return gateway.prepareToOpen(vhost, open) }
+            let who = usesCertificate ? "the certificate's user" : "user '\(credentials.user)'"
+            close(with: STOMPFailure("Bad CONNECT", "Access refused for \(who)"))
         }
         gateway.mechanism = usesCertificate ? "EXTERNAL" : "PLAIN"
         gateway.clientProperties = ["product": "STOMP client"]

@@ -3,10 +3,6 @@ extension RabbitMQKeys {
     static let refusals: [RabbitMQKeys] = [
         // MARK: Logins
         refused(
-            "Warren supports only its internal user database",
-            unless: "internal", "rabbit_auth_backend_internal",
-            keys: ["auth_backends.*", "http_dispatch.auth_backends.*"]),
-        refused(
             "password validation rules are not supported", unless: "rabbit_credential_validator_accept_everything",
             keys: ["credential_validator.validation_backend"]),
         refused(

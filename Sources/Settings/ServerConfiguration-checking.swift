@@ -34,6 +34,7 @@ extension ServerConfiguration {
         configuration.settleCiphers(\.managementTLS, &problems)
         configuration.settleOptionalTLS()
         configuration.settleAMQP10(counting)
+        configuration.settleLogins(counting, &problems)
         configuration.broker.clusterName = configuration.clusterName
         configuration.settle(on: machine, &problems)
         configuration.settlePortClashes()

@@ -1,3 +1,4 @@
+package import Authentication
 package import Gateway
 package import Primitives
 package import Replication
@@ -57,6 +58,8 @@ package struct ServerConfiguration: Sendable {
     package var skipsUnsupportedDefinitions = false
     /// The settings of the gateway and the protocol adapters.
     package var broker = BrokerConfiguration()
+    /// `auth_backends`, and the settings of those backends.
+    package var loginBackends = BackendConfiguration()
     /// `auth_mechanisms.N` were given.
     var hasMechanisms = false
     /// `management.tcp` was given.

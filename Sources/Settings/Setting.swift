@@ -47,7 +47,8 @@ extension Setting {
 
     private var isSecret: Bool {
         let name = key.split(separator: ".").last ?? ""
-        return !name.hasSuffix("_file") && ["pass", "secret", ".key.", "psk"].contains { key.contains($0) }
+        let hasLogin = value.contains("://") && value.contains("@")
+        return hasLogin || !name.hasSuffix("_file") && ["pass", "secret", ".key.", "psk"].contains { key.contains($0) }
     }
 
     private var writtenKey: String {

@@ -44,7 +44,12 @@ final class StreamHandshake {
         case (.done, .request(let correlation, .saslAuthenticate(let mechanism, let data))):
             renew(correlation, mechanism: mechanism, data)
         case (.tune, .tune(let frameMax, let heartbeat)): tune(frameMax: frameMax, heartbeat: heartbeat)
-        case (.open, .request(let correlation, .open(let vhost))): open(correlation, vhost)
+        case (.open, .request(let correlation, .open(let vhost))):
+            connection.begin()
+            gateway.prepareToOpen(vhost) { [self] in
+                open(correlation, vhost)
+                connection.finish()
+            }
         default: return false
         }
         return true

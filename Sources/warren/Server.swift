@@ -1,3 +1,4 @@
+import Authentication
 import CPlatform
 import Foundation
 import Gateway
@@ -41,6 +42,7 @@ struct Server: Service {
 
     func run() async throws {
         warren_keep_free_memory(1)
+        let configuration = try self.configuration.withLoginBackends(logger: logger)
         let own = try configuration.ownNode()
         let certificates = try ServerCertificates(configuration)
         for warning in certificates.warnings { logger.warning("\(warning)") }
@@ -243,5 +245,16 @@ extension ResourceReading {
         let isKnown = statvfs(directory, &space) == 0 && space.f_blocks > 0
         let free = isKnown ? UInt64(space.f_bavail) * UInt64(space.f_frsize) : nil
         self.init(memoryUsed: memory, diskFree: free)
+    }
+}
+
+extension ServerConfiguration {
+    /// Returns the configuration with its login backends, which read the files that their settings name.
+    func withLoginBackends(logger: Logger) throws(ConfigurationError) -> ServerConfiguration {
+        var configuration = self
+        do { try loginBackends.install(in: &configuration.broker.logins, logger: logger) } catch {
+            throw located(error.description)
+        }
+        return configuration
     }
 }

@@ -8,11 +8,18 @@ import Topology
 @Suite struct AuthenticatorTests {
     /// Accepts the passwords `reader`, `none` and `expired`, which name what the user may do.
     private struct SlowBackend: Authenticator {
-        func authenticate(
-            _ credentials: Credentials, on broker: BrokerLoop,
-            _ answer: @escaping (Result<Principal, LoginRefusal>) -> Void
+        let name = "slow"
+
+        func authorize(
+            _ user: String, _ request: LoginRequest, on broker: BrokerLoop, _ answer: @escaping BrokerLoop.LoginAnswer
         ) {
-            guard case .password(let user, let bytes) = credentials else { return answer(.failure(.unknownUser)) }
+            answer(.failure(.unknownUser))
+        }
+
+        func authenticate(_ request: LoginRequest, on broker: BrokerLoop, _ answer: @escaping BrokerLoop.LoginAnswer) {
+            guard case .password(let user, let bytes) = request.credentials else {
+                return answer(.failure(.unknownUser))
+            }
             let token = String(decoding: bytes, as: UTF8.self)
             let permissions = Permissions(
                 user: user, vhost: "/", configure: "", write: "", read: token == "none" ? "" : "^q$")

@@ -7,7 +7,7 @@ enum Arrows {
         "Raft", "StreamLog", "StreamProtocol",
         "QuorumQueue", "QueueClient", "MQTTStore", "Topology", "LogStore", "PeerLink", "Replication", "QueueHost",
         "MQTTHost", "Gateway", "AMQPServer", "AMQP10Server", "STOMPServer", "MQTTServer", "StreamServer", "Links",
-        "Settings", "History", "CConsoleFiles", "ManagementFormat", "Management",
+        "Authentication", "Settings", "History", "CConsoleFiles", "ManagementFormat", "Management",
         "ManagementClient", "Migration", "AMQPClient", "Bench", "FaultProbes", "SimulatorArguments", "warren",
         "Simulation", "Simulator",
     ]
@@ -35,7 +35,9 @@ enum Arrows {
         "StreamServer",
     ]
     /// Pure but for the files in their `Shell` folder.
-    static let pureCore: Set = ["LogStore", "PeerLink", "Replication", "Gateway", "Links", "Migration"]
+    static let pureCore: Set = [
+        "LogStore", "PeerLink", "Replication", "Gateway", "Links", "Migration", "Authentication",
+    ]
 
     /// Libraries of a target; for one with a pure core, those of the core.
     static let libraries: [String: Set<String>] = [
@@ -50,6 +52,7 @@ enum Arrows {
         "MQTTStore": ["HeapModule"],
         "StreamServer": ["Logging"],
         "Links": ["Logging"],
+        "Authentication": ["Logging"],
         "Management": [
             "Foundation", "HTTPTypes", "Hummingbird", "HummingbirdCore", "NIOCore", "NIOFoundationCompat", "NIOHTTP1",
             "NIOPosix",
@@ -75,6 +78,7 @@ enum Arrows {
         "LogStore": ["Glibc", "Musl", "Synchronization"],
         "PeerLink": ["Glibc", "Musl", "Logging", "NIOCore", "NIOPosix", "Synchronization"],
         "Replication": ["Glibc", "Musl", "Logging", "NIOCore", "NIOPosix", "Synchronization"],
+        "Authentication": ["Glibc", "Musl", "NIOCore", "NIOHTTP1", "NIOPosix", "NIOSSL", "Synchronization"],
         "Links": ["Glibc", "Musl", "NIOCore", "NIOPosix", "NIOSSL"],
         "Gateway": ["NIOCore", "NIOHTTP1", "NIOPosix", "NIOSSL", "NIOWebSocket", "Synchronization"],
     ]

@@ -12,11 +12,13 @@ extension GatewayConnection {
 
     /// Authenticates the client.
     ///
-    /// - Parameter done: called once, immediately or later, unless the connection closes first. The text of a refusal
-    ///   is in the log, and is not for the client.
-    package func logIn(_ credentials: Credentials, _ done: @escaping (Refusal?) -> Void) {
+    /// - Parameters:
+    ///   - vhost: for a backend, if the client has named its virtual host and has a client ID.
+    ///   - done: called once, immediately or later, unless the connection closes first. The text of a refusal is in the
+    ///     log, and is not for the client.
+    package func logIn(_ credentials: Credentials, vhost: String? = nil, _ done: @escaping (Refusal?) -> Void) {
         guard !logInByTransport() else { return done(nil) }
-        broker.authenticate(credentials, from: endpoints.peerHost, isLoopback: endpoints.isLoopback) { [self] result in
+        broker.authenticate(request(credentials, vhost: vhost)) { [self] result in
             guard phase == .handshake else { return }
             switch result {
             case .success(let principal):
@@ -43,6 +45,12 @@ extension GatewayConnection {
         logIn(.certificate(user: name), done)
     }
 
+    private func request(_ credentials: Credentials, vhost: String?) -> LoginRequest {
+        var client = LoginClient(clientProtocol, address: endpoints.peerHost, isLoopback: endpoints.isLoopback)
+        if let clientID { (client.id, client.vhost) = (clientID.text, vhost) }
+        return LoginRequest(credentials, from: client)
+    }
+
     private func logInByTransport() -> Bool {
         guard let trusted = output.transport.principal else { return false }
         principal = trusted
@@ -50,7 +58,7 @@ extension GatewayConnection {
     }
 
     /// Replaces the principal of an open connection by the one that a new secret proves, which must have the same name.
-    /// A stored user has nothing to renew, so its secret is ignored, as in RabbitMQ.
+    /// Credentials that do not expire have nothing to renew, so the secret is then ignored, as in RabbitMQ.
     package func renewCredentials(secret: [UInt8], _ done: @escaping (Refusal?) -> Void) {
         let renew = { [self] (renewed: Principal) in
             do throws(Refusal) { try checkAccess(of: renewed, to: vhost) } catch { return done(error) }
@@ -60,12 +68,13 @@ extension GatewayConnection {
             wake()
             if isOpen { done(nil) }
         }
-        guard principal.grants != .stored || principal.expiry != nil else { return renew(principal) }
+        guard principal.expiry != nil else { return renew(principal) }
         let credentials = Credentials.password(user: user, secret)
-        broker.authenticate(credentials, from: endpoints.peerHost, isLoopback: endpoints.isLoopback) { [self] result in
+        broker.authenticate(request(credentials, vhost: vhost)) { [self] result in
             guard isOpen else { return }
             switch result {
-            case .success(let renewed) where renewed.name.hasSameBytes(as: user): return renew(renewed)
+            case .success(let renewed) where renewed.name.hasSameBytes(as: user):
+                return whenDecided(renewed, entering: vhost) { [self] in if isOpen { renew(renewed) } }
             case .success: _ = refusal(user, "the new secret belongs to another user")
             case .failure(let error): _ = refusal(user, error.description)
             }
@@ -89,6 +98,18 @@ extension GatewayConnection {
         try open(vhost)
     }
 
+    /// Calls `done`, now or later, when `open` can decide whether the user may enter a virtual host. It is not called
+    /// if the connection closes first.
+    package func prepareToOpen(_ vhost: String, _ done: @escaping () -> Void) {
+        whenDecided(principal, entering: vhost) { [self] in if phase == .handshake { done() } }
+    }
+
+    private func whenDecided(_ principal: Principal, entering vhost: String, _ done: @escaping () -> Void) {
+        let topology = broker.node.topology
+        guard topology.virtualHost(vhost) != nil else { return done() }
+        Access(broker, principal, vhost: vhost).whenDecided({ _ = principal.mayEnter(vhost, topology) }, done)
+    }
+
     /// Lets the authenticated user enter a virtual host.
     ///
     /// - Throws: if the virtual host does not exist, the user may not enter it, or a connection limit is reached.
@@ -108,7 +129,7 @@ extension GatewayConnection {
     }
 
     private func checkAccess(of principal: Principal, to name: String) throws(Refusal) {
-        guard principal.permissions(in: name, broker.node.topology) == nil else { return }
+        guard !principal.mayEnter(name, broker.node.topology) else { return }
         throw .notAllowed("access to vhost '\(name)' refused for user '\(principal.name)'")
     }
 

@@ -328,7 +328,7 @@ package final class SubscriptionTable {
     }
 
     private func cancelIfForbidden(_ subscription: Subscription) {
-        guard subscription.state == .active, !channel.access.allows(.read, subscription.queue) else { return }
+        guard subscription.state == .active, channel.access.isRevoked(.read, queue: subscription.queue) else { return }
         stop(subscription, because: .permissionRevoked)
     }
 

@@ -1,14 +1,44 @@
 package import Primitives
 import Topology
 
+/// What a backend may know about a client besides its credentials.
+package struct LoginClient: Hashable, Sendable {
+    package var clientProtocol: ClientProtocol
+    /// The client's IP address.
+    package var address: String
+    package var isLoopback: Bool
+    /// The ID and the virtual host of an MQTT client.
+    package var id: String?
+    package var vhost: String?
+
+    package init(_ clientProtocol: ClientProtocol, address: String, isLoopback: Bool) {
+        (self.clientProtocol, self.address, self.isLoopback) = (clientProtocol, address, isLoopback)
+    }
+}
+
+package struct LoginRequest: Sendable {
+    package var credentials: Credentials
+    package var client: LoginClient
+
+    package init(_ credentials: Credentials, from client: LoginClient) {
+        (self.credentials, self.client) = (credentials, client)
+    }
+}
+
 /// A backend that checks credentials. ``LoginOptions/backends`` lists the backends in the order in which
 /// they are asked.
 package protocol Authenticator: Sendable {
-    /// Checks credentials without blocking the event loop.
+    /// The backend's name in `auth_backends`, for logs.
+    var name: String { get }
+
+    /// Checks credentials without blocking the event loop, and within a time limit.
     ///
     /// - Parameter answer: must be called once, on the broker's event loop, either immediately or later.
-    func authenticate(
-        _ credentials: Credentials, on broker: BrokerLoop, _ answer: @escaping (Result<Principal, LoginRefusal>) -> Void
+    func authenticate(_ request: LoginRequest, on broker: BrokerLoop, _ answer: @escaping BrokerLoop.LoginAnswer)
+
+    /// Returns the tags and permissions of a user whom another backend has authenticated. It answers as `authenticate`.
+    func authorize(
+        _ user: String, _ request: LoginRequest, on broker: BrokerLoop, _ answer: @escaping BrokerLoop.LoginAnswer
     )
 }
 
@@ -25,6 +55,22 @@ package enum LoginRefusal: Error, Hashable, CustomStringConvertible {
     case tooManyGuesses(Interval)
     /// A backend could not decide, for the given reason.
     case unavailable(String)
+    /// The credentials are invalid for another reason than a wrong password, such as an expired token.
+    case refused(String)
+    /// Every backend of a chain has refused.
+    indirect case byAll([BackendRefusal])
+
+    package struct BackendRefusal: Hashable, Sendable {
+        let backend: String
+        let refusal: LoginRefusal
+    }
+
+    private var parts: [LoginRefusal] { if case .byAll(let all) = self { all.map(\.refusal) } else { [self] } }
+
+    package var isWrongPassword: Bool { parts.contains(.wrongPassword) }
+
+    /// Whether the login might have succeeded if every backend had answered.
+    package var isUnavailable: Bool { parts.contains { if case .unavailable = $0 { true } else { $0 == .noUsers } } }
 
     package var description: String {
         switch self {
@@ -34,7 +80,8 @@ package enum LoginRefusal: Error, Hashable, CustomStringConvertible {
         case .noUsers:
             "the node has not received the cluster's metadata yet, so it has no users; see 'warren check ready'"
         case .tooManyGuesses(let pause): "too many wrong passwords; try again in \(pause.seconds) s"
-        case .unavailable(let reason): reason
+        case .unavailable(let reason), .refused(let reason): reason
+        case .byAll(let all): all.map { "\($0.backend): \($0.refusal)" }.joined(separator: "; ")
         }
     }
 }
@@ -43,17 +90,24 @@ package enum LoginRefusal: Error, Hashable, CustomStringConvertible {
 package struct InternalAuthenticator: Authenticator {
     package init() {}
 
+    package var name: String { "internal" }
+
     package func authenticate(
-        _ credentials: Credentials, on broker: BrokerLoop, _ answer: @escaping (Result<Principal, LoginRefusal>) -> Void
+        _ request: LoginRequest, on broker: BrokerLoop, _ answer: @escaping BrokerLoop.LoginAnswer
     ) {
-        let topology = broker.node.topology
-        let (user, refusal): (UserRecord?, LoginRefusal) =
-            switch credentials {
-            case .password(let name, let password):
-                (topology.authenticate(user: name, password: password), .wrongPassword)
-            case .certificate(let name): (topology.user(name), .unknownUser)
-            }
-        answer(user.map { .success(Principal(name: $0.name, tags: $0.tags)) } ?? .failure(refusal))
+        guard case .password(let name, let password) = request.credentials else {
+            return authorize(request.credentials.user, request, on: broker, answer)
+        }
+        let user = broker.node.topology.authenticate(user: name, password: password)
+        answer(user.map { .success(Principal(name: $0.name, tags: $0.tags)) } ?? .failure(.wrongPassword))
+    }
+
+    package func authorize(
+        _ user: String, _ request: LoginRequest, on broker: BrokerLoop, _ answer: @escaping BrokerLoop.LoginAnswer
+    ) {
+        answer(
+            broker.node.topology.user(user).map { .success(Principal(name: $0.name, tags: $0.tags)) }
+                ?? .failure(.unknownUser))
     }
 }
 

@@ -15,6 +15,12 @@ package enum Credentials: Sendable {
         }
     }
 
+    /// Whether the password looks like a signed JSON Web Token, which nobody can find by guessing.
+    package var isToken: Bool {
+        guard case .password(_, let secret) = self else { return false }
+        return secret.count >= 64 && secret.starts(with: "ey".utf8) && secret.count { $0 == UInt8(ascii: ".") } == 2
+    }
+
     /// Parses the response of the SASL mechanism PLAIN (RFC 4616): authorization identity, NUL, user, NUL, password.
     package init?(saslPlain response: Bytes) {
         let response = response.toArray()

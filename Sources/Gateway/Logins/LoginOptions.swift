@@ -2,6 +2,8 @@
 package struct LoginOptions: Sendable {
     /// The backends that check credentials, in the order in which they are asked.
     package var backends: [any Authenticator] = [InternalAuthenticator()]
+    /// The backends for the HTTP API, if they differ.
+    package var httpBackends: [any Authenticator]?
     /// The SASL mechanisms that are offered. `external` is offered only over TLS.
     package var mechanisms: Set<AuthenticationMechanism> = [.plain, .amqplain]
     /// The part of a client's certificate that is the user's name.

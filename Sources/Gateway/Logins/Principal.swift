@@ -10,8 +10,10 @@ package struct Principal: Hashable, Sendable {
     package enum Grants: Hashable, Sendable {
         /// The cluster's metadata, so that a change takes effect on open connections.
         case stored
-        /// The backend that authenticated the client.
+        /// A fixed list.
         case issued([Permissions], topics: [TopicPermissions])
+        /// The backend that authorized the client.
+        case external(Authorization)
     }
 
     /// The principal of a client that has not logged in. It may do nothing.
@@ -31,20 +33,43 @@ package struct Principal: Hashable, Sendable {
         self.expiry = expiry
     }
 
-    /// Returns the permissions in a virtual host, or nil if the principal may not enter it.
+    /// Returns whether the principal may enter a virtual host. See ``Authorization`` for an external backend.
+    package func mayEnter(_ vhost: String, _ topology: Topology) -> Bool {
+        authorization?.allows(.virtualHost(vhost), now: nil) ?? (permissions(in: vhost, topology) != nil)
+    }
+
+    package var authorization: Authorization? {
+        if case .external(let authorization) = grants { authorization } else { nil }
+    }
+
+    /// Returns the patterns in a virtual host; nil if it has none there, as a user of an external backend never does.
     package func permissions(in vhost: String, _ topology: Topology) -> Permissions? {
         switch grants {
         case .stored: topology.permissions(user: name, vhost: vhost)
         case .issued(let permissions, _): permissions.first { $0.vhost.hasSameBytes(as: vhost) }
+        case .external: nil
         }
+    }
+
+    /// Returns the principal with a fixed list of the virtual hosts that it may enter, for other nodes.
+    package func listingVirtualHosts(in topology: Topology) -> Principal {
+        guard authorization != nil else { return self }
+        var listed = self
+        let entries = topology.virtualHosts.filter { mayEnter($0.name, topology) }.map {
+            Permissions(user: name, vhost: $0.name, configure: "", write: "", read: "")
+        }
+        listed.grants = .issued(entries, topics: [])
+        return listed
     }
 
     /// Returns nil if the principal may use all routing keys with the exchange.
     func topicPermissions(exchange: String, in vhost: String, _ topology: Topology) -> TopicPermissions? {
-        guard case .issued(_, let topics) = grants else {
-            return topology.topicPermissions(user: name, vhost: vhost, exchange: exchange)
+        switch grants {
+        case .stored: topology.topicPermissions(user: name, vhost: vhost, exchange: exchange)
+        case .issued(_, let topics):
+            topics.first { $0.vhost.hasSameBytes(as: vhost) && $0.exchange.hasSameBytes(as: exchange) }
+        case .external: nil
         }
-        return topics.first { $0.vhost.hasSameBytes(as: vhost) && $0.exchange.hasSameBytes(as: exchange) }
     }
 
     /// Returns whether the principal has a tag now. A stored user's tags may have changed since the login.
@@ -80,6 +105,11 @@ extension Principal: Codable {
         var fields = encoder.container(keyedBy: CodingKeys.self)
         try fields.encode(name, forKey: .name)
         try fields.encode(tags, forKey: .tags)
-        if case .issued(let permissions, _) = grants { try fields.encode(permissions.map(\.vhost), forKey: .vhosts) }
+        switch grants {
+        case .stored: break
+        case .issued(let permissions, _): try fields.encode(permissions.map(\.vhost), forKey: .vhosts)
+        // The sender calls `listingVirtualHosts` first. Without a list, the principal would pass for a stored user.
+        case .external: try fields.encode([String](), forKey: .vhosts)
+        }
     }
 }

@@ -53,34 +53,51 @@ package struct Access {
 
     // MARK: Permissions
 
-    package func allows(_ kind: PermissionKind, _ name: String) -> Bool {
-        principal.permissions(in: vhost, topology)?.allows(kind, name) ?? false
+    package func allows(_ kind: PermissionKind, queue name: String) -> Bool { allows(kind, .queue, name) }
+    package func allows(_ kind: PermissionKind, exchange name: String) -> Bool { allows(kind, .exchange, name) }
+
+    private func allows(_ kind: PermissionKind, _ resource: AccessQuestion.ResourceKind, _ name: String) -> Bool {
+        let principal = principal
+        guard let authorization = principal.authorization else {
+            return principal.permissions(in: vhost, topology)?.allows(kind, name) ?? false
+        }
+        let name = name.isEmpty && resource == .exchange ? "amq.default" : name
+        return authorization.allows(.resource(vhost: vhost, resource, name: name, kind), now: broker.now)
+    }
+
+    /// Whether the user has lost a permission that it is using. A backend is not asked again for that.
+    func isRevoked(_ kind: PermissionKind, queue name: String) -> Bool {
+        principal.authorization?.revokes(.resource(vhost: vhost, .queue, name: name, kind)) ?? !allows(
+            kind, queue: name)
     }
 
     package func check(_ kind: PermissionKind, queue name: String) throws(Refusal) {
-        guard allows(kind, name) else { throw refused(kind, .queue(name, vhost: vhost)) }
+        guard allows(kind, queue: name) else { throw refused(kind, .queue(name, vhost: vhost)) }
     }
 
     package func check(_ kind: PermissionKind, exchange name: String) throws(Refusal) {
-        guard allows(kind, name) else {
+        guard allows(kind, exchange: name) else {
             throw refused(kind, .exchange(name.isEmpty ? "amq.default" : name, vhost: vhost))
         }
     }
 
-    /// Asks whether the user has any right to it, as RabbitMQ does from 4.3.1 on before it tells what is there.
+    /// Checks that the user has any permission for a resource, as RabbitMQ does before it says whether that exists.
     func checkAny(_ name: String, _ resource: TopologyResource) throws(Refusal) {
-        guard PermissionKind.allCases.contains(where: { allows($0, name) }) else { throw refused(.configure, resource) }
+        let kind: AccessQuestion.ResourceKind = if case .exchange = resource { .exchange } else { .queue }
+        guard PermissionKind.allCases.contains(where: { allows($0, kind, name) }) else {
+            throw refused(.configure, resource)
+        }
     }
 
-    /// Asks whether the user may publish to a topic exchange with this key, or bind from it; other exchanges take all.
+    /// Checks that the user may publish to a topic exchange with this key, or bind to it. Other exchanges take any.
     func check(_ kind: PermissionKind, key: String, of exchange: ExchangeRecord?) throws(Refusal) {
-        guard let exchange, exchange.routingType == .topic,
-            let rule = principal.topicPermissions(exchange: exchange.name, in: vhost, topology),
-            !(connection?.clientID?.permissions(rule) ?? rule).allows(kind, key)
-        else { return }
-        throw .forbidden(
-            "\(kind) access to topic '\(key)' in exchange '\(exchange.name)' in vhost '\(vhost)' refused for user "
-                + "'\(user)'")
+        guard let exchange, exchange.routingType == .topic else { return }
+        let question = AccessQuestion.topic(vhost: vhost, exchange: exchange.name, key: key, kind)
+        let rule = principal.topicPermissions(exchange: exchange.name, in: vhost, topology)
+        let isAllowed =
+            principal.authorization?.allows(question, now: broker.now)
+            ?? rule.map { (connection?.clientID?.permissions($0) ?? $0).allows(kind, key) } ?? true
+        guard isAllowed else { throw .forbidden("\(question) refused for user '\(user)'") }
     }
 
     /// Checks all that RabbitMQ asks of a client that binds a queue of its own to an exchange and consumes from it.
@@ -92,7 +109,36 @@ package struct Access {
 
     /// Whether a topic permission limits the keys with which the user may use an exchange.
     package func hasTopicPermissions(for exchange: String) -> Bool {
-        principal.topicPermissions(exchange: exchange, in: vhost, topology) != nil
+        principal.authorization != nil || principal.topicPermissions(exchange: exchange, in: vhost, topology) != nil
+    }
+
+    // MARK: Backends that answer later
+
+    /// Whether a check has failed only because the user's backend has not been asked yet.
+    package var isUndecided: Bool { principal.authorization?.hasUndecided ?? false }
+
+    /// Asks the user's backend what the checks so far could not decide. See ``Authorization``.
+    ///
+    /// - Parameter retry: called later, when the checks can be repeated.
+    /// - Returns: false, without calling `retry`, if everything was decided.
+    package func awaitDecisions(_ retry: @escaping () -> Void) -> Bool {
+        principal.authorization?.askUndecided(for: user, on: broker, retry) ?? false
+    }
+
+    /// Calls `done`, now or later, once `checks` needs no more answers from the user's backend.
+    ///
+    /// - Parameter checks: is called repeatedly, and must have no other effect.
+    package func whenDecided(_ checks: @escaping () -> Void, _ done: @escaping () -> Void) {
+        whenDecided(checks, done, rounds: Access.roundLimit)
+    }
+
+    /// More rounds than any operation needs, unless its answers are forgotten faster than they come.
+    static let roundLimit = 256
+
+    private func whenDecided(_ checks: @escaping () -> Void, _ done: @escaping () -> Void, rounds: Int) {
+        guard principal.authorization != nil, rounds > 0 else { return done() }
+        checks()
+        if !awaitDecisions({ whenDecided(checks, done, rounds: rounds - 1) }) { done() }
     }
 
     private func refused(_ kind: PermissionKind, _ resource: TopologyResource) -> Refusal {

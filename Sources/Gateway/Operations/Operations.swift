@@ -14,7 +14,7 @@ package struct Operations {
     let channel: GatewayChannel?
     private let age: MetadataAge
     /// Once this says no, nothing more is begun, and there may be no answer.
-    let isAwaited: () -> Bool
+    package let isAwaited: () -> Bool
 
     /// - Parameter age: when the request came; nil for now.
     package init(on channel: GatewayChannel, age: MetadataAge? = nil, while isAwaited: @escaping () -> Bool) {
@@ -47,11 +47,16 @@ package struct Operations {
         if mayBeBehind { throw .noMetadata }
     }
 
-    /// Takes the first step of an operation, and once more when its refusal may come of old metadata.
-    func attempt<Value>(_ answer: @escaping Answer<Value>, _ step: @escaping () throws(Refusal) -> Void) {
+    /// Takes the first step of an operation. It is taken again if its refusal may be due to stale metadata, or to a
+    /// permission that the user's backend has not been asked about.
+    func attempt<Value>(
+        _ answer: @escaping Answer<Value>, rounds: Int = Access.roundLimit, _ step: @escaping () throws(Refusal) -> Void
+    ) {
         do {
             try step()
         } catch {
+            let retry = { if isAwaited() { attempt(answer, rounds: rounds - 1, step) } }
+            if case .forbidden = error, rounds > 0, access.awaitDecisions(retry) { return }
             switch error {
             // The queue that is exclusive to another connection may be gone as well.
             case .notFound where mayBeBehind, .locked where mayBeBehind, .noMetadata where mayBeBehind:

@@ -87,6 +87,18 @@ extension BrokerLoop {
     /// Makes all publishers route their next messages again.
     package func invalidateRoutes() { topologyGeneration += 1 }
 
+    /// Makes sure that no cached route outlives the permission behind it, which a login backend is being asked for.
+    func refreshRoutes(after delay: Interval) {
+        guard !flushing.isRouteRefreshScheduled else { return }
+        flushing.isRouteRefreshScheduled = true
+        // A route that is cached just before the first refresh may rest on an answer that expires just after it.
+        node.schedule(after: delay) { [weak self] in
+            self?.flushing.isRouteRefreshScheduled = false
+            self?.invalidateRoutes()
+            self?.node.schedule(after: delay) { [weak self] in self?.invalidateRoutes() }
+        }
+    }
+
     /// Routes a message that the broker itself publishes.
     ///
     /// - Parameter properties: called only for exchanges that look at headers or properties.

@@ -12,11 +12,26 @@ extension Publisher {
             && !broker.planted(.trustsOwnMetadata)
     }
 
-    /// Routes the message again, by a copy of the metadata that is as new as the message.
+    /// Routes the message again, once the user's backend has answered and the metadata are as new as the message.
     ///
     /// - Parameter done: called when it is on its way or refused, unless the channel has ended; the next message must
     ///   not begin before.
     package func finishWhenSure(_ body: Bytes, _ done: @escaping (Refusal?) -> Void) {
+        finishWhenSure(body, rounds: Access.roundLimit, done)
+    }
+
+    private func finishWhenSure(_ body: Bytes, rounds: Int, _ done: @escaping (Refusal?) -> Void) {
+        guard rounds > 0 else { return done(.forbidden("the message needs too many decisions of the login backend")) }
+        let retry = { [self, channel] in
+            guard !channel.hasEnded else { return }
+            do throws(Refusal) {
+                let isRouted = try body.withUnsafeBytes { bytes throws(Refusal) in try route(bytes, age: nil) }
+                if isRouted { whenDistributed { done(nil) } } else { finishWhenSure(body, rounds: rounds - 1, done) }
+            } catch {
+                done(error)
+            }
+        }
+        guard !channel.access.awaitDecisions(retry) else { return }
         broker.confirmMetadata { [self, channel] isCurrent in
             guard !channel.hasEnded else { return }
             do throws(Refusal) {
@@ -25,6 +40,7 @@ extension Publisher {
                     try self.take(try self.resolve(bytes, isLast: true), bytes)
                 }
             } catch {
+                if case .forbidden = error, channel.access.awaitDecisions(retry) { return }
                 return done(error)
             }
             whenDistributed { done(nil) }

@@ -202,9 +202,15 @@ package final class Publisher {
     /// Takes the body, and sends the message on its way.
     ///
     /// - Parameter age: when the message came; nil for now.
-    /// - Returns: false when this node knows no way, and there may be one: the adapter calls `finishWhenSure`.
+    /// - Returns: false if routing has to wait for current metadata or for the user's login backend. The adapter then
+    ///   calls `finishWhenSure`.
     package func finish(_ body: UnsafeRawBufferPointer, age: MetadataAge?) throws(Refusal) -> Bool {
         publishedCount &+= 1
+        return try route(body, age: age)
+    }
+
+    @inline(__always)
+    func route(_ body: UnsafeRawBufferPointer, age: MetadataAge?) throws(Refusal) -> Bool {
         if let alarm = broker.alarms.reason { connection.blockForAlarm(alarm, size: head.count + body.count) }
         // A body that is being distributed keeps its room until the last queue has it.
         defer { if publish.bodySize >= LargeBodies.least && pace.distribution == nil { giveRoomBack() } }
@@ -218,6 +224,7 @@ package final class Publisher {
             do throws(Refusal) {
                 targets = try resolve(body, isLast: !mustConfirmNowhere(age))
             } catch {
+                if case .forbidden = error, channel.access.isUndecided { return false }
                 guard case .notFound = error, !broker.certainty.covers(age ?? broker.metadataAge) else { throw error }
                 return false
             }

@@ -4,36 +4,41 @@ import Topology
 
 extension BrokerLoop {
     package typealias LoginAnswer = (Result<Principal, LoginRefusal>) -> Void
+    /// Hears what each backend that was asked has answered.
+    package typealias LoginObserver = (_ backend: String, Result<Principal, LoginRefusal>) -> Void
 
     /// Authenticates a client of any protocol, including HTTP. The backends are asked in order until one accepts it.
+    /// Wrong passwords are throttled by the client's address.
     ///
-    /// - Parameters:
-    ///   - host: the client's address, by which wrong passwords are throttled.
-    ///   - answer: called once on this event loop, either immediately or later.
-    package func authenticate(
-        _ credentials: Credentials, from host: String, isLoopback: Bool, _ answer: @escaping LoginAnswer
-    ) {
-        let conclude: LoginAnswer = { [self] result in
+    /// - Parameter answer: called once on this event loop, either immediately or later.
+    package func authenticate(_ request: LoginRequest, observer: LoginObserver? = nil, _ answer: @escaping LoginAnswer)
+    {
+        let (logins, host) = (configuration.logins, request.client.address)
+        let backends = (request.client.clientProtocol == .http ? logins.httpBackends : nil) ?? logins.backends
+        let conclude: LoginAnswer = { result in
             answer(
                 result.flatMap {
-                    isLoopback || !configuration.logins.loopbackUsers.contains($0.name)
+                    request.client.isLoopback || !logins.loopbackUsers.contains($0.name)
                         ? .success($0) : .failure(.notLoopback)
                 })
         }
-        let backends = configuration.logins.backends[...]
-        guard case .password(let user, let password) = credentials else { return ask(backends, credentials, conclude) }
+        guard case .password(let user, let password) = request.credentials else {
+            return ask(backends[...], request, observer, conclude)
+        }
         guard node.topology.isBootstrapped else { return answer(.failure(.noUsers)) }
-        if let pause = connectionCount.logins.withLock({ $0.pause(user: user, host: host, now: now) }) {
+        // Clients with tokens often share a user name, so a few expired tokens would lock the others out.
+        let isThrottled = !request.credentials.isToken
+        if isThrottled, let pause = connectionCount.logins.withLock({ $0.pause(user: user, host: host, now: now) }) {
             statistics.churn.loginsFailed += 1
             return answer(.failure(.tooManyGuesses(pause)))
         }
-        ask(backends, credentials) { [self] result in
+        ask(backends[...], request, observer) { [self] result in
             switch result {
             case .success:
-                connectionCount.logins.withLock { $0.succeeded(user: user, host: host) }
+                if isThrottled { connectionCount.logins.withLock { $0.succeeded(user: user, host: host) } }
                 statistics.churn.loginsSucceeded += 1
             case .failure(let refusal):
-                if refusal == .wrongPassword {
+                if isThrottled && refusal.isWrongPassword {
                     connectionCount.logins.withLock { $0.failed(user: user, host: host, password: password, now: now) }
                 }
                 statistics.churn.loginsFailed += 1
@@ -42,14 +47,17 @@ extension BrokerLoop {
         }
     }
 
-    /// If all backends refuse, a wrong password is reported in preference to other reasons, so that it is throttled.
     private func ask(
-        _ backends: ArraySlice<any Authenticator>, _ credentials: Credentials, _ answer: @escaping LoginAnswer
+        _ backends: ArraySlice<any Authenticator>, _ request: LoginRequest, _ observer: LoginObserver?,
+        earlier: [LoginRefusal.BackendRefusal] = [], _ answer: @escaping LoginAnswer
     ) {
-        guard let first = backends.first else { return answer(.failure(.unknownUser)) }
-        first.authenticate(credentials, on: self) { [self] result in
-            guard case .failure(let refusal) = result, backends.count > 1 else { return answer(result) }
-            ask(backends.dropFirst(), credentials) { answer($0.mapError { refusal == .wrongPassword ? refusal : $0 }) }
+        guard let backend = backends.first else { return answer(.failure(.byAll(earlier))) }
+        backend.authenticate(request, on: self) { [self] result in
+            observer?(backend.name, result)
+            let isOnlyInternal = earlier.isEmpty && backends.count == 1 && backend is InternalAuthenticator
+            guard case .failure(let refusal) = result, !isOnlyInternal else { return answer(result) }
+            let refusals = earlier + [.init(backend: backend.name, refusal: refusal)]
+            ask(backends.dropFirst(), request, observer, earlier: refusals, answer)
         }
     }
 }

@@ -152,7 +152,7 @@ package final class StreamChannel {
         subscriptions[subscription.id] = subscription
         channel.announce("consumer.created", subscription.snapshot)
         // The permission may have been revoked while the stream was asked.
-        if !channel.access.allows(.read, subscription.stream.name) {
+        if channel.access.isRevoked(.read, queue: subscription.stream.name) {
             channel.broker.node.schedule(after: .zero) { [self] in endForbidden() }
         }
     }
@@ -215,8 +215,8 @@ package final class StreamChannel {
     func endForbidden() {
         let access = channel.access
         let forbidden =
-            publishers.values.map(\.stream).filter { !access.allows(.write, $0.name) }
-            + subscriptions.values.map(\.stream).filter { !access.allows(.read, $0.name) }
+            publishers.values.map(\.stream).filter { access.isRevoked(.write, queue: $0.name) }
+            + subscriptions.values.map(\.stream).filter { access.isRevoked(.read, queue: $0.name) }
         for stream in forbidden.sorted(by: { $0.group < $1.group }) {
             end(stream, reason: "the user's permission was revoked")
         }

@@ -70,7 +70,9 @@ final class Handshake {
         }
         gateway.mechanism = request.user == nil && request.password == nil ? "ANONYMOUS" : "PLAIN"
         connection.begin(limit: options.loginTimeout)
-        gateway.logIn(.password(user: user, password)) { [self] in loggedIn($0, vhost: vhost) }
+        gateway.logIn(.password(user: user, password), vhost: vhost ?? options.defaultVirtualHost) { [self] in
+            loggedIn($0, vhost: vhost)
+        }
     }
 
     /// Looks a name up in a global parameter that maps names to virtual hosts.
@@ -84,7 +86,10 @@ final class Handshake {
 
     private func loggedIn(_ refusal: Refusal?, vhost: String?) {
         guard refusal == nil else { return connection.close(with: .badCredentials, publishesWill: false) }
-        do { try open(vhost ?? options.defaultVirtualHost) } catch { connection.fail(error) }
+        let vhost = vhost ?? options.defaultVirtualHost
+        gateway.prepareToOpen(vhost) { [self] in
+            do throws(MQTTError) { try open(vhost) } catch { connection.fail(error) }
+        }
     }
 
     private func open(_ vhost: String) throws(MQTTError) {
@@ -98,7 +103,7 @@ final class Handshake {
             try gateway.open(vhost)
         } catch {
             guard topology.virtualHost(vhost) != nil else { throw MQTTError(.badCredentials, error.text) }
-            let mayEnter = gateway.principal.permissions(in: vhost, topology) != nil
+            let mayEnter = gateway.principal.mayEnter(vhost, topology)
             throw MQTTError(mayEnter ? .quotaExceeded : .notAuthorized, error.text)
         }
         let host = router.host(Bytes(vhost))
@@ -112,20 +117,28 @@ final class Handshake {
             throw MQTTError(.serverUnavailable, "the MQTT store has no leader")
         }
         let session = MQTTSession(request, connection, in: host)
-        do { try session.checkWill() } catch { throw MQTTError(error) }
+        require({ () throws(Refusal) in try session.checkWill() }, then: { [self] in checkOwner(for: session) })
+    }
+
+    /// Continues if the checks pass, which may have to wait for the user's login backend.
+    private func require(_ checks: @escaping () throws(Refusal) -> Void, then next: @escaping () -> Void) {
+        gateway.access.whenDecided({ try? checks() }) { [connection] in
+            guard !connection.isClosed else { return }
+            do throws(Refusal) { try checks() } catch { return connection.fail(MQTTError(error)) }
+            next()
+        }
+    }
+
+    private func checkOwner(for session: MQTTSession) {
         guard !isIDAssigned && !mayReadEverything(session) else { return claim(session) }
         var selection = SessionSelection()
         (selection.prefix, selection.isExact) = (session.clientID, true)
-        host.store.ask(.sessions(selection)) { [self] answer in
+        session.host.store.ask(.sessions(selection)) { [self] answer in
             guard !connection.isClosed else { return }
-            if case .sessions(let found, _) = answer, let stored = found.first {
-                do throws(Refusal) {
-                    try checkTaking(stored, for: session)
-                } catch {
-                    return connection.fail(MQTTError(error))
-                }
-            }
-            claim(session)
+            guard case .sessions(let found, _) = answer, let stored = found.first else { return claim(session) }
+            require(
+                { [self] () throws(Refusal) in try checkTaking(stored, for: session) },
+                then: { [self] in claim(session) })
         }
     }
 
@@ -139,9 +152,7 @@ final class Handshake {
     private func checkTaking(_ stored: SessionSummary, for session: MQTTSession) throws(Refusal) {
         guard stored.user != Bytes(gateway.user), stored.queued > 0 || !stored.subscriptions.isEmpty else { return }
         try gateway.access.check(request.cleanStart ? .configure : .read, queue: session.queueName(for: .atLeastOnce))
-        for subscription in request.cleanStart ? [] : stored.subscriptions {
-            try session.checkPermissions(for: subscription)
-        }
+        if !request.cleanStart { try session.checkPermissions(for: stored.subscriptions) }
     }
 
     private func claim(_ session: MQTTSession) {
@@ -175,7 +186,10 @@ final class Handshake {
     private func openStoredSession(_ session: MQTTSession) {
         session.openInStore(request) { [self] isPresent in
             guard isPresent && !session.subscriptions.isEmpty else { return accept(session, isPresent: isPresent) }
-            session.host.router.mesh.whenKnown { [self] in accept(session, isPresent: true) }
+            // No message is delivered before the subscriptions of the stored session are known to be allowed.
+            require({ () throws(Refusal) in try session.checkAllPermissions() }) { [self] in
+                session.host.router.mesh.whenKnown { [self] in accept(session, isPresent: true) }
+            }
         }
     }
 

@@ -69,6 +69,7 @@ final class Inbound {
         do {
             route = try self.route(message, targets)
         } catch {
+            guard !session.awaitsDecisions() else { return false }
             guard !host.broker.configuration.mqtt.disconnectsUnauthorized else { throw MQTTError(error) }
             return refuse(packet, .notAuthorized, error.text)
         }

@@ -89,7 +89,11 @@ final class MQTTSession {
         case .publish: return try publisher.publish(try Publish(packet, version))
         case .pubrel: return publisher.release(try Acknowledgement(packet, version).packetID)
         case .puback, .pubrec, .pubcomp: try outbox.take(try Acknowledgement(packet, version))
-        case .subscribe: SubscriptionChange(try Subscribe(packet, version), self).subscribe()
+        case .subscribe:
+            let subscribe = try Subscribe(packet, version)
+            if connection.gateway.principal.authorization != nil { try? checkPermissions(for: subscribe.subscriptions) }
+            guard !awaitsDecisions() else { return false }
+            SubscriptionChange(subscribe, self).subscribe()
         case .unsubscribe: SubscriptionChange(try Subscribe(packet, version), self).unsubscribe()
         case .pingreq:
             try packet.expectEmpty()
@@ -165,12 +169,35 @@ final class MQTTSession {
             to: host.broker.configuration.mqtt.exchange, key: String(decoding: key, as: UTF8.self), through: queue)
     }
 
+    /// Goes on after a failed check, so that a login backend is asked about all subscriptions together.
+    func checkPermissions(for subscriptions: some Sequence<MQTTSubscription>) throws(Refusal) {
+        var first: Refusal?
+        for subscription in subscriptions {
+            do { try checkPermissions(for: subscription) } catch { first = first ?? error }
+        }
+        if let first { throw first }
+    }
+
+    func checkAllPermissions() throws(Refusal) {
+        try checkWill()
+        try checkPermissions(for: subscriptions.values.sorted { $0.filter.precedes($1.filter) })
+    }
+
     /// Closes the connection if its user may not have its will or a subscription. MQTT cannot cancel just that.
     func checkPermissions() {
-        do { try checkWill() } catch { return connection.fail(MQTTError(error)) }
-        for subscription in subscriptions.values.sorted(by: { $0.filter.precedes($1.filter) }) {
-            do { try checkPermissions(for: subscription) } catch { return connection.fail(MQTTError(error)) }
+        connection.gateway.access.whenDecided({ [self] in try? checkAllPermissions() }) { [self] in
+            guard !connection.isClosed else { return }
+            do throws(Refusal) { try checkAllPermissions() } catch { connection.fail(MQTTError(error)) }
         }
+    }
+
+    /// Holds the next packets back while the user's login backend is asked what the checks so far could not decide.
+    ///
+    /// - Returns: whether the current packet must be executed again afterwards.
+    func awaitsDecisions() -> Bool {
+        guard connection.gateway.access.awaitDecisions({ [connection] in connection.finish() }) else { return false }
+        connection.begin(limit: host.broker.configuration.operationTimeout)
+        return true
     }
 
     // MARK: The store

@@ -24,7 +24,8 @@ struct Events {
                 }
                 after[String(part[..<colon])] = number
             }
-            return try await view.askAll(EventsQuestion(after: after, principal: context.principal))
+            return try await view.askAll(
+                EventsQuestion(after: after, principal: try await view.listed(context.principal)))
         }
     }
 

@@ -3,6 +3,7 @@ import Gateway
 import Hummingbird
 import Logging
 import NIOCore
+import Primitives
 import Topology
 
 /// HTTP Basic authentication (RFC 7617) by the cluster's users; any of RabbitMQ's management tags lets a user in.
@@ -30,6 +31,7 @@ struct BasicAuthentication: RouterMiddleware {
         var context = context
         context.principal = principal
         guard context.principal.mayEnter else { throw BasicAuthentication.refusal("Not management user") }
+        try await decideVirtualHosts(for: principal, named: try? context.part("vhost"))
         context.confirmPrincipal = { [view] in
             guard let record else { return }
             guard try await view.look({ $0.topology.user(record.name) }) == record else {
@@ -43,6 +45,16 @@ struct BasicAuthentication: RouterMiddleware {
         } catch {
             log(request, BasicAuthentication.status(of: error), context)
             throw error
+        }
+    }
+
+    /// Asks an external backend about the virtual host of a request, or about all, because routes cannot wait for that.
+    private func decideVirtualHosts(for principal: Principal, named name: String?) async throws {
+        guard principal.authorization != nil, name != nil || !principal.seesEverything else { return }
+        try await view.decide(for: principal, in: name ?? "") { _, topology in
+            for host in topology.virtualHosts where name?.hasSameBytes(as: host.name) ?? true {
+                _ = principal.mayEnter(host.name, topology)
+            }
         }
     }
 
@@ -83,12 +95,13 @@ struct BasicAuthentication: RouterMiddleware {
             guard isLoopback || !loop.configuration.logins.loopbackUsers.contains(credentials.user) else {
                 throw LoginRefusal.notLoopback
             }
-            loop.authenticate(credentials, from: host, isLoopback: isLoopback) { result in
+            let client = LoginClient(.http, address: host, isLoopback: isLoopback)
+            loop.authenticate(LoginRequest(credentials, from: client)) { result in
                 switch result {
                 case .success(let principal):
                     done(
                         .success((principal, principal.grants == .stored ? broker.topology.user(principal.name) : nil)))
-                case .failure(.wrongPassword) where !broker.isReady:
+                case .failure(let refusal) where refusal.isWrongPassword && !broker.isReady:
                     let message = "the node has just started and may not have all users and passwords yet"
                     done(.failure(HTTPError(.serviceUnavailable, message: message)))
                 case .failure(let refusal): done(.failure(refusal))
@@ -99,8 +112,10 @@ struct BasicAuthentication: RouterMiddleware {
 
     private static func error(for refusal: LoginRefusal) -> HTTPError {
         switch refusal {
-        case .wrongPassword, .unknownUser, .notLoopback: self.refusal("Login failed")
-        case .noUsers, .unavailable: HTTPError(.serviceUnavailable, message: "\(refusal)")
+        case .noUsers: HTTPError(.serviceUnavailable, message: "\(refusal)")
+        case _ where refusal.isUnavailable:
+            HTTPError(.serviceUnavailable, message: "a login backend did not answer; see the node's log")
+        case .wrongPassword, .unknownUser, .notLoopback, .unavailable, .refused, .byAll: self.refusal("Login failed")
         case .tooManyGuesses(let pause):
             HTTPError(.tooManyRequests, headers: [.retryAfter: "\(pause.seconds)"], message: "\(refusal)")
         }

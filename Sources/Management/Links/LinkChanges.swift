@@ -95,7 +95,7 @@ struct LinkChanges {
             if principal.isAdministrator && topology.virtualHost(vhost) == nil {
                 throw Refusals.validationFailed("a URI names the vhost '\(vhost)', which does not exist")
             }
-            guard principal.permissions(in: vhost, topology) != nil else {
+            guard principal.mayEnter(vhost, topology) else {
                 throw Refusals.validationFailed("user '\(principal.name)' may not connect to vhost '\(vhost)'")
             }
             if let user = uri.user, uri.password == nil, !principal.isNamed(user), !principal.isAdministrator {

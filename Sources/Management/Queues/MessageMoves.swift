@@ -35,12 +35,13 @@ struct MessageMoves {
         let deadline = Instant.now + MessageMoves.limit
         let vhost = try context.part("vhost")
         let principal = context.principal
+        try await view.decide(for: principal, in: vhost) { access, _ in _ = access.allows(.write, exchange: "") }
         return try await view.withChannel(to: vhost, context) { channel in
             let queue = try await view.look { broker in
                 guard let queue = broker.topology.queue(destination, vhost: vhost) else {
                     throw HTTPError(.badRequest, message: "there is no queue '\(destination)'")
                 }
-                guard let loop = broker.loop, Access(loop, principal, vhost: vhost).allows(.write, "") else {
+                guard let loop = broker.loop, Access(loop, principal, vhost: vhost).allows(.write, exchange: "") else {
                     throw Refusals.accessRefused
                 }
                 return queue

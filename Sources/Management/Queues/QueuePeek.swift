@@ -18,12 +18,13 @@ struct QueuePeek {
     ) async throws -> [ShownMessage]? {
         let vhost = try context.part("vhost")
         let principal = context.principal
+        try await view.decide(for: principal, in: vhost) { access, _ in _ = access.allows(.read, queue: name) }
         let found = try await view.look { broker in
             guard let queue = broker.topology.queue(name, vhost: vhost), broker.loop?.isOrdered(queue) ?? false else {
                 return nil as QueueRecord?
             }
             _ = try VirtualHosts.find(vhost, principal, broker)
-            guard let loop = broker.loop, Access(loop, principal, vhost: vhost).allows(.read, name) else {
+            guard let loop = broker.loop, Access(loop, principal, vhost: vhost).allows(.read, queue: name) else {
                 throw Refusals.accessRefused
             }
             guard wish.mode == .ack_requeue_true else {

@@ -1,0 +1,142 @@
+package import Gateway
+package import Logging
+import Primitives
+
+/// The chains of login backends that a configuration names, with the settings of each backend.
+package struct BackendConfiguration: Sendable {
+    /// One position in a chain: a backend that checks credentials, and the one that gives the permissions.
+    private struct Entry: Hashable {
+        var authentication: String?
+        var authorization: String?
+
+        var names: [String] { [authentication, authorization].compactMap(\.self) }
+
+        /// - Parameter role: what follows the position in the key: nothing, `authn` or `authz`.
+        mutating func set(role: Substring?, to value: String) -> KeyOutcome {
+            guard role == nil || role == "authn" || role == "authz" else { return .unknown }
+            guard let name = BackendConfiguration.backendName(value) else {
+                return .invalid(expected: BackendConfiguration.knownNames.joined(separator: ", "))
+            }
+            if role == "authz" { authorization = name } else { authentication = name }
+            return .applied
+        }
+    }
+
+    private static let kinds: [any BackendOptions.Type] = [HTTPBackendOptions.self]
+    private static let chainPrefixes = (all: "auth_backends.", http: "http_dispatch.auth_backends.")
+    private static let cachePrefix = "auth_cache."
+    private static let (internalName, cacheName) = ("internal", "cache")
+    private static var knownNames: [String] { [internalName] + kinds.map { $0.names[0] } + [cacheName] }
+
+    private var chain: [UInt: Entry] = [:]
+    /// The chain of the HTTP API, if it has its own.
+    private var httpChain: [UInt: Entry] = [:]
+    private var cached = Entry()
+    private var cacheLifetime = Interval.seconds(15)
+    private var cachesRefusals = false
+    private var options: [String: any BackendOptions] = [:]
+
+    package init() {}
+
+    /// Whether a key belongs to the backends.
+    package static func owns(_ key: String) -> Bool {
+        ([chainPrefixes.all, chainPrefixes.http, cachePrefix] + kinds.map { $0.keyPrefix }).contains(
+            where: key.hasPrefix)
+    }
+
+    /// The order in which keys must be applied: each one decides whether those after it are in use.
+    package static func rank(of key: String) -> Int {
+        key.hasPrefix(chainPrefixes.all) || key.hasPrefix(chainPrefixes.http) ? 0 : key.hasPrefix(cachePrefix) ? 1 : 2
+    }
+
+    private static func backendName(_ value: String) -> String? {
+        let prefix = "rabbit_auth_backend_"
+        let name = value.hasPrefix(prefix) ? String(value.dropFirst(prefix.count)) : value
+        return name == internalName || name == cacheName ? name : kinds.first { $0.names.contains(name) }?.names[0]
+    }
+
+    private var namesInUse: Set<String> {
+        let listed = Set((Array(chain.values) + httpChain.values).flatMap(\.names))
+        return listed.contains(BackendConfiguration.cacheName) ? listed.union(cached.names) : listed
+    }
+
+    /// The settings of a backend that is in use.
+    package func options<Options: BackendOptions>(_ kind: Options.Type) -> Options? {
+        namesInUse.contains(kind.names[0]) ? options[kind.names[0]] as? Options ?? Options() : nil
+    }
+
+    // MARK: Settings
+
+    package mutating func apply(_ key: String, _ value: String) -> KeyOutcome {
+        let (prefixes, unused) = (BackendConfiguration.chainPrefixes, "auth_backends does not list this backend")
+        for (prefix, path) in [(prefixes.all, \Self.chain), (prefixes.http, \Self.httpChain)]
+        where key.hasPrefix(prefix) {
+            let parts = key.dropFirst(prefix.count).split(separator: ".", maxSplits: 1)
+            guard let position = parts.first.flatMap({ UInt($0) }) else {
+                // Earlier releases took any such key that named the internal backend.
+                let isInternal = BackendConfiguration.backendName(value) == BackendConfiguration.internalName
+                return isInternal
+                    ? .ignored(reason: "its position is not a number") : .invalid(expected: "a number in the key")
+            }
+            return self[keyPath: path][position, default: Entry()].set(role: parts.dropFirst().first, to: value)
+        }
+        if key.hasPrefix(BackendConfiguration.cachePrefix) {
+            guard namesInUse.contains(BackendConfiguration.cacheName) else { return .ignored(reason: unused) }
+            return applyCacheKey(key.dropFirst(BackendConfiguration.cachePrefix.count), value)
+        }
+        guard let kind = BackendConfiguration.kinds.first(where: { key.hasPrefix($0.keyPrefix) }) else {
+            return .unknown
+        }
+        guard namesInUse.contains(kind.names[0]) else { return .ignored(reason: unused) }
+        return options[kind.names[0], default: kind.init()].apply(String(key.dropFirst(kind.keyPrefix.count)), value)
+    }
+
+    private mutating func applyCacheKey(_ key: Substring, _ value: String) -> KeyOutcome {
+        switch key {
+        case "cached_backend", "cached_backend.authn", "cached_backend.authz":
+            guard BackendConfiguration.backendName(value) != BackendConfiguration.cacheName else {
+                return .invalid(expected: "another backend than the cache")
+            }
+            return cached.set(role: key.split(separator: ".").dropFirst().first, to: value)
+        case "cache_ttl": return .milliseconds(value, from: 0, &cacheLifetime)
+        case "cache_refusals": return .flag(value, &cachesRefusals)
+        case "cache_module": return .ignored(reason: "Warren has one kind of cache")
+        default: return .unknown
+        }
+    }
+
+    /// What is wrong with the settings together. Each line begins with the key that it is about.
+    package var problems: [String] {
+        let prefixes = BackendConfiguration.chainPrefixes
+        var entries = chain.map { ("\(prefixes.all)\($0)", $1) } + httpChain.map { ("\(prefixes.http)\($0)", $1) }
+        entries.append(("auth_cache.cached_backend", cached))
+        let incomplete = entries.filter {
+            $1.authentication == nil
+                && ($1.authorization ?? BackendConfiguration.internalName) != BackendConfiguration.internalName
+        }
+        return incomplete.map { "\($0.0).authz needs \($0.0).authn" }.sorted()
+            + BackendConfiguration.kinds.filter { namesInUse.contains($0.names[0]) }
+            .flatMap { (options[$0.names[0]] ?? $0.init()).problems }
+    }
+
+    // MARK: Backends
+
+    /// Creates the backends, each once, and puts their chains into the login options.
+    package func install(in logins: inout LoginOptions, logger: Logger) throws(ConfigurationError) {
+        var backends: [String: any Authenticator] = [BackendConfiguration.internalName: InternalAuthenticator()]
+        for kind in BackendConfiguration.kinds where namesInUse.contains(kind.names[0]) {
+            backends[kind.names[0]] = try (options[kind.names[0]] ?? kind.init()).makeBackend(logger: logger)
+        }
+        func backend(for entry: Entry) -> any Authenticator {
+            let first = entry.authentication.flatMap { backends[$0] } ?? InternalAuthenticator()
+            guard let name = entry.authorization, name != first.name, let second = backends[name] else { return first }
+            return SplitBackend(authentication: first, authorization: second)
+        }
+        backends[BackendConfiguration.cacheName] = CacheBackend(
+            backend(for: cached), lifetime: cacheLifetime, cachesRefusals: cachesRefusals)
+        if !chain.isEmpty { logins.backends = chain.sorted { $0.key < $1.key }.map { backend(for: $0.value) } }
+        if !httpChain.isEmpty {
+            logins.httpBackends = httpChain.sorted { $0.key < $1.key }.map { backend(for: $0.value) }
+        }
+    }
+}

@@ -1,0 +1,40 @@
+/// How the node verifies a backend's server, and what it presents to it. The keys are those of `ssl_options`.
+package struct ClientTLSOptions: Hashable, Sendable {
+    /// Nil for the authorities that the system trusts.
+    package var authorityFile: String?
+    package var certificateFile: String?
+    package var keyFile: String?
+    package var keyPassword: String?
+    package var verifiesPeer = true
+    package var verifiesHostName = true
+    /// The name that the server's certificate must have, if it is not the host's.
+    package var serverName: String?
+
+    package init() {}
+
+    /// - Parameter key: what follows `ssl_options.`.
+    package mutating func apply(_ key: String, _ value: String) -> KeyOutcome {
+        switch key {
+        case "cacertfile": authorityFile = value
+        case "certfile": certificateFile = value
+        case "keyfile": keyFile = value
+        case "password": keyPassword = value
+        case "verify":
+            guard value == "verify_peer" || value == "verify_none" else {
+                return .invalid(expected: "verify_peer or verify_none")
+            }
+            verifiesPeer = value == "verify_peer"
+        case "sni", "server_name_indication":
+            // In Erlang, turning the indication off also turns the check of the name off.
+            if value == "none" { verifiesHostName = false } else { serverName = value }
+        case "hostname_verification":
+            // RabbitMQ's `none` only leaves wildcards out. Warren always accepts them.
+            guard value == "wildcard" || value == "none" else { return .invalid(expected: "wildcard or none") }
+        case _ where ["cacerts", "cert", "key."].contains(where: key.hasPrefix):
+            return .unsupported(reason: "certificates and keys are read only from cacertfile, certfile and keyfile")
+        case "crl_check" where value != "false": return .unsupported(reason: "revocation lists are not supported")
+        default: return .ignored(reason: "connections to a backend use TLS 1.2 or 1.3 with the library's defaults")
+        }
+        return .applied
+    }
+}

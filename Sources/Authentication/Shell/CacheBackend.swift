@@ -1,0 +1,134 @@
+import CCrypto
+import Gateway
+import Primitives
+import Synchronization
+
+/// Remembers another backend's logins and decisions for a while, for all connections of the node.
+///
+/// A failure of that backend is never remembered. Credentials are kept only as a keyed hash.
+final class CacheBackend: Authenticator {
+    private let backend: any Authenticator
+    private let lifetime: Interval
+    private let cachesRefusals: Bool
+    private let logins = ExpiringCache<[UInt8], Result<Principal, LoginRefusal>>()
+    private let decisions = ExpiringCache<CachedPolicy.Key, Bool>()
+    private let secret = (0..<32).map { _ in UInt8.random(in: 0...255) }
+
+    init(_ backend: any Authenticator, lifetime: Interval, cachesRefusals: Bool) {
+        (self.backend, self.lifetime, self.cachesRefusals) = (backend, lifetime, cachesRefusals)
+    }
+
+    var name: String { "cache(\(backend.name))" }
+
+    func authenticate(_ request: LoginRequest, on broker: BrokerLoop, _ answer: @escaping BrokerLoop.LoginAnswer) {
+        logIn(request, authorizing: nil, on: broker, answer) { backend.authenticate(request, on: broker, $0) }
+    }
+
+    func authorize(
+        _ user: String, _ request: LoginRequest, on broker: BrokerLoop, _ answer: @escaping BrokerLoop.LoginAnswer
+    ) {
+        logIn(request, authorizing: user, on: broker, answer) { backend.authorize(user, request, on: broker, $0) }
+    }
+
+    private func logIn(
+        _ request: LoginRequest, authorizing user: String?, on broker: BrokerLoop,
+        _ answer: @escaping BrokerLoop.LoginAnswer, ask: (@escaping BrokerLoop.LoginAnswer) -> Void
+    ) {
+        guard let key = key(of: request, authorizing: user) else { return ask(answer) }
+        if let known = logins.value(for: key, now: broker.now) { return answer(known.map { fresh($0, key, request) }) }
+        ask { [self] result in
+            switch result {
+            case .success(let principal):
+                let left = principal.expiry.map {
+                    $0.milliseconds - min($0.milliseconds, broker.node.wallTime.milliseconds)
+                }
+                let lifetime = left.map { min(self.lifetime, .milliseconds(min($0, 1 << 40))) } ?? self.lifetime
+                logins.set(result, for: key, until: broker.now + lifetime)
+            case .failure(let refusal) where cachesRefusals && !refusal.isUnavailable:
+                logins.set(result, for: key, until: broker.now + lifetime)
+            case .failure: break
+            }
+            answer(result.map { fresh($0, key, request) })
+        }
+    }
+
+    /// Gives a login an authorization of its own, whose decisions are shared with other logins of the same credentials.
+    private func fresh(_ principal: Principal, _ key: [UInt8], _ request: LoginRequest) -> Principal {
+        guard case .external(let authorization) = principal.grants else { return principal }
+        var principal = principal
+        let policy = CachedPolicy(
+            policy: authorization.policy, login: key, decisions: decisions, lifetime: lifetime,
+            cachesRefusals: cachesRefusals)
+        principal.grants = .external(Authorization(policy, for: request.client))
+        return principal
+    }
+
+    private func key(of request: LoginRequest, authorizing user: String?) -> [UInt8]? {
+        var writer = ByteWriter()
+        for text in [user, request.credentials.user, request.client.id, request.client.vhost] {
+            writer.writeLengthPrefixed(text.map { "=" + $0 } ?? "")
+        }
+        if case .password(_, let password) = request.credentials { writer.writeLengthPrefixed(Bytes(password)) }
+        var digest = [UInt8](repeating: 0, count: 32)
+        let input = writer.take().toArray()
+        return HMAC(EVP_sha256(), secret, Int32(secret.count), input, input.count, &digest, nil) == nil ? nil : digest
+    }
+}
+
+/// Looks a decision up in the node's cache before it asks the backend.
+private struct CachedPolicy: AccessPolicy {
+    struct Key: Hashable {
+        let login: [UInt8]
+        let question: AccessQuestion
+        /// The client's address is part of the question about a virtual host.
+        let address: String?
+    }
+
+    let policy: any AccessPolicy
+    let login: [UInt8]
+    let decisions: ExpiringCache<Key, Bool>
+    let lifetime: Interval
+    let cachesRefusals: Bool
+
+    var summary: [String] { policy.summary }
+
+    func decision(on question: AccessQuestion, for client: LoginClient) -> Bool? {
+        policy.decision(on: question, for: client)
+    }
+
+    func ask(
+        _ question: AccessQuestion, for client: LoginClient, on broker: BrokerLoop,
+        _ answer: @escaping (Result<Bool, LoginRefusal>) -> Void
+    ) {
+        let isEntry = if case .virtualHost = question { true } else { false }
+        let key = Key(login: login, question: question, address: isEntry ? client.address : nil)
+        if let known = decisions.value(for: key, now: broker.now) { return answer(.success(known)) }
+        policy.ask(question, for: client, on: broker) { result in
+            if case .success(let isAllowed) = result, isAllowed || cachesRefusals {
+                decisions.set(isAllowed, for: key, until: broker.now + lifetime)
+            }
+            answer(result)
+        }
+    }
+}
+
+/// A bounded map whose values expire. Any thread may use it.
+private final class ExpiringCache<Key: Hashable & Sendable, Value: Sendable>: Sendable {
+    private typealias Generation = [Key: (value: Value, expiry: Instant)]
+
+    /// The size at which the current generation becomes the previous one, and that one is dropped.
+    private static var generationSize: Int { 16_384 }
+
+    private let state = Mutex<(current: Generation, previous: Generation)>(([:], [:]))
+
+    func value(for key: Key, now: Instant) -> Value? {
+        state.withLock { $0.current[key] ?? $0.previous[key] }.flatMap { now < $0.expiry ? $0.value : nil }
+    }
+
+    func set(_ value: Value, for key: Key, until expiry: Instant) {
+        state.withLock {
+            if $0.current.count >= Self.generationSize { $0 = ([:], $0.current) }
+            $0.current[key] = (value, expiry)
+        }
+    }
+}

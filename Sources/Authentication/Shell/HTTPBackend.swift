@@ -1,0 +1,138 @@
+import Gateway
+import Logging
+import NIOCore
+import Topology
+
+/// Asks a web service about each login and each permission, with the requests of RabbitMQ's HTTP backend.
+final class HTTPBackend: Authenticator {
+    fileprivate typealias Parameters = [(name: String, value: [UInt8])]
+
+    /// The service's answer.
+    fileprivate enum Verdict: Sendable {
+        case allow(tags: [String])
+        case deny(reason: String)
+    }
+
+    private let options: HTTPBackendOptions
+    private let client: HTTPClient
+    private let limiter: RequestLimiter
+    fileprivate let logger: Logger
+
+    init(_ options: HTTPBackendOptions, logger: Logger) throws(ConfigurationError) {
+        (self.options, self.logger) = (options, logger)
+        client = try HTTPClient(options.tls, section: "auth_http.ssl_options")
+        limiter = RequestLimiter(concurrency: 64, timeout: options.timeout)
+    }
+
+    var name: String { "http" }
+
+    func authenticate(_ request: LoginRequest, on broker: BrokerLoop, _ answer: @escaping BrokerLoop.LoginAnswer) {
+        var password: [UInt8]?
+        if case .password(_, let given) = request.credentials { password = given }
+        logIn(request.credentials.user, password: password, request.client, answer)
+    }
+
+    /// As in RabbitMQ, the service gets a user request without a password.
+    func authorize(
+        _ user: String, _ request: LoginRequest, on broker: BrokerLoop, _ answer: @escaping BrokerLoop.LoginAnswer
+    ) {
+        logIn(user, password: nil, request.client, answer)
+    }
+
+    private func logIn(
+        _ user: String, password: [UInt8]?, _ client: LoginClient, _ answer: @escaping BrokerLoop.LoginAnswer
+    ) {
+        var parameters = HTTPBackend.parameters(["username": user, "vhost": client.vhost, "client_id": client.id])
+        if let password { parameters.insert(("password", password), at: 1) }
+        ask(.user, parameters, for: user) { [self] result in
+            switch result {
+            case .success(.allow(let tags)):
+                let policy = HTTPPolicy(backend: self, user: user, tags: tags.joined(separator: " "))
+                answer(
+                    .success(Principal(name: user, tags: tags, grants: .external(Authorization(policy, for: client)))))
+            case .success(.deny(let reason)):
+                if !reason.isEmpty {
+                    logger.info("the HTTP backend denied a login: \(reason)", metadata: ["user": "\(user)"])
+                }
+                answer(.failure(password == nil ? .unknownUser : .wrongPassword))
+            case .failure(let refusal): answer(.failure(refusal))
+            }
+        }
+    }
+
+    fileprivate static func parameters(_ values: KeyValuePairs<String, String?>) -> Parameters {
+        values.compactMap { name, value in value.map { (name, Array($0.utf8)) } }
+    }
+
+    fileprivate func ask(
+        _ path: HTTPBackendOptions.Path, _ parameters: Parameters, for user: String,
+        _ answer: @escaping (Result<Verdict, LoginRefusal>) -> Void
+    ) {
+        guard let url = options.urls[path] else {
+            return answer(.failure(.unavailable("auth_http.\(path.rawValue) is not set")))
+        }
+        let request =
+            options.usesPost ? HTTPRequest(post: url, form: parameters) : HTTPRequest(get: url.appending(parameters))
+        limiter.submit(for: user) { [client] deadline in client.send(request, deadline: deadline) }
+            .flatMapThrowing { try HTTPBackend.verdict(of: $0, from: url) }
+            .answerOnCurrentLoop(answer)
+    }
+
+    /// An unexpected body is not shown, because an error page may repeat the request with its password.
+    private static func verdict(of response: HTTPResponse, from url: HTTPURL) throws(BackendFailure) -> Verdict {
+        guard response.status == 200 || response.status == 201 else {
+            throw BackendFailure("\(url) answered with the status \(response.status)")
+        }
+        let text = String(decoding: response.body.prefix(4_096), as: UTF8.self)
+        let words = text.drop { $0 == "\u{FEFF}" }.split(whereSeparator: \.isWhitespace)
+        switch words.first?.lowercased() {
+        case "allow": return .allow(tags: words.dropFirst().map { $0.lowercased() })
+        case "deny": return .deny(reason: String(words.dropFirst().joined(separator: " ").prefix(200)))
+        default: throw BackendFailure("\(url) answered neither 'allow' nor 'deny'")
+        }
+    }
+}
+
+/// The permissions of a user of the HTTP backend. Each is a request.
+private struct HTTPPolicy: AccessPolicy {
+    let backend: HTTPBackend
+    let user: String
+    let tags: String
+
+    var summary: [String] { ["the HTTP service decides each request"] }
+
+    func decision(on question: AccessQuestion, for client: LoginClient) -> Bool? { nil }
+
+    func ask(
+        _ question: AccessQuestion, for client: LoginClient, on broker: BrokerLoop,
+        _ answer: @escaping (Result<Bool, LoginRefusal>) -> Void
+    ) {
+        let path: HTTPBackendOptions.Path
+        var parameters = HTTPBackend.parameters(["username": user, "vhost": question.vhost])
+        switch question {
+        case .virtualHost:
+            path = .virtualHost
+            parameters += HTTPBackend.parameters(["ip": client.address, "tags": tags, "client_id": client.id])
+        case .resource(_, let kind, let name, let permission):
+            path = .resource
+            parameters += HTTPBackend.parameters([
+                "resource": kind.rawValue, "name": name, "permission": permission.rawValue, "tags": tags,
+                "client_id": client.id,
+            ])
+        case .topic(let vhost, let exchange, let key, let permission):
+            path = .topic
+            parameters += HTTPBackend.parameters([
+                "resource": "topic", "name": exchange, "permission": permission.rawValue, "tags": tags,
+                "routing_key": key, "variable_map.username": user, "variable_map.vhost": vhost,
+                "variable_map.client_id": client.id,
+            ])
+        }
+        backend.ask(path, parameters, for: user) { result in
+            guard case .success(.deny(let reason)) = result else { return answer(result.map { _ in true }) }
+            if !reason.isEmpty {
+                backend.logger.info("the HTTP backend denied \(question): \(reason)", metadata: ["user": "\(user)"])
+            }
+            answer(.success(false))
+        }
+    }
+}

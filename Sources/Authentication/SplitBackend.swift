@@ -1,0 +1,36 @@
+import Gateway
+import Primitives
+
+/// Checks credentials with one backend, and takes the user's permissions from another (`authn` and `authz`).
+struct SplitBackend: Authenticator {
+    let authentication: any Authenticator
+    let authorization: any Authenticator
+
+    var name: String { "\(authentication.name)+\(authorization.name)" }
+
+    func authenticate(_ request: LoginRequest, on broker: BrokerLoop, _ answer: @escaping BrokerLoop.LoginAnswer) {
+        authentication.authenticate(request, on: broker) { result in
+            guard case .success(let proven) = result else { return answer(result) }
+            authorization.authorize(proven.name, request, on: broker) { result in
+                switch result {
+                case .success(var principal):
+                    // As in RabbitMQ, the user has the tags of both backends.
+                    principal.name = proven.name
+                    principal.tags = proven.tags + principal.tags.filter { !proven.tags.contains($0) }
+                    principal.expiry = [proven.expiry, principal.expiry].compactMap(\.self).min()
+                    answer(.success(principal))
+                case .failure(.unavailable(let reason)):
+                    answer(.failure(.unavailable("\(authorization.name): \(reason)")))
+                case .failure(let refusal):
+                    answer(.failure(.refused("the credentials are right, but \(authorization.name) says: \(refusal)")))
+                }
+            }
+        }
+    }
+
+    func authorize(
+        _ user: String, _ request: LoginRequest, on broker: BrokerLoop, _ answer: @escaping BrokerLoop.LoginAnswer
+    ) {
+        authorization.authorize(user, request, on: broker, answer)
+    }
+}
