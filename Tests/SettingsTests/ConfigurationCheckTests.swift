@@ -70,8 +70,8 @@ import Testing
     }
 
     @Test(arguments: [
-        ("auth_backends.1 = ldap", "only its internal user database"),
-        ("auth_backends.2.authn = http", "only its internal user database"),
+        ("auth_backends.1 = kerberos", "expected internal, "),
+        ("auth_backends.2.authn = http", "auth_http.user_path is not set"),
         ("cluster_formation.peer_discovery_backend = dns", "cluster_formation.classic_config.nodes"),
         ("management.restrictions.operator_policy_changes.disabled = true", "cannot be restricted"),
         ("default_limits.vhosts.a.max_queues = 1", "warren limit set"),

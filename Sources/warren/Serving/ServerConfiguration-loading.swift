@@ -1,5 +1,7 @@
+import Authentication
 import Foundation
 import Gateway
+import Logging
 import Management
 import PeerLink
 import Settings
@@ -37,6 +39,10 @@ extension ServerConfiguration {
         // Where a file is not even named, there is nothing to read.
         let hasNames = !known.contains { $0.description.contains(": needs ") }
         if hasNames { checks.append { _ = try ServerCertificates(self) } }
+        checks.append {
+            var logins = broker.logins
+            try loginBackends.install(in: &logins, logger: Logger(label: "check") { _ in SwiftLogNoOpLogHandler() })
+        }
         // The line about the secret is known to programs as it is.
         return [failure { _ = try peerSecrets() }].compactMap { $0.map { ConfigurationError("\($0)") } }
             + checks.compactMap { failure($0).map { located("\($0)") } }

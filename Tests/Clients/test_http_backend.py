@@ -1,0 +1,239 @@
+"""Chains of login backends, the cache and the HTTP backend, with the clients of every protocol."""
+import base64
+import concurrent.futures
+import json
+import ssl
+import subprocess
+import urllib.error
+import urllib.request
+
+import pika
+import pytest
+from authority import Authority
+from conftest import Management
+from login_service import LoginService
+from protocols import PROTOCOLS, Ended, is_silent, publish
+from single import BINARY, free_port
+
+pytest_plugins = ["protocols"]
+wait = Management.wait
+ALICE = {"user": "alice", "password": "secret"}
+CHAIN = ("auth_backends.1=internal", "auth_backends.2=http")
+# The WebSocket variants use the same adapters.
+adapters = pytest.mark.parametrize(
+    "protocol", [each for each in PROTOCOLS if not each.subprotocol], ids=lambda each: each.name)
+amqp = pytest.mark.parametrize("protocol", PROTOCOLS[:1], ids=["amqp"])
+
+
+@pytest.fixture
+def service():
+    with LoginService() as started:
+        yield started
+
+
+def connect(server, user="alice", password="secret", vhost="/"):
+    return pika.BlockingConnection(
+        pika.ConnectionParameters("127.0.0.1", server.amqp, vhost, pika.PlainCredentials(user, password)))
+
+
+def logs_in(server, *credentials):
+    try:
+        connect(server, *credentials).close()
+    except (pika.exceptions.ProbableAuthenticationError, pika.exceptions.ProbableAccessDeniedError):
+        return False
+    return True
+
+
+def api(server, method, path, body=None, login="alice:secret"):
+    request = urllib.request.Request(
+        f"http://127.0.0.1:{server.http}/api/{path}", body and json.dumps(body).encode(), method=method,
+        headers={"Authorization": "Basic " + base64.b64encode(login.encode()).decode()})
+    try:
+        with urllib.request.urlopen(request) as answer:
+            return answer.status, json.loads(answer.read() or b"null")
+    except urllib.error.HTTPError as refusal:
+        return refusal.code, None
+
+
+@adapters
+def test_the_service_decides_logins_and_operations(node, service, protocol, dial):
+    port = free_port()
+    server = node(*CHAIN, *service.settings, *protocol.listener(port))
+    assert server.put("queues/%2F/q", protocol.queue)[0] == 201
+    consumer, publisher = dial(port).log_in(**ALICE), dial(port).log_in(**ALICE)
+    consumer.subscribe("q")
+    bodies = [b"%d" % number for number in range(50)]
+    publish(publisher, "q", *bodies)
+    received = []
+    for _ in bodies:
+        received.append(delivery := consumer.receive())
+        consumer.acknowledge(delivery)
+    assert [each.body for each in received] == bodies
+    assert len(service.requests) < 20
+    publisher.declare("declared")
+
+    with pytest.raises(Ended):
+        dial(port).log_in("alice", "wrong-password")
+    service.denies = lambda kind, _: kind == "vhost"
+    with pytest.raises(Ended):
+        dial(port).log_in(**ALICE)
+    for missing, operation in [
+            ("configure", lambda client: client.declare("new")), ("write", lambda client: publish(client, "q", b"x")),
+            ("read", lambda client: client.subscribe("q"))]:
+        service.denies = lambda _, parameters, missing=missing: parameters.get("permission") == missing
+        client = dial(port).log_in(**ALICE)
+        with pytest.raises(Ended, match=protocol.reason(f"ACCESS_REFUSED - {missing} access", "code 16", "code 0x87")):
+            operation(client)
+    assert server.get("queues/%2F/new")[0] == 404 and is_silent(consumer, consumer.receive, 0.1)
+    assert "secret" not in server.text() and "wrong-password" not in server.text()
+
+
+@pytest.mark.parametrize("method", ["get", "post"])
+def test_requests_have_the_parameters_of_rabbitmq(node, service, method):
+    server = node(*CHAIN, *service.settings, f"auth_http.http_method={method}")
+    assert not logs_in(server, "a&b=c é+", "p%20&username=alice")
+    name = "orders & más?"
+    with connect(server) as connection:
+        channel = connection.channel()
+        channel.confirm_delivery()
+        channel.queue_declare(name, durable=True)
+        channel.queue_bind(name, "amq.topic", "a.#")
+        channel.basic_publish("amq.topic", "a.b", b"x", mandatory=True)
+        channel.basic_publish("", name, b"x", mandatory=True)
+        service.denies = lambda _, parameters: parameters.get("routing_key") == "a.c"
+        with pytest.raises(pika.exceptions.ChannelClosedByBroker, match="topic 'a.c'"):
+            channel.basic_publish("amq.topic", "a.c", b"x")
+    common = {"username": "alice", "vhost": "/", "tags": "management"}
+    assert {each[0] for each in service.requests} == {method.upper()}
+    assert service.asked("user") == [
+        {"username": "a&b=c é+", "password": "p%20&username=alice"}, {"username": "alice", "password": "secret"}]
+    assert service.asked("vhost") == [{**common, "ip": "127.0.0.1"}]
+    assert sorted((each["permission"], each["resource"], each["name"]) for each in service.asked("resource")) == [
+        ("configure", "queue", name), ("read", "exchange", "amq.topic"), ("write", "exchange", "amq.default"),
+        ("write", "exchange", "amq.topic"), ("write", "queue", name)]
+    topic = {
+        **common, "resource": "topic", "name": "amq.topic", "variable_map.username": "alice", "variable_map.vhost": "/"}
+    assert service.asked("topic") == [
+        {**topic, "permission": permission, "routing_key": key}
+        for permission, key in [("read", "a.#"), ("write", "a.b"), ("write", "a.c")]]
+
+
+def test_the_http_api_uses_the_backend(node, service):
+    server = node(*CHAIN, *service.settings)
+    assert server.put("vhosts/hidden", {})[0] == 201
+    service.denies = lambda _, parameters: parameters.get("vhost") == "hidden" or parameters.get("name") == "forbidden"
+    assert api(server, "GET", "whoami")[1]["tags"] == ["management"]
+    assert [each["name"] for each in api(server, "GET", "vhosts")[1]] == ["/"]
+    assert api(server, "PUT", "queues/%2F/own", {"durable": True})[0] == 201
+    message = {"properties": {}, "routing_key": "own", "payload": "x", "payload_encoding": "string"}
+    assert api(server, "POST", "exchanges/%2F/amq.default/publish", message) == (200, {"routed": True})
+    assert [each["name"] for each in api(server, "GET", "queues")[1]] == ["own"]
+    for path in ["queues/%2F/forbidden", "queues/hidden/own", "vhosts/new"]:
+        assert api(server, "PUT", path, {"durable": True})[0] in (401, 403)
+    assert api(server, "GET", "whoami", login="alice:wrong")[0] == 401
+
+
+def test_the_http_api_can_have_its_own_chain(node, service):
+    server = node(*CHAIN, *service.settings, "http_dispatch.auth_backends.1=internal")
+    assert logs_in(server) and api(server, "GET", "whoami")[0] == 401
+
+
+def test_one_backend_authenticates_and_another_authorizes(node, service):
+    server = node(
+        "auth_backends.1=internal", "auth_backends.2.authn=http", "auth_backends.2.authz=internal", service.settings[0])
+    assert not logs_in(server)
+    assert server.put("users/alice", {"password_hash": "", "tags": "monitoring"})[0] == 201
+    assert server.put("permissions/%2F/alice", {"configure": "^own$", "write": "", "read": ""})[0] == 201
+    assert not logs_in(server, "alice", "wrong")
+    assert sorted(api(server, "GET", "whoami")[1]["tags"]) == ["management", "monitoring"]
+    with connect(server) as connection:
+        connection.channel().queue_declare("own", durable=True)
+        with pytest.raises(pika.exceptions.ChannelClosedByBroker, match="ACCESS_REFUSED"):
+            connection.channel().queue_declare("other", durable=True)
+
+
+def test_the_cache_remembers_answers_for_the_same_password_only(node, service):
+    server = node(
+        "auth_backends.1=internal", "auth_backends.2=cache", "auth_cache.cached_backend=http",
+        "auth_cache.cache_ttl=600000", *service.settings)
+    service.fault = (500, "")
+    assert not logs_in(server)
+    service.fault = None
+    service.requests.clear()
+    for _ in range(3):
+        with connect(server) as connection:
+            connection.channel().queue_declare("q", durable=True)
+    assert [kind for _, kind, _ in service.requests] == ["user", "vhost", "resource"]
+    assert not logs_in(server, "alice", "wrong") and not logs_in(server, "alice", "wrong")
+    assert len(service.asked("user")) == 3
+
+
+def test_a_cached_login_expires(node, service):
+    server = node(
+        "auth_backends.1=internal", "auth_backends.2=cache", "auth_cache.cached_backend=http",
+        "auth_cache.cache_ttl=200", *service.settings)
+    assert logs_in(server)
+    service.denies = lambda *_: True
+    wait(lambda: not logs_in(server))
+
+
+def test_a_failing_service_refuses_and_the_log_names_the_cause(node, service):
+    server = node(*CHAIN, *service.settings)
+    with connect(server) as connection:
+        for fault, cause in [
+                ((500, "allow"), "the status 500"), ((302, "allow"), "the status 302"),
+                ((200, "<html>password=secret"), "neither 'allow' nor 'deny'")]:
+            service.fault = fault
+            assert not logs_in(server)
+            wait(lambda cause=cause: cause in server.text())
+        with pytest.raises(pika.exceptions.ChannelClosedByBroker, match="ACCESS_REFUSED"):
+            connection.channel().queue_declare("q", durable=True)
+    wait(lambda: "because the login backend failed" in server.text())
+    service.fault = (200, "\ufeffAllow\r\n")
+    assert logs_in(server) and "secret" not in server.text()
+
+
+def test_an_unreachable_service_passes_the_login_on(node):
+    server = node(
+        "auth_backends.1=http", "auth_backends.2=internal", f"auth_http.user_path=http://127.0.0.1:{free_port()}/user")
+    assert logs_in(server, "guest", "guest") and not logs_in(server)
+    wait(lambda: "Connection refused" in server.text())
+
+
+@amqp
+def test_a_hanging_service_delays_only_its_own_logins(node, service, dial):
+    server = node(*CHAIN, *service.settings, "auth_http.request_timeout=1000")
+    connected = dial(server.amqp).log_in(**ALICE)
+    connected.declare("q")
+    publish(connected, "q", b"before")
+    service.is_answering.clear()
+    with concurrent.futures.ThreadPoolExecutor(40) as pool:
+        waiting = [pool.submit(logs_in, server) for _ in range(40)]
+        wait(lambda: len(service.asked("user")) > 1)
+        publish(connected, "q", b"meanwhile")
+        assert logs_in(server, "guest", "guest")
+        assert not any(each.result() for each in waiting)
+    wait(lambda: "no answer within 1000 ms" in server.text())
+    service.is_answering.set()
+    wait(lambda: logs_in(server))
+
+
+@pytest.mark.parametrize("is_trusted", [True, False])
+def test_the_certificate_of_the_service_is_verified(node, tmp_path_factory, is_trusted):
+    authority = Authority(tmp_path_factory.mktemp("own"))
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(*authority.sign("service", "/CN=localhost"))
+    trusted = authority if is_trusted else Authority(tmp_path_factory.mktemp("other"))
+    with LoginService(context) as service:
+        server = node(*CHAIN, *service.settings, f"auth_http.ssl_options.cacertfile={trusted.directory}/ca.pem")
+        assert logs_in(server) == is_trusted == bool(service.requests)
+
+
+def test_the_check_reads_the_files_of_a_backend(tmp_path):
+    settings = [
+        f"data_dir={tmp_path}", "auth_backends.1=http", "auth_http.user_path=https://localhost/user",
+        f"auth_http.ssl_options.cacertfile={tmp_path}/missing.pem"]
+    done = subprocess.run(
+        [BINARY, "config", "check", *(part for each in settings for part in ("--set", each))], capture_output=True,
+        text=True, check=False)
+    assert done.returncode != 0 and "auth_http.ssl_options" in done.stderr and "missing.pem" in done.stderr
