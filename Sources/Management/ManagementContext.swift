@@ -11,9 +11,9 @@ struct ManagementContext: RequestContext {
     let peer: SocketAddress?
     /// Where the request came in.
     let local: SocketAddress?
-    /// Set by `BasicAuthentication`.
+    /// Set by `RequestAuthentication`.
     var principal = Principal.nobody
-    /// Set by `BasicAuthentication`: throws 401 if the user was deleted or changed since the login.
+    /// Set by `RequestAuthentication`: throws 401 if the user was deleted or changed since the login.
     var confirmPrincipal: @Sendable () async throws -> Void = {}
 
     init(source: ApplicationRequestContextSource) {
@@ -53,7 +53,7 @@ struct ManagementContext: RequestContext {
 extension Principal {
     private static let entitled: Set<String> = ["administrator", "monitoring", "policymaker", "management"]
 
-    /// Whether a name is this user's.
+    /// Whether a name is this user's. Connections belong to a name, whichever backend has accepted it.
     func isNamed(_ user: String) -> Bool { name.hasSameBytes(as: user) }
 
     /// Whether the tags let the user in at all.

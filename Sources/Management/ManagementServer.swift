@@ -20,10 +20,11 @@ package struct ManagementServer: Sendable {
     ///   - view: the node that is looked into.
     ///   - certificates: all that the node has.
     ///   - trustedOrigins: whose pages may ask for changes besides the node's own.
+    ///   - acceptsBasic: false if requests need a token.
     ///   - connectionLimit: of all listeners; who comes beyond it waits until another goes.
     package init(
         view: NodeView, listeners: [ManagementListener], certificates: [TLSCertificates], trustedOrigins: [String] = [],
-        connectionLimit: Int = .max, logger: Logger
+        acceptsBasic: Bool = true, connectionLimit: Int = .max, logger: Logger
     ) {
         self.view = view
         patterns = PatternWatch(view: view, logger: logger)
@@ -35,7 +36,9 @@ package struct ManagementServer: Sendable {
         let api = router.group("api")
         let checks = HealthChecks(view: view, managementListeners: listeners, certificates: certificates)
         checks.addOpenRoutes(to: api)
-        let restricted = api.add(middleware: BasicAuthentication(view: view, origins: TrustedOrigins(trustedOrigins)))
+        let origins = TrustedOrigins(trustedOrigins)
+        let restricted = api.add(
+            middleware: RequestAuthentication(view: view, origins: origins, acceptsBasic: acceptsBasic))
         restricted.add(middleware: CurrentMetadata(view: view))
         checks.addRoutes(to: restricted)
         Overview(view: view, managementListeners: listeners).addRoutes(to: restricted)
@@ -51,6 +54,7 @@ package struct ManagementServer: Sendable {
         Formalities(view: view).addRoutes(to: restricted)
         VirtualHosts(view: view).addRoutes(to: restricted)
         Users(view: view).addRoutes(to: restricted)
+        LoginTests(view: view).addRoutes(to: restricted)
         AccessRights(view: view).addRoutes(to: restricted)
         Policies(view: view, kind: .user).addRoutes(to: restricted)
         Policies(view: view, kind: .operator).addRoutes(to: restricted)

@@ -116,6 +116,15 @@ extension NodeView {
         }
     }
 
+    /// Asks the user's login backend whether it may enter a virtual host, or each one if `name` is nil.
+    func decideVirtualHosts(for principal: Principal, named name: String? = nil) async throws {
+        try await decide(for: principal, in: name ?? "") { _, topology in
+            for host in topology.virtualHosts where name?.hasSameBytes(as: host.name) ?? true {
+                _ = principal.mayEnter(host.name, topology)
+            }
+        }
+    }
+
     /// Has the gateway do something for a user, without a connection.
     ///
     /// - Throws: 404 or 401 for a virtual host that he does not see, the refusal in few words, `Timeout`.

@@ -33,7 +33,7 @@ package enum ManagementFailure: Error, CustomStringConvertible {
 /// Speaks to the management API of the first node that answers, and stays with that node.
 package actor ManagementClient {
     private var nodes: [NodeAddress]
-    /// Who asks.
+    /// The user who asks; empty with a token.
     package nonisolated let user: String
     private let authorization: String
     private let trust: ServerTrust
@@ -69,19 +69,21 @@ package actor ManagementClient {
 
     /// - Parameters:
     ///   - nodes: in the order in which they are asked; not empty.
+    ///   - token: sent instead of the user and the password.
     ///   - trust: whose certificates are believed, where a node speaks HTTPS.
     ///   - silenceLimit: how long a node that has accepted may be silent.
     ///   - onSilence: told when these nodes have accepted and not answered for some seconds.
     package init(
-        nodes: [NodeAddress], user: String, password: String, trust: ServerTrust = .system,
+        nodes: [NodeAddress], user: String, password: String, token: String? = nil, trust: ServerTrust = .system,
         silenceLimit: Duration = ManagementClient.silenceLimit, onSilence: (@Sendable ([NodeAddress]) -> Void)? = nil
     ) {
         self.nodes = nodes
-        self.user = user
+        self.user = token == nil ? user : ""
         self.trust = trust
         self.silenceLimit = silenceLimit
         self.onSilence = onSilence
-        authorization = "Basic " + Data("\(user):\(password)".utf8).base64EncodedString()
+        authorization =
+            token.map { "Bearer " + $0 } ?? "Basic " + Data("\(user):\(password)".utf8).base64EncodedString()
     }
 
     private init(
@@ -358,7 +360,10 @@ package actor ManagementClient {
         if (200..<300).contains(answer.status) { return bytes }
         let reason = ManagementClient.reason(in: bytes)
         // The same status stands for what a user may not do.
-        if answer.status == 401 && (reason.isEmpty || reason == "Login failed") { throw .unauthorized(node) }
+        if answer.status == 401 && (reason.isEmpty || reason == "Login failed") {
+            guard exchange.headers.contains(where: { $0.1.hasPrefix("Bearer ") }) else { throw .unauthorized(node) }
+            throw .refused(status: 401, reason: "\(node) refuses the token; the node's log says why")
+        }
         if answer.status == 404 && reason == "Not Found" {
             let path = exchange.path.prefix { $0 != "?" }.dropFirst("/api/".count)
             throw .refused(status: 404, reason: "not found: \(path.removingPercentEncoding ?? String(path))")

@@ -4,4 +4,6 @@ package struct ManagementOptions: Hashable, Sendable {
     package var trustedOrigins: [String] = []
     /// `management.history_memory`: most bytes of the cluster's history; 0 for none.
     package var historyMemory = 64 << 20
+    /// False with `management.disable_basic_auth`: the HTTP API then accepts only tokens.
+    package var acceptsBasic = true
 }

@@ -8,7 +8,7 @@ extension RabbitMQKeys {
         refused(
             "the console and the HTTP API support only logins with a user name and password", unless: "false",
             keys: [
-                "management.disable_basic_auth", "management.enable_uaa", "management.oauth_disable_basic_auth",
+                "management.enable_uaa", "management.oauth_disable_basic_auth",
                 "management.oauth_enabled",
             ]),
         refused(

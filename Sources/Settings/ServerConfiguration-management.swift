@@ -38,6 +38,11 @@ extension ServerConfiguration {
             configuration.managementOptions.trustedOrigins = origins
             return nil
         },
+        "management.disable_basic_auth": { configuration, value in
+            guard let isOn = flag(value) else { return "true or false" }
+            configuration.managementOptions.acceptsBasic = !isOn
+            return nil
+        },
         "management.history_memory": { configuration, value in
             guard case .absolute(let bytes) = ResourceLimit.absolute(value), bytes == 0 || 1 << 20...1 << 40 ~= bytes
             else { return "a size of at least 1MiB, or 0 to disable the history" }

@@ -70,6 +70,7 @@ struct Server: Service {
         let management = ManagementServer(
             view: view, listeners: certificates.managementListeners(configuration),
             certificates: certificates.all, trustedOrigins: configuration.managementOptions.trustedOrigins,
+            acceptsBasic: configuration.managementOptions.acceptsBasic,
             connectionLimit: managementLimit, logger: logger)
         // Before the node can start anew: a handler that came later would undo that the signal is ignored then.
         let hangups = await UnixSignalsSequence(trapping: .sighup)

@@ -331,6 +331,7 @@ REACHES = [
         ("PUT DELETE", "topic-permissions/{vhost}/{user}", TOPICS),
         ("PUT DELETE", "user-limits/{user}/max-channels", {"value": 1000}),
         ("POST", "definitions", {})]),
+    Reach("test a login", "- - - all", [("POST", "warren/login-test", {"username": "unknown", "password": "x"})]),
     # The last one, as it closes the connections that are seen above.
     Reach("close connections", "own own own all", [("DELETE", "connections/username/{user}", None)]),
 ]
@@ -410,6 +411,8 @@ def reach_cases():
 
 @pytest.mark.parametrize("words, method, address, body", reach_cases())
 def test_a_tag_reaches_so_far(request, broker, http, vhosts, visitors, words, method, address, body):
+    if address.startswith("warren/") and not broker.is_warren:
+        pytest.skip("RabbitMQ has no such route")
     if request.node.get_closest_marker("differs") and not broker.is_warren:
         words = request.getfixturevalue("expected")
     address, found = address.replace("{node}", path(http.get("overview")["node"])), {}

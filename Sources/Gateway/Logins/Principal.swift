@@ -78,7 +78,7 @@ package struct Principal: Hashable, Sendable {
     }
 
     /// Returns whether this is the user that the metadata store under `user`.
-    func isStoredUser(_ user: String) -> Bool { grants == .stored && name.hasSameBytes(as: user) }
+    package func isStoredUser(_ user: String) -> Bool { grants == .stored && name.hasSameBytes(as: user) }
 }
 
 /// The form in which an HTTP request's principal travels to other nodes, which list only what it may see. Nodes of

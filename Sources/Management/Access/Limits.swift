@@ -48,7 +48,7 @@ struct Limits {
         }
         group.get("user-limits/:user") { _, context in
             let user = try context.part("user")
-            guard context.principal.seesEverything || context.principal.isNamed(user) else {
+            guard context.principal.seesEverything || context.principal.isStoredUser(user) else {
                 throw Refusals.accessRefused
             }
             return try await view.look { broker in

@@ -18,7 +18,8 @@ struct VirtualHosts {
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         group.get("whoami") { _, context in
-            Myself(name: context.principal.name, tags: context.principal.tags, is_internal_user: true)
+            let principal = context.principal
+            return Myself(name: principal.name, tags: principal.tags, is_internal_user: principal.grants == .stored)
         }
         group.get("vhosts") { request, context in
             let topology = try await view.look { $0.topology }
@@ -45,8 +46,8 @@ struct VirtualHosts {
             }.check()
             if let tags = body["tags"] { try await set(tags: tags, of: name) }
             if let isCopied { try await set(Topology.copiedVirtualHostsParameter, of: name, isCopied) }
-            if current == nil {
-                // As in RabbitMQ, who makes a virtual host may use it.
+            if current == nil && context.principal.grants == .stored {
+                // As in RabbitMQ, a stored user who creates a virtual host may use it.
                 let user = context.principal.name
                 try await view.propose { _ in
                     .setPermissions(user: user, vhost: name, configure: ".*", write: ".*", read: ".*")

@@ -59,6 +59,7 @@ struct QueueDiagnoses {
             let record = try await view.queue(context)
             let queue = try await view.describeWithConsumers(record)
             let (situation, history) = (try await view.look { Situation($0) }, await view.keeper.history)
+            try await decideLosses(around: [record], history, for: context.principal)
             let findings = facts(of: record, queue, situation, history, context.principal).findings.map(
                 FindingView.init)
             var answer = findings[0]
@@ -75,12 +76,22 @@ struct QueueDiagnoses {
                 .map { (index: index, record: $0) }
         }
         let queues = try await withConsumers(try await view.describe(found.map(\.record)))
+        try await decideLosses(around: found.map(\.record), history, for: principal)
         var items = items
         for ((index, record), queue) in zip(found, queues) {
             let finding = facts(of: record, queue, situation, history, principal).findings[0]
             items[index] = items[index].setting("diagnosis", to: try JSON(of: FindingView(finding)))
         }
         return items
+    }
+
+    /// Asks the user's login backend which of the unroutable keys the user may see.
+    private func decideLosses(around queues: [QueueRecord], _ history: ClusterHistory, for principal: Principal)
+        async throws
+    {
+        try await view.decide(for: principal, in: "") { _, topology in
+            for queue in queues { _ = QueueDiagnoses.losses(around: queue, in: topology, history, for: principal) }
+        }
     }
 
     /// Fetches consumers only for the queues that hold messages, because they explain nothing about the others.
@@ -127,13 +138,13 @@ struct QueueDiagnoses {
         facts.history = history.times.map { (history[.queue(record.group)].points, $0.upperBound) }
         facts.take(queue)
         facts.takeLimits(of: record, in: topology)
-        facts.losses = QueueDiagnoses.losses(around: record, in: topology, history, for: principal.name)
+        facts.losses = QueueDiagnoses.losses(around: record, in: topology, history, for: principal)
         return facts
     }
 
     /// Of the exchanges that a queue is bound to; for one without bindings, of all in its virtual host.
     private static func losses(
-        around queue: QueueRecord, in topology: Topology, _ history: ClusterHistory, for user: String
+        around queue: QueueRecord, in topology: Topology, _ history: ClusterHistory, for principal: Principal
     ) -> [QueueFacts.Loss] {
         guard let end = history.times?.upperBound else { return [] }
         let bindings = topology.bindings(destination: .queue(queue.name), vhost: queue.vhost)
@@ -151,14 +162,27 @@ struct QueueDiagnoses {
             let rate = points.rate(of: .unroutable, at: end)
             let name = String(decoding: exchange)
             // A routing key is part of a message: it is for who could bind a queue to get that.
-            let mayRead =
-                topology.allows(user: user, vhost: queue.vhost, .read, name)
-                && topology.allows(user: user, vhost: queue.vhost, .read, exchange: name, key: key)
+            let mayRead = principal.mayRead(key: key, exchange: name, vhost: queue.vhost, topology)
             return QueueFacts.Loss(
                 exchange: name,
                 rate: rate > 0 ? rate : Double(run.count) / Double(end - run.start),
                 since: run.start, lostKey: mayRead ? key : nil, keys: keys)
         }
+    }
+}
+
+extension Principal {
+    fileprivate func mayRead(key: String, exchange: String, vhost: String, _ topology: Topology) -> Bool {
+        guard let authorization else {
+            return grants == .stored && topology.allows(user: name, vhost: vhost, .read, exchange)
+                && topology.allows(user: name, vhost: vhost, .read, exchange: exchange, key: key)
+        }
+        let exchange = exchange.isEmpty ? "amq.default" : exchange
+        let questions: [AccessQuestion] = [
+            .virtualHost(vhost), .resource(vhost: vhost, .exchange, name: exchange, .read),
+            .topic(vhost: vhost, exchange: exchange, key: key, .read),
+        ]
+        return questions.allSatisfy { authorization.allows($0, now: nil) }
     }
 }
 

@@ -17,6 +17,8 @@ struct LinkChanges {
     func put(_ id: LinkName, _ json: JSON, isPaused: Bool?, by principal: Principal) async throws -> Response {
         guard json.hasNames else { throw Refusals.validationFailed("a key is longer than 255 bytes") }
         let value = json.topologyValue
+        // The URIs may name other virtual hosts than the path does.
+        try await view.decideVirtualHosts(for: principal)
         return try await change(id, by: principal) { topology, stored in
             try LinkChanges.checkStart(id, value, by: principal, in: topology)
             let isPaused = isPaused ?? stored?.parameter?.isPaused ?? false
@@ -37,7 +39,8 @@ struct LinkChanges {
     }
 
     private func setPaused(_ isPaused: Bool, _ id: LinkName, by principal: Principal) async throws -> Response {
-        try await change(id, by: principal) { topology, stored in
+        if !isPaused { try await view.decideVirtualHosts(for: principal) }
+        return try await change(id, by: principal) { topology, stored in
             guard let stored else { throw HTTPError(.notFound) }
             if isPaused && stored.isPaused { return ([], false) }
             // Starting another user's link needs the same access as creating it.
@@ -98,7 +101,8 @@ struct LinkChanges {
             guard principal.mayEnter(vhost, topology) else {
                 throw Refusals.validationFailed("user '\(principal.name)' may not connect to vhost '\(vhost)'")
             }
-            if let user = uri.user, uri.password == nil, !principal.isNamed(user), !principal.isAdministrator {
+            // Such a link runs as the stored user of that name.
+            if let user = uri.user, uri.password == nil, !principal.isStoredUser(user), !principal.isAdministrator {
                 throw Refusals.validationFailed("a URI that names another user needs that user's password")
             }
         }

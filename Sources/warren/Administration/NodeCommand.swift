@@ -34,11 +34,23 @@ struct NodeOptions: ParsableArguments {
             discussion: "The default is 600 for most commands, and 10 for check and top.", valueName: "seconds"))
     var requestTimeout: Double?
 
-    @Option(help: "User name. The user needs a management tag.")
-    var user = "guest"
+    @Option(help: "User name. The user needs a management tag. (default: guest)")
+    var user: String?
 
-    @Option(help: "The user's password.")
-    var password = "guest"
+    @Option(help: "The user's password. (default: guest)")
+    var password: String?
+
+    @Option(
+        help: """
+            An access token, instead of a user and a password. Without any of the three options, the environment \
+            variable WARREN_TOKEN is used if it is set.
+            """)
+    var token: String?
+
+    var effectiveToken: String? {
+        guard token == nil, user == nil, password == nil else { return token }
+        return ProcessInfo.processInfo.environment["WARREN_TOKEN"].flatMap { $0.isEmpty ? nil : $0 }
+    }
 
     @Option(
         help: ArgumentHelp(
@@ -52,6 +64,12 @@ struct NodeOptions: ParsableArguments {
     func validate() throws {
         guard (0.001...1e9).contains(requestTimeout ?? 1) else {
             throw ValidationError("--request-timeout must be a positive number of seconds.")
+        }
+        guard token == nil || (user == nil && password == nil) else {
+            throw ValidationError("--token cannot be combined with --user or --password.")
+        }
+        guard effectiveToken.map({ !$0.isEmpty && $0.utf8.allSatisfy { (33...126).contains($0) } }) ?? true else {
+            throw ValidationError("A token consists of printable ASCII characters without spaces.")
         }
     }
 
@@ -120,7 +138,8 @@ extension NodeCommand {
             StandardError.write("warren: still waiting for a response from \(names)")
         }
         return ManagementClient(
-            nodes: connection.nodes?.addresses ?? local, user: connection.user, password: connection.password,
+            nodes: connection.nodes?.addresses ?? local, user: connection.user ?? "guest",
+            password: connection.password ?? "guest", token: connection.effectiveToken,
             trust: connection.trust, silenceLimit: connection.requestTimeout.map { .seconds($0) } ?? silenceLimit,
             onSilence: saysThatItWaits ? note : nil)
     }

@@ -5,8 +5,8 @@ import ManagementFormat
 
 struct UserCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "user", abstract: "Lists, adds, changes and deletes users.",
-        subcommands: [List.self, Add.self, ChangePassword.self, SetTags.self, Delete.self])
+        commandName: "user", abstract: "Lists, adds, changes, tests and deletes users.",
+        subcommands: [List.self, Add.self, ChangePassword.self, SetTags.self, Test.self, Delete.self])
 
     struct Name: ParsableArguments {
         @Argument(help: "The user's name.")
@@ -16,16 +16,18 @@ struct UserCommand: AsyncParsableCommand {
         var description: String { "user '\(name)'" }
     }
 
+    /// Reads a line from the terminal without showing it, or from standard input.
+    static func readSecret(prompt: String) -> String {
+        if isatty(STDIN_FILENO) != 0, let typed = getpass(prompt) { return String(cString: typed) }
+        return readLine() ?? ""
+    }
+
     /// Of another user than the one who asks.
     struct NewPassword: ParsableArguments {
         @Argument(help: "The new password. If omitted, it is prompted for or read from standard input.")
         var newPassword: String?
 
-        func read() -> String {
-            if let newPassword { return newPassword }
-            if isatty(STDIN_FILENO) != 0, let typed = getpass("Password: ") { return String(cString: typed) }
-            return readLine() ?? ""
-        }
+        func read() -> String { newPassword ?? readSecret(prompt: "Password: ") }
 
         func validate() throws {
             if newPassword?.isEmpty == true { throw ValidationError("A password must not be empty.") }

@@ -6,18 +6,30 @@ import NIOCore
 import Primitives
 import Topology
 
-/// HTTP Basic authentication (RFC 7617) by the cluster's users; any of RabbitMQ's management tags lets a user in.
-struct BasicAuthentication: RouterMiddleware {
+/// Logs each request in with a password (Basic, RFC 7617) or a token (Bearer, RFC 6750). The user needs one of
+/// RabbitMQ's management tags.
+struct RequestAuthentication: RouterMiddleware {
     let view: NodeView
     let origins: TrustedOrigins
+    /// False with `management.disable_basic_auth`.
+    let acceptsBasic: Bool
 
     func handle(
         _ request: Request, context: ManagementContext,
         next: (Request, ManagementContext) async throws -> Response
     ) async throws -> Response {
         try origins.check(request)
-        guard let credentials = request.headers[.authorization].flatMap(Credentials.init(httpAuthorization:)) else {
-            throw BasicAuthentication.refusal("Login failed")
+        let header = request.headers[.authorization] ?? ""
+        let words = header.split(separator: " ")
+        let isBearer = words.first?.lowercased() == "bearer"
+        // A Basic challenge makes a browser ask for a password.
+        let scheme = isBearer || !acceptsBasic ? "Bearer" : "Basic"
+        let token = isBearer && words.count == 2 ? Credentials.password(user: "", Array(words[1].utf8)) : nil
+        guard let credentials = token ?? Credentials(httpAuthorization: header) else {
+            throw RequestAuthentication.refusal("Login failed", scheme)
+        }
+        guard isBearer || acceptsBasic else {
+            throw RequestAuthentication.refusal("Basic authentication is disabled; use a token", scheme)
         }
         let (principal, record): (Principal, UserRecord?)
         do {
@@ -26,16 +38,20 @@ struct BasicAuthentication: RouterMiddleware {
             context.logger.warning(
                 "login refused: \(refusal)",
                 metadata: ["peer": "\(context.host)", "user": "\(credentials.user)"])
-            throw BasicAuthentication.error(for: refusal)
+            throw RequestAuthentication.error(for: refusal, scheme)
         }
         var context = context
         context.principal = principal
-        guard context.principal.mayEnter else { throw BasicAuthentication.refusal("Not management user") }
-        try await decideVirtualHosts(for: principal, named: try? context.part("vhost"))
+        guard context.principal.mayEnter else { throw RequestAuthentication.refusal("Not management user", scheme) }
+        // Routes cannot wait for a backend. A monitor sees all virtual hosts, but makes policies only in its own.
+        let vhost = try? context.part("vhost")
+        if vhost != nil || !principal.seesEverything || (principal.isPolicymaker && !principal.isAdministrator) {
+            try await view.decideVirtualHosts(for: principal, named: vhost)
+        }
         context.confirmPrincipal = { [view] in
             guard let record else { return }
             guard try await view.look({ $0.topology.user(record.name) }) == record else {
-                throw BasicAuthentication.refusal("Login failed")
+                throw RequestAuthentication.refusal("Login failed", scheme)
             }
         }
         do {
@@ -43,18 +59,8 @@ struct BasicAuthentication: RouterMiddleware {
             log(request, "\(response.status.code)", context)
             return response
         } catch {
-            log(request, BasicAuthentication.status(of: error), context)
+            log(request, RequestAuthentication.status(of: error), context)
             throw error
-        }
-    }
-
-    /// Asks an external backend about the virtual host of a request, or about all, because routes cannot wait for that.
-    private func decideVirtualHosts(for principal: Principal, named name: String?) async throws {
-        guard principal.authorization != nil, name != nil || !principal.seesEverything else { return }
-        try await view.decide(for: principal, in: name ?? "") { _, topology in
-            for host in topology.virtualHosts where name?.hasSameBytes(as: host.name) ?? true {
-                _ = principal.mayEnter(host.name, topology)
-            }
         }
     }
 
@@ -76,7 +82,7 @@ struct BasicAuthentication: RouterMiddleware {
     private func log(_ request: Request, _ status: String, _ context: ManagementContext) {
         guard ![.get, .head].contains(request.method) else { return }
         let parts = request.uri.path.split(separator: "/")
-        let isMessage = parts.count == 5 && BasicAuthentication.messageActions.contains(parts[4])
+        let isMessage = parts.count == 5 && RequestAuthentication.messageActions.contains(parts[4])
         context.logger.log(
             level: isMessage ? .debug : .info, "\(request.method) \(request.uri.path)",
             metadata: [
@@ -110,18 +116,20 @@ struct BasicAuthentication: RouterMiddleware {
         }
     }
 
-    private static func error(for refusal: LoginRefusal) -> HTTPError {
+    private static func error(for refusal: LoginRefusal, _ scheme: String) -> HTTPError {
         switch refusal {
         case .noUsers: HTTPError(.serviceUnavailable, message: "\(refusal)")
         case _ where refusal.isUnavailable:
             HTTPError(.serviceUnavailable, message: "a login backend did not answer; see the node's log")
-        case .wrongPassword, .unknownUser, .notLoopback, .unavailable, .refused, .byAll: self.refusal("Login failed")
+        case .wrongPassword, .unknownUser, .notLoopback, .unavailable, .refused, .byAll:
+            self.refusal("Login failed", scheme)
         case .tooManyGuesses(let pause):
             HTTPError(.tooManyRequests, headers: [.retryAfter: "\(pause.seconds)"], message: "\(refusal)")
         }
     }
 
-    private static func refusal(_ reason: String) -> HTTPError {
-        HTTPError(.unauthorized, headers: [.wwwAuthenticate: "Basic realm=\"RabbitMQ Management\""], message: reason)
+    private static func refusal(_ reason: String, _ scheme: String) -> HTTPError {
+        HTTPError(
+            .unauthorized, headers: [.wwwAuthenticate: "\(scheme) realm=\"RabbitMQ Management\""], message: reason)
     }
 }

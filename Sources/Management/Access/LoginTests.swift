@@ -1,0 +1,110 @@
+import Gateway
+import Hummingbird
+import ManagementFormat
+import Primitives
+import Topology
+
+/// `/api/warren/login-test`: tries a login, and reports what each backend answered and what the user may do.
+struct LoginTests {
+    let view: NodeView
+
+    private struct Attempt: Sendable {
+        var backends: [JSON]
+        var result: Result<Principal, LoginRefusal>
+    }
+
+    func addRoutes(to group: RouterGroup<ManagementContext>) {
+        group.post("warren/login-test") { request, context in
+            try context.principal.checkAdministrator()
+            let body = try await request.json(context)
+            func text(_ key: String) throws -> String? { body[key] == nil ? nil : try body.text(of: key) }
+            guard let clientProtocol = try text("protocol").map({ ClientProtocol(rawValue: $0) }) ?? .amqp091 else {
+                let names = ClientProtocol.allCases.map(\.rawValue).joined(separator: ", ")
+                throw HTTPError(.badRequest, message: "'protocol' must be one of \(names)")
+            }
+            let (vhost, queue, exchange) = (try text("vhost") ?? "/", try text("queue"), try text("exchange"))
+            let attempt = try await logIn(
+                LoginRequest(
+                    .password(user: try text("username") ?? "", Array(try body.text(of: "password").utf8)),
+                    from: LoginClient(clientProtocol, address: context.host, isLoopback: context.isLoopback)))
+            var report: [String: JSON] = ["backends": .array(attempt.backends)]
+            switch attempt.result {
+            case .failure(let refusal):
+                report["accepted"] = false
+                report["reason"] = .string(refusal.description)
+            case .success(let principal):
+                report["accepted"] = true
+                report["user"] = try await describe(principal)
+                var resources: [(AccessQuestion.ResourceKind, String)] = []
+                if let queue { resources.append((.queue, queue)) }
+                if let exchange { resources.append((.exchange, exchange)) }
+                var decisions: [JSON] = []
+                for (kind, name) in resources { decisions.append(try await decide(kind, name, in: vhost, principal)) }
+                report["decisions"] = .array(decisions)
+            }
+            return JSONAnswer(value: .object(report))
+        }
+    }
+
+    private func logIn(_ request: LoginRequest) async throws -> Attempt {
+        // Each backend of a chain may use its whole time limit.
+        try await view.ask(within: .seconds(60)) { broker, done in
+            guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
+            var backends: [JSON] = []
+            let observer: BrokerLoop.LoginObserver = { name, result in
+                guard case .failure(let refusal) = result else {
+                    return backends.append(["name": .string(name), "answer": "accepted"])
+                }
+                backends.append([
+                    "name": .string(name), "answer": refusal.isUnavailable ? "unavailable" : "refused",
+                    "reason": .string(refusal.description),
+                ])
+            }
+            loop.authenticate(request, observer: observer) { done(.success(Attempt(backends: backends, result: $0))) }
+        }
+    }
+
+    private func describe(_ principal: Principal) async throws -> JSON {
+        try await view.decideVirtualHosts(for: principal)
+        let topology = try await view.look { $0.topology }
+        let vhosts = topology.virtualHosts.map(\.name).filter { principal.mayEnter($0, topology) }
+        var lines = vhosts.compactMap { principal.permissions(in: $0, topology) }.map {
+            "vhost '\($0.vhost)': configure '\($0.configure.text)', write '\($0.write.text)', read '\($0.read.text)'"
+        }
+        lines += topology.topicPermissions.filter { principal.isStoredUser($0.user) }.map {
+            "vhost '\($0.vhost)', topics of exchange '\($0.exchange)': write '\($0.write)', read '\($0.read)'"
+        }
+        lines += principal.authorization?.policy.summary ?? []
+        func list(_ texts: [String]) -> JSON { .array(texts.map { .string($0) }) }
+        return [
+            "name": .string(principal.name), "tags": list(principal.tags),
+            "is_internal_user": .bool(principal.grants == .stored),
+            "expires_at": principal.expiry.map { .integer(Int64(clamping: $0.milliseconds)) } ?? .null,
+            "vhosts": list(vhosts), "permissions": list(lines),
+        ]
+    }
+
+    private func decide(
+        _ kind: AccessQuestion.ResourceKind, _ name: String, in vhost: String, _ principal: Principal
+    ) async throws -> JSON {
+        let decisions: @Sendable (Access, Topology) -> JSON = { access, topology in
+            var members: [String: JSON] = [
+                "vhost": .string(vhost), "kind": .string(kind.rawValue), "name": .string(name),
+            ]
+            let mayEnter = topology.virtualHost(vhost) != nil && principal.mayEnter(vhost, topology)
+            for permission in PermissionKind.allCases {
+                members[permission.rawValue] = .bool(
+                    mayEnter
+                        && (kind == .queue
+                            ? access.allows(permission, queue: name) : access.allows(permission, exchange: name))
+                )
+            }
+            return .object(members)
+        }
+        try await view.decide(for: principal, in: vhost) { _ = decisions($0, $1) }
+        return try await view.look { broker in
+            guard let loop = broker.loop else { throw HTTPError(.serviceUnavailable) }
+            return decisions(Access(loop, principal, vhost: vhost), broker.topology)
+        }
+    }
+}
