@@ -80,6 +80,7 @@ let package = Package(
         .systemLibrary(name: "CPCRE2", pkgConfig: "libpcre2-8", providers: [.apt(["libpcre2-dev"])]),
         .systemLibrary(name: "CCrypto", pkgConfig: "libcrypto", providers: [.apt(["libssl-dev"])]),
         .target(name: "CHeap"),
+        .target(name: "CLDAP"),
         .target(name: "CPlatform"),
         .target(name: "CRelease"),
         module("Primitives", ["CLZ4", "CPlatform"]),
@@ -141,7 +142,7 @@ let package = Package(
             ]),
         module(
             "Authentication",
-            ["CCrypto", "Gateway", "Primitives", "Topology", nioCore, nioHTTP1, nioPosix, nioSSL, logging],
+            ["CCrypto", "CLDAP", "Gateway", "Primitives", "Topology", nioCore, nioHTTP1, nioPosix, nioSSL, logging],
             offMessagePath),
         module("AMQPClient", ["AMQP", "Primitives", nioCore, nioPosix, nioSSL]),
         module(
@@ -206,7 +207,7 @@ let package = Package(
             dependencies: [
                 "AMQP", "AMQP10", "Gateway", "Links", "LogStore", "Messages", "PeerLink", "Primitives", "QueueClient",
                 "QuorumQueue", "Raft", "Replication", "STOMP", "Settings", "StreamLog", "StreamProtocol", "Topology",
-                "MQTT", "MQTTServer", "MQTTStore",
+                "Authentication", "MQTT", "MQTTServer", "MQTTStore",
             ], path: "Tests/FuzzTargets", swiftSettings: settings),
 
         .executableTarget(

@@ -286,7 +286,10 @@ install_packages() {
         sudo=(sudo)
     fi
     echo "installing packages: ${missing[*]}" >&2
+    # The tests start their own slapd. Without a configuration, the package starts no service.
+    [[ " ${missing[*]} " != *" slapd "* ]] ||
+        echo "slapd slapd/no_configuration boolean true" | "${sudo[@]}" debconf-set-selections
     "${sudo[@]}" apt-get update -qq >&2 &&
-        DEBIAN_FRONTEND=noninteractive "${sudo[@]}" apt-get install -y -qq --no-install-recommends "${missing[@]}" >&2 ||
+        "${sudo[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}" >&2 ||
         die "cannot install the missing packages; run: apt-get install -y ${missing[*]}"
 }

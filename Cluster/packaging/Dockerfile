@@ -8,6 +8,9 @@ COPY . .
 RUN Cluster/package /warren.tar.gz && tar -C / -xzf /warren.tar.gz
 
 FROM debian:bookworm-slim
+# The LDAP backend loads libldap at run time, and login backends verify their servers with the system's authorities.
+RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates libldap-2.5-0 \
+    && rm -rf /var/lib/apt/lists/*
 RUN groupadd --system --gid 999 warren \
     && useradd --system --uid 999 --gid warren --home-dir /var/lib/warren --shell /usr/sbin/nologin warren \
     && install -d -o warren -g warren -m 0750 /var/lib/warren

@@ -141,6 +141,7 @@ def test_the_package_says_what_it_has_and_needs(packages):
     release = run(BINARY, "--version").stdout.strip()
     assert field("Version") == release.replace("-", "~")
     assert re.search(r"\blibc6 \(>= 2\.\d+\)", field("Depends"))
+    assert "libldap" in field("Recommends") and "libldap" not in field("Depends")
     listing = run("dpkg-deb", "--contents", packages[0]).stdout
     for path in [
             "usr/bin/warren", "usr/bin/warren-simulator", "usr/lib/systemd/system/warren.service",

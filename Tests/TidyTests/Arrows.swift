@@ -2,7 +2,7 @@
 enum Arrows {
     /// The targets from the bottom up: one may import those before it.
     static let order = [
-        "CCrypto", "CHeap", "CLZ4", "CPCRE2", "CPlatform", "CRelease", "Primitives", "AMQP", "AMQP10", "MQTT",
+        "CCrypto", "CHeap", "CLDAP", "CLZ4", "CPCRE2", "CPlatform", "CRelease", "Primitives", "AMQP", "AMQP10", "MQTT",
         "Messages", "STOMP",
         "Raft", "StreamLog", "StreamProtocol",
         "QuorumQueue", "QueueClient", "MQTTStore", "Topology", "LogStore", "PeerLink", "Replication", "QueueHost",

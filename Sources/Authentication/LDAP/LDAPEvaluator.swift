@@ -1,0 +1,97 @@
+import Primitives
+import Topology
+
+/// Evaluates queries against a directory.
+package struct LDAPEvaluator {
+    /// The most groups that one search for a nested group visits.
+    private static let groupLimit = 1_000
+    private static let anyEntry = "(objectClass=*)"
+
+    private let directory: any LDAPDirectory
+    private let variables: LDAPText.Variables
+    private let groupBase: String
+    private var userDN: String { variables["user_dn"] ?? "" }
+
+    package init(_ directory: any LDAPDirectory, variables: LDAPText.Variables, groupBase: String) {
+        (self.directory, self.variables, self.groupBase) = (directory, variables, groupBase)
+    }
+
+    /// Returns nil if the query has no answer, as for a group that does not exist. That denies even under `not`, so
+    /// that a misspelled group of excluded users does not admit everybody.
+    package func evaluate(_ query: LDAPQuery) throws -> Bool? {
+        switch query {
+        case .constant(let value): return value
+        case .exists(let dn): return try entry(dn, matches: LDAPEvaluator.anyEntry)
+        case .inGroup(let dn, let attribute): return try entry(dn, matches: LDAPText.filter(attribute, equals: userDN))
+        case .inNestedGroup(let dn, let attribute, let scope):
+            return try isNestedMember(of: LDAPText.dn(dn, variables), attribute, scope)
+        case .select(let branches):
+            for branch in branches {
+                guard let value = variables[branch.variable] else { return nil }
+                if value.hasSameBytes(as: branch.value) { return try evaluate(branch.query) }
+            }
+            return nil
+        case .not(let query): return try evaluate(query).map { !$0 }
+        case .and(let queries): return try combine(queries, until: false) { try evaluate($0) }
+        case .or(let queries): return try combine(queries, until: true) { try evaluate($0) }
+        case .equals(let first, let second):
+            let others = Set(try values(second).map { Array($0.utf8) })
+            return try values(first).contains { others.contains(Array($0.utf8)) }
+        case .match(let subject, let expression):
+            let subjects = try values(subject)
+            return combine(try values(expression, fill: LDAPText.expression), until: true) { expression in
+                LDAPEvaluator.search(expression, in: subjects)
+            }
+        }
+    }
+
+    private func combine<Part>(_ parts: [Part], until decisive: Bool, _ test: (Part) throws -> Bool?) rethrows -> Bool?
+    {
+        var result: Bool? = !decisive
+        for part in parts {
+            let value = try test(part)
+            if value == decisive { return decisive }
+            if value == nil { result = nil }
+        }
+        return result
+    }
+
+    private func entry(_ pattern: String, matches filter: String) throws -> Bool? {
+        try directory.search(LDAPText.dn(pattern, variables), .base, filter: filter, attribute: nil).map { !$0.isEmpty }
+    }
+
+    private func values(
+        _ value: LDAPQuery.Value, fill: (String, LDAPText.Variables) -> String = { LDAPText.fill($0, $1) }
+    ) throws -> [String] {
+        switch value {
+        case .string(let pattern): [fill(pattern, variables)]
+        case .attribute(let dn, let name):
+            try directory.search(LDAPText.dn(dn, variables), .base, filter: LDAPEvaluator.anyEntry, attribute: name)
+                ?? []
+        }
+    }
+
+    /// Searches upwards from the user, and visits each group once.
+    private func isNestedMember(of group: String, _ attribute: String, _ scope: LDAPScope) throws -> Bool? {
+        let target = LDAPText.comparable(dn: group)
+        var (pending, seen) = ([userDN][...], Set<[UInt8]>())
+        while let member = pending.popFirst() {
+            let filter = LDAPText.filter(attribute, equals: member)
+            guard let parents = try directory.search(groupBase, scope, filter: filter, attribute: nil) else {
+                return nil
+            }
+            pending += parents.filter { seen.insert(LDAPText.comparable(dn: $0)).inserted }
+            if seen.contains(target) { return true }
+            guard seen.count <= LDAPEvaluator.groupLimit else {
+                throw LDAPFailure("the user is in more than \(LDAPEvaluator.groupLimit) groups")
+            }
+        }
+        return try directory.search(group, .base, filter: LDAPEvaluator.anyEntry, attribute: nil).map { _ in false }
+    }
+
+    /// Returns nil for an invalid expression.
+    private static func search(_ expression: String, in subjects: [String]) -> Bool? {
+        guard PermissionPattern.isValid(expression) else { return nil }
+        return subjects.contains(where: PermissionPattern(expression).matches)
+    }
+}

@@ -1,0 +1,102 @@
+package import Gateway
+import Topology
+
+/// A user whom the directory has accepted, and the binds and searches that decide what the user may do.
+package struct LDAPLogin: Sendable {
+    package let name: String
+    package let dn: String
+    package private(set) var tags: [String] = []
+    /// The credentials for queries. They are the user's own unless `other_bind` is set.
+    private let identity: LDAPIdentity
+
+    /// Returns why a login is refused without asking a server, if it is.
+    package static func refusal(user: String, password: [UInt8]?, _ options: LDAPOptions) -> LoginRefusal? {
+        guard let password else {
+            guard options.otherAccount.identity != nil else {
+                return .refused("a login without a password needs auth_ldap.other_bind")
+            }
+            return user.isEmpty || user.utf8.contains(0) ? .unknownUser : nil
+        }
+        return LDAPIdentity(name: user, password: password) == nil ? .wrongPassword : nil
+    }
+
+    /// - Parameter password: nil if a certificate or another backend has authenticated the user.
+    package static func logIn(
+        user: String, password: [UInt8]?, client: LoginClient, _ options: LDAPOptions, _ directory: any LDAPDirectory
+    ) throws -> Result<LDAPLogin, LoginRefusal> {
+        if let refusal = refusal(user: user, password: password, options) { return .failure(refusal) }
+        var variables = LDAPText.variables(user: user)
+        var dn = fill(options.userDNPattern, variables)
+        var bindName = options.userBindPattern.map { fill($0, variables) } ?? dn
+        var attribute = options.lookupAttribute
+        let unknown = password == nil ? LoginRefusal.unknownUser : .wrongPassword
+
+        func lookUp() throws -> LoginRefusal? {
+            guard let attribute = attribute.take(), let base = options.lookupBase else { return nil }
+            let filter = LDAPText.filter(attribute, equals: dn)
+            guard let found = try directory.search(base, .subtree, filter: filter, attribute: nil) else {
+                throw LDAPFailure("auth_ldap.dn_lookup_base '\(base)' does not exist or cannot be read")
+            }
+            guard found.count == 1 else {
+                return found.isEmpty ? unknown : .refused("the DN lookup has found \(found.count) entries")
+            }
+            (dn, bindName) = (found[0], found[0])
+            return nil
+        }
+
+        let lookupIdentity = options.lookupAccount.identity ?? (password == nil ? options.otherAccount.identity : nil)
+        if attribute != nil, let lookupIdentity {
+            try bind(lookupIdentity, directory)
+            if let refusal = try lookUp() { return .failure(refusal) }
+        }
+        var own: LDAPIdentity?
+        if let password {
+            own = LDAPIdentity(name: bindName, password: password)
+            guard let own, try directory.bind(own) == nil else { return .failure(.wrongPassword) }
+            if let refusal = try lookUp() { return .failure(refusal) }
+        }
+        guard let identity = options.otherAccount.identity ?? own else { return .failure(unknown) }
+        var login = LDAPLogin(name: user, dn: dn, identity: identity)
+        let queries = options.rules.tags
+        if !queries.isEmpty && identity != own { try bind(identity, directory) }
+        variables["user_dn"] = dn
+        variables["vhost"] = client.vhost
+        let evaluator = LDAPEvaluator(directory, variables: variables, groupBase: options.groupBase ?? "")
+        login.tags = try queries.filter { try evaluator.evaluate($0.query) == true }.map(\.tag)
+        return .success(login)
+    }
+
+    private init(name: String, dn: String, identity: LDAPIdentity) {
+        (self.name, self.dn, self.identity) = (name, dn, identity)
+    }
+
+    package func allows(
+        _ question: AccessQuestion, client: LoginClient, _ options: LDAPOptions, _ directory: any LDAPDirectory
+    ) throws -> Bool {
+        var variables = LDAPText.variables(user: name)
+        variables["user_dn"] = dn
+        variables["vhost"] = question.vhost
+        variables["client_id"] = client.id
+        switch question {
+        case .virtualHost: break
+        case .resource(_, let kind, let name, let permission):
+            variables.merge(["resource": kind.rawValue, "name": name, "permission": permission.rawValue]) { $1 }
+        case .topic(_, let exchange, let key, let permission):
+            variables.merge(["resource": "topic", "name": exchange, "permission": permission.rawValue]) { $1 }
+            variables["routing_key"] = key
+            for name in ["username", "vhost", "client_id"] { variables["variable_map.\(name)"] = variables[name] }
+        }
+        try LDAPLogin.bind(identity, directory)
+        let evaluator = LDAPEvaluator(directory, variables: variables, groupBase: options.groupBase ?? "")
+        return try evaluator.evaluate(options.rules.query(LDAPRules.Subject(question))) == true
+    }
+
+    /// A pattern without `=` yields no DN but a name such as `user@example.com`, in which nothing can be escaped.
+    private static func fill(_ pattern: String, _ variables: LDAPText.Variables) -> String {
+        pattern.contains("=") ? LDAPText.dn(pattern, variables) : LDAPText.fill(pattern, variables)
+    }
+
+    private static func bind(_ identity: LDAPIdentity, _ directory: any LDAPDirectory) throws {
+        if let reason = try directory.bind(identity) { throw LDAPFailure("the bind as \(identity) failed: \(reason)") }
+    }
+}

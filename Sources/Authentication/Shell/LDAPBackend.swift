@@ -1,0 +1,82 @@
+import Gateway
+import Logging
+import NIOCore
+
+/// Checks passwords with a bind to an LDAP server, and decides tags and permissions with queries.
+final class LDAPBackend: Authenticator {
+    fileprivate let options: LDAPOptions
+    fileprivate let pool: LDAPPool
+    /// The answers that need no server.
+    fileprivate let constants: [LDAPRules.Subject: Bool]
+
+    init(_ options: LDAPOptions, logger: Logger) throws(ConfigurationError) {
+        self.options = options
+        pool = try LDAPPool(options)
+        constants = LDAPRules.Subject.allCases.reduce(into: [:]) { constants, subject in
+            if case .constant(let value) = options.rules.query(subject) { constants[subject] = value }
+        }
+        if !options.usesLDAPS && !options.usesStartTLS {
+            logger.warning("passwords are sent to LDAP unencrypted; set auth_ldap.use_ssl or auth_ldap.use_starttls")
+        }
+    }
+
+    var name: String { "ldap" }
+
+    func authenticate(_ request: LoginRequest, on broker: BrokerLoop, _ answer: @escaping BrokerLoop.LoginAnswer) {
+        logIn(request.credentials.user, password: LDAPBackend.password(of: request), request.client, answer)
+    }
+
+    /// Without `other_bind`, queries run as the user, so the directory must accept the same password.
+    func authorize(
+        _ user: String, _ request: LoginRequest, on broker: BrokerLoop, _ answer: @escaping BrokerLoop.LoginAnswer
+    ) {
+        let password = options.otherAccount.identity == nil ? LDAPBackend.password(of: request) : nil
+        logIn(user, password: password, request.client, answer)
+    }
+
+    private static func password(of request: LoginRequest) -> [UInt8]? {
+        if case .password(_, let password) = request.credentials { password } else { nil }
+    }
+
+    private func logIn(
+        _ user: String, password: [UInt8]?, _ client: LoginClient, _ answer: @escaping BrokerLoop.LoginAnswer
+    ) {
+        if let refusal = LDAPLogin.refusal(user: user, password: password, options) { return answer(.failure(refusal)) }
+        pool.run(for: user) { [options] in
+            try LDAPLogin.logIn(user: user, password: password, client: client, options, $0)
+        }
+        .answerOnCurrentLoop { [self] result in
+            answer(
+                result.flatMap { $0 }.map { login in
+                    let authorization = Authorization(LDAPPolicy(backend: self, login: login), for: client)
+                    return Principal(name: user, tags: login.tags, grants: .external(authorization))
+                })
+        }
+    }
+}
+
+/// The permissions of a user of the LDAP backend.
+private struct LDAPPolicy: AccessPolicy {
+    let backend: LDAPBackend
+    let login: LDAPLogin
+
+    var summary: [String] {
+        ["DN: \(login.dn)"]
+            + LDAPRules.Subject.allCases.map { subject in
+                let verdict = backend.constants[subject].map { $0 ? "always allowed" : "always denied" }
+                return "\(subject.rawValue): \(verdict ?? "an LDAP query decides each request")"
+            }
+    }
+
+    func decision(on question: AccessQuestion, for client: LoginClient) -> Bool? {
+        backend.constants[LDAPRules.Subject(question)]
+    }
+
+    func ask(
+        _ question: AccessQuestion, for client: LoginClient, on broker: BrokerLoop,
+        _ answer: @escaping (Result<Bool, LoginRefusal>) -> Void
+    ) {
+        backend.pool.run(for: login.name) { try login.allows(question, client: client, backend.options, $0) }
+            .answerOnCurrentLoop(answer)
+    }
+}

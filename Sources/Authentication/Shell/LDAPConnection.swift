@@ -1,0 +1,112 @@
+import CLDAP
+import NIOCore
+
+#if canImport(Glibc)
+    import Glibc
+#else
+    import Musl
+#endif
+
+/// One connection to an LDAP server. Its calls block, and only one thread may use it at a time.
+final class LDAPConnection: LDAPDirectory, @unchecked Sendable {
+    /// A timer keeps the socket open, so that it cannot shut down a descriptor that has been reused.
+    private final class Socket: Sendable {
+        let descriptor: Int32
+
+        init(_ descriptor: Int32) { self.descriptor = descriptor }
+        deinit { close(descriptor) }
+    }
+
+    private static let entryLimit: Int32 = 10_000
+    /// The result codes noSuchObject and invalidDNSyntax.
+    private static let missingEntry: Set<Int32> = [32, 34]
+    /// Also constraintViolation and unwillingToPerform, with which some servers report a locked account, and
+    /// inappropriateAuthentication and invalidCredentials.
+    private static let rejectedBind = missingEntry.union([19, 48, 49, 53])
+
+    private let socket: Socket
+    private let handle: OpaquePointer
+    /// Nil after a failed bind.
+    private var identity: LDAPIdentity? = .anonymous
+
+    init(host: String, _ options: LDAPOptions, deadline: NIODeadline) throws(BackendFailure) {
+        let milliseconds = Int32(clamping: max(0, (deadline - .now()).nanoseconds / 1_000_000))
+        var descriptor: Int32 = -1
+        let cause = LDAPConnection.text {
+            descriptor = warren_ldap_connect(host, String(options.port), milliseconds, $0, $1)
+        }
+        guard descriptor >= 0 else { throw BackendFailure("cannot connect: \(cause)") }
+        let (socket, name) = (Socket(descriptor), options.tls.serverName ?? host)
+        guard let handle = warren_ldap_open(descriptor, name.contains(":") ? "ldap://[\(name)]" : "ldap://\(name)")
+        else {
+            throw BackendFailure("libldap cannot set up a connection")
+        }
+        (self.socket, self.handle) = (socket, handle)
+    }
+
+    deinit {
+        // Closing writes to the socket, which must not wait for a server that has stopped reading.
+        _ = fcntl(socket.descriptor, F_SETFL, O_NONBLOCK)
+        warren_ldap_close(handle)
+    }
+
+    /// Interrupts `body` at the deadline. libldap's own timeouts cover neither a TLS handshake nor a partial answer.
+    func limited<Value>(to deadline: NIODeadline, _ body: () throws -> Value) throws -> Value {
+        let timer = BackendLoop.eventLoop.scheduleTask(deadline: deadline) { [socket] in
+            _ = shutdown(socket.descriptor, Int32(SHUT_RDWR))
+        }
+        defer { timer.cancel() }
+        do { return try body() } catch {
+            throw NIODeadline.now() < deadline ? error : BackendFailure("no answer in time")
+        }
+    }
+
+    func secure(_ tls: ClientTLSOptions, withStartTLS: Bool) throws(BackendFailure) {
+        let result = warren_ldap_secure(
+            handle, withStartTLS, tls.verifiesPeer, tls.authorityFile, tls.certificateFile,
+            tls.keyFile ?? tls.certificateFile)
+        guard result != 0 else { return }
+        // libldap does not say why it has rejected a certificate.
+        let hint =
+            result == -2
+            ? "; check the files of auth_ldap.ssl_options"
+            : result < 0 && tls.verifiesPeer
+                ? "; the server's certificate may be untrusted, expired or for another name" : ""
+        throw BackendFailure("TLS failed: \(describe(result))\(hint)")
+    }
+
+    func bind(_ wanted: LDAPIdentity) throws -> String? {
+        // Only the anonymous state is reused, because a password may have changed since the last bind.
+        if wanted == .anonymous && identity == .anonymous { return nil }
+        let result = warren_ldap_bind(handle, wanted.name, wanted.password, wanted.password.count)
+        identity = result == 0 ? wanted : nil
+        if result == 0 { return nil }
+        if LDAPConnection.rejectedBind.contains(result) { return describe(result) }
+        throw BackendFailure("the bind failed: \(describe(result))")
+    }
+
+    func search(_ base: String, _ scope: LDAPScope, filter: String, attribute: String?) throws -> [String]? {
+        var found: [String] = []
+        let result = withUnsafeMutablePointer(to: &found) { found in
+            warren_ldap_search(
+                handle, base, scope.rawValue, filter, attribute, LDAPConnection.entryLimit,
+                { found, bytes, count in
+                    let text = String(decoding: UnsafeRawBufferPointer(start: bytes, count: count), as: UTF8.self)
+                    found.assumingMemoryBound(to: [String].self).pointee.append(text)
+                }, found)
+        }
+        if LDAPConnection.missingEntry.contains(result) { return nil }
+        guard result == 0 else { throw BackendFailure("the search in '\(base)' failed: \(describe(result))") }
+        return found
+    }
+
+    private func describe(_ result: Int32) -> String {
+        LDAPConnection.text { warren_ldap_describe(handle, result, $0, $1) }
+    }
+
+    private static func text(_ write: (UnsafeMutablePointer<CChar>, Int) -> Void) -> String {
+        var buffer = [CChar](repeating: 0, count: 256)
+        write(&buffer, 256)
+        return String(decoding: buffer.prefix { $0 != 0 }.map { UInt8(truncatingIfNeeded: $0) }, as: UTF8.self)
+    }
+}

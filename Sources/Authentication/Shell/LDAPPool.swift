@@ -1,0 +1,139 @@
+import CLDAP
+import Gateway
+import NIOCore
+import NIOPosix
+import Primitives
+import Synchronization
+
+#if canImport(Glibc)
+    import Glibc
+#else
+    import Musl
+#endif
+
+/// Runs LDAP operations on a bounded number of threads, reuses connections, and fails over between servers.
+final class LDAPPool: Sendable {
+    private struct State {
+        /// The position of the server that has answered last. It is asked first.
+        var preferred = 0
+        /// Unused connections to that server, the most recently used one last.
+        var idle: [(connection: LDAPConnection, expiry: NIODeadline)] = []
+        var isSweepScheduled = false
+    }
+
+    private static let systemAuthorities = [
+        "/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem",
+    ]
+
+    private let options: LDAPOptions
+    /// Nil without TLS.
+    private let tls: ClientTLSOptions?
+    private let limiter: RequestLimiter
+    private let threads: NIOThreadPool
+    private let state = Mutex(State())
+
+    init(_ options: LDAPOptions) throws(ConfigurationError) {
+        if let cause = warren_ldap_load() {
+            throw ConfigurationError(
+                "auth_backends lists ldap, which needs OpenLDAP's library libldap, but \(String(cString: cause)); "
+                    + "install the package libldap2, libldap-2.5-0 or openldap")
+        }
+        tls = options.usesLDAPS || options.usesStartTLS ? try LDAPPool.resolved(options.tls) : nil
+        self.options = options
+        limiter = RequestLimiter(concurrency: options.poolSize, timeout: options.timeout)
+        threads = NIOThreadPool(numberOfThreads: options.poolSize)
+        threads.start()
+    }
+
+    deinit { threads.shutdownGracefully { _ in } }
+
+    /// A handle with TLS options of its own does not inherit the system's authorities, so they are named here.
+    private static func resolved(_ given: ClientTLSOptions) throws(ConfigurationError) -> ClientTLSOptions {
+        var tls = given
+        if tls.verifiesPeer && tls.authorityFile == nil {
+            guard let file = systemAuthorities.first(where: { access($0, R_OK) == 0 }) else {
+                throw ConfigurationError(
+                    "auth_ldap.ssl_options.cacertfile is not set, and the system has no authorities")
+            }
+            tls.authorityFile = file
+        }
+        for (key, file) in [
+            ("cacertfile", tls.authorityFile), ("certfile", tls.certificateFile), ("keyfile", tls.keyFile),
+        ] {
+            if let file, access(file, R_OK) != 0 {
+                throw ConfigurationError("auth_ldap.ssl_options.\(key): cannot read \(file)")
+            }
+        }
+        return tls
+    }
+
+    /// - Parameter work: must begin with a bind. If it throws, it is repeated on another connection.
+    func run<Value: Sendable>(
+        for user: String, _ work: @escaping @Sendable (any LDAPDirectory) throws -> Value
+    ) -> EventLoopFuture<Value> {
+        limiter.submit(for: user) { [self] deadline in
+            threads.runIfActive(eventLoop: BackendLoop.eventLoop) { try self.failOver(until: deadline, work) }
+        }
+    }
+
+    private func failOver<Value>(until end: NIODeadline, _ work: (any LDAPDirectory) throws -> Value) throws -> Value {
+        let servers = options.servers
+        var (first, reused) = state.withLock { ($0.preferred, $0.idle.popLast()?.connection) }
+        var causes: [String] = []
+        for attempt in servers.indices {
+            let (position, now) = ((first + attempt) % servers.count, NIODeadline.now())
+            // A server that hangs must leave time for the others.
+            let deadline = now + .nanoseconds((end - now).nanoseconds / Int64(servers.count - attempt))
+            do {
+                if let connection = reused.take() {
+                    do {
+                        return try use(connection, to: position, until: deadline, work)
+                    } catch let failure as BackendFailure {
+                        // The server or a firewall may have closed all idle connections.
+                        _ = state.withLock { exchange(&$0.idle, with: []) }
+                        guard NIODeadline.now() < deadline else { throw failure }
+                    }
+                }
+                let connection = try LDAPConnection(host: servers[position], options, deadline: deadline)
+                if let tls {
+                    try connection.limited(to: deadline) {
+                        try connection.secure(tls, withStartTLS: options.usesStartTLS)
+                    }
+                }
+                return try use(connection, to: position, until: deadline, work)
+            } catch {
+                causes.append("LDAP server \(servers[position]), port \(options.port): \(error)")
+                // Another server would answer the same, and each rejected bind counts towards locking an account.
+                if error is LDAPFailure { break }
+            }
+        }
+        throw BackendFailure(causes.joined(separator: "; "))
+    }
+
+    private func use<Value>(
+        _ connection: LDAPConnection, to server: Int, until deadline: NIODeadline,
+        _ work: (any LDAPDirectory) throws -> Value
+    ) throws -> Value {
+        let value = try connection.limited(to: deadline) { try work(connection) }
+        let expiry = NIODeadline.now() + .nanoseconds(Int64(clamping: options.idleTimeout.nanoseconds))
+        let isSweepNeeded = state.withLock { state in
+            if state.preferred != server { (state.preferred, state.idle) = (server, []) }
+            state.idle.append((connection, expiry))
+            return !exchange(&state.isSweepScheduled, with: true)
+        }
+        if isSweepNeeded { sweep(at: expiry) }
+        return value
+    }
+
+    /// Closes the connections that have been idle for too long.
+    private func sweep(at time: NIODeadline) {
+        BackendLoop.eventLoop.scheduleTask(deadline: time) { [self] in
+            let next = state.withLock { state in
+                state.idle.removeAll { $0.expiry <= .now() }
+                state.isSweepScheduled = !state.idle.isEmpty
+                return state.idle.first?.expiry
+            }
+            if let next { sweep(at: next) }
+        }
+    }
+}

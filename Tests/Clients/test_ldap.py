@@ -1,0 +1,237 @@
+"""The LDAP backend against a real slapd."""
+import base64
+import contextlib
+import json
+import socket
+import subprocess
+import urllib.error
+import urllib.request
+
+import pika
+import pytest
+
+from authority import Authority
+from peers import wait_for
+from single import BINARY
+from slapd import BASE, GROUPS, PEOPLE, SERVICE, Slapd, dn, password
+
+PATTERN = f"user_dn_pattern=uid=${{username}},{PEOPLE}"
+LOOKUP = ("user_dn_pattern=${username}@example.com", "dn_lookup_attribute=mail", f"dn_lookup_base={BASE}")
+ODD = "a*(b),c+d"
+
+
+def account(key):
+    return f"{key}.user_dn={SERVICE}", f"{key}.password={password('service')}"
+
+
+@pytest.fixture
+def slapd(tmp_path):
+    (tmp_path / "slapd").mkdir()
+    with contextlib.closing(Slapd(tmp_path / "slapd")) as server:
+        yield server
+
+
+@pytest.fixture
+def broker(node, slapd):
+    """Starts a node that asks its own users and then slapd. No test may leave a password in its log."""
+    started = []
+
+    def start(*settings, chain=("auth_backends.2=ldap",)):
+        own = dict(setting.split("=", 1) for setting in ("servers.1=127.0.0.1", f"port={slapd.port}", *settings))
+        keys = [f"auth_ldap.{key}={value}" for key, value in own.items()]
+        started.append(node("auth_backends.1=internal", *chain, *keys))
+        return started[-1]
+
+    yield start
+    for server in started:
+        assert "secret-of" not in server.text()
+
+
+def connect(server, user, secret=None, vhost="/"):
+    credentials = pika.PlainCredentials(user, password(user) if secret is None else secret)
+    return pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", server.amqp, vhost, credentials))
+
+
+def admits(server, user, secret=None, vhost="/"):
+    try:
+        connect(server, user, secret, vhost).close()
+        return True
+    except (pika.exceptions.ProbableAuthenticationError, pika.exceptions.ProbableAccessDeniedError):
+        return False
+
+
+def may(server, user, operation):
+    with connect(server, user) as connection:
+        channel = connection.channel()
+        channel.confirm_delivery()
+        try:
+            operation(channel)
+            return True
+        except pika.exceptions.ChannelClosedByBroker as refusal:
+            assert refusal.reply_code == 403
+            return False
+
+
+def tags(server, user):
+    """Returns None if the user may not use the HTTP API."""
+    login = base64.b64encode(f"{user}:{password(user)}".encode()).decode()
+    request = urllib.request.Request(
+        f"http://127.0.0.1:{server.http}/api/whoami", None, {"Authorization": f"Basic {login}"})
+    try:
+        with urllib.request.urlopen(request) as answer:
+            return sorted(json.load(answer)["tags"])
+    except urllib.error.HTTPError as refusal:
+        assert refusal.code == 401
+        return None
+
+
+def declare(name):
+    return lambda channel: channel.queue_declare(name, durable=True)
+
+
+def publish(key):
+    return lambda channel: channel.basic_publish("amq.topic", key, b"")
+
+
+def wait_for_log(server, text):
+    wait_for(lambda: text in server.text(), 10, server.text)
+
+
+def test_a_simple_bind_allows_everything_but_gives_no_tag(broker):
+    server = broker(PATTERN)
+    assert may(server, "alice", declare("q")) and may(server, "alice", publish("key"))
+    assert tags(server, "alice") is None
+    assert not admits(server, "alice", password("bob"))
+    assert not admits(server, "nobody")
+
+
+def test_an_empty_password_never_binds(broker, slapd):
+    server = broker(PATTERN)
+    assert not admits(server, "alice", "")
+    assert admits(server, "bob")
+    assert "uid=bob" in slapd.log.read_text() and "uid=alice" not in slapd.log.read_text()
+
+
+def test_a_name_is_escaped_in_a_dn(broker):
+    server = broker(PATTERN)
+    assert admits(server, ODD)
+    assert not admits(server, "dave,ou=former", password("dave"))
+
+
+@pytest.mark.parametrize("settings", [
+    account("dn_lookup_bind"), ["dn_lookup_bind=anon"], [f"user_bind_pattern=uid=${{username}},{PEOPLE}"]],
+    ids=["service", "anonymous", "after the bind"])
+def test_a_dn_lookup_must_find_exactly_one_entry(broker, settings):
+    server = broker(*LOOKUP, *settings, f'queries.tags=[{{management, {{in_group, "{dn("team")}"}}}}]')
+    assert tags(server, "bob") == tags(server, ODD) == ["management"]
+    assert not admits(server, "bob", password("alice"))
+    for name in ("bo*", "*", "bob@example.com)(mail=*", "b\\6fb"):
+        assert not admits(server, name, password("bob"))
+    assert not admits(server, "carol")
+    wait_for_log(server, "the DN lookup has found 2 entries")
+
+
+def test_a_domain_is_split_off_a_name(broker):
+    server = broker(f"user_bind_pattern=uid=${{ad_user}},ou=${{ad_domain}},{BASE}")
+    assert admits(server, "people\\alice", password("alice"))
+    assert not admits(server, "groups\\alice", password("alice"))
+
+
+@pytest.mark.parametrize("mode", ["use_ssl", "use_starttls"])
+@pytest.mark.parametrize("case", ["trusted", "untrusted", "another name", "unverified"])
+def test_tls_verifies_the_server(broker, slapd, tmp_path, monkeypatch, mode, case):
+    # libldap's own configuration must not turn the verification off.
+    monkeypatch.setenv("LDAPTLS_REQCERT", "never")
+    Authority(tmp_path)
+    trusted = f"ssl_options.cacertfile={slapd.authority}"
+    settings = {
+        "trusted": [trusted, "ssl_options.verify=verify_peer"], "unverified": ["ssl_options.verify=verify_none"],
+        "untrusted": [f"ssl_options.cacertfile={tmp_path / 'ca.pem'}"],
+        "another name": [trusted, "ssl_options.sni=other.example.com"]}[case]
+    port = slapd.tls_port if mode == "use_ssl" else slapd.port
+    server = broker(PATTERN, f"{mode}=true", f"port={port}", *settings)
+    if case in ("trusted", "unverified"):
+        assert admits(server, "alice") and not admits(server, "alice", "wrong")
+        assert "TLS established" in slapd.log.read_text()
+    else:
+        assert not admits(server, "alice")
+        assert "uid=alice" not in slapd.log.read_text()
+        wait_for_log(server, "TLS failed")
+
+
+def test_plain_keys_name_nested_groups(broker):
+    server = broker(
+        PATTERN, f"group_lookup_base={GROUPS}", "groups.nested=true", f"groups.tags.administrator={dn('admins')}",
+        f"groups.tags.management={dn('everybody')}", f"groups.vhost=cn=vhost-${{vhost}},{GROUPS}",
+        f"groups.configure={dn('admins')}", f"groups.write.1={dn('admins')}", f"groups.write.2={dn('team')}")
+    assert server.put("vhosts/private", {})[0] == 201
+    assert (tags(server, "alice"), tags(server, "bob")) == (["administrator", "management"], ["management"])
+    assert tags(server, "carol") is None
+    assert admits(server, "alice", vhost="private") and not admits(server, "bob", vhost="private")
+    assert admits(server, ODD) and not admits(server, "carol")
+    assert may(server, "alice", declare("q")) and not may(server, "bob", declare("other"))
+    assert may(server, "bob", publish("key"))
+    assert not may(server, "alice", lambda channel: channel.basic_get("q"))
+
+
+def test_queries_decide_tags_virtual_hosts_resources_and_topics(broker):
+    server = broker(
+        PATTERN, *account("other_bind"), f"group_lookup_base={GROUPS}",
+        f'queries.tags=[{{administrator, {{in_group, "{dn("admins")}"}}}},'
+        f' {{monitoring, {{in_group, "{dn("staff")}"}}}},'
+        ' {management, {equals, {attribute, "${user_dn}", "mail"}, "bob@example.com"}}].',
+        f'queries.vhost_access={{in_group_nested, "cn=vhost-${{vhost}},{GROUPS}"}}.',
+        'queries.resource_access={for, [{permission, configure, {match, "${name}", "^${username}-"}},'
+        f' {{permission, write, {{exists, "{GROUPS}"}}}}]}}.',
+        'queries.topic_access={match, {string, "${routing_key}"}, {string, "^${username}[.]"}}.')
+    assert (tags(server, "alice"), tags(server, "bob")) == (["administrator", "monitoring"], ["management"])
+    assert not admits(server, "carol")
+    assert may(server, "bob", declare("bob-q")) and not may(server, "bob", declare("alice-q"))
+    assert may(server, "bob", publish("bob.key")) and not may(server, "bob", publish("alice.key"))
+    assert not may(server, "bob", lambda channel: channel.basic_get("bob-q"))
+    assert may(server, ODD, declare(f"{ODD}-q")) and not may(server, ODD, declare("b,cd-q"))
+
+
+def test_ldap_authenticates_and_stored_permissions_authorize(broker):
+    server = broker(PATTERN, chain=["auth_backends.2.authn=ldap", "auth_backends.2.authz=internal"])
+    server.put("users/alice", {"password_hash": "", "tags": "monitoring"})
+    server.put("permissions/%2F/alice", {"configure": "^mine", "write": "", "read": ""})
+    assert may(server, "alice", declare("mine")) and not may(server, "alice", declare("other"))
+    assert tags(server, "alice") == ["monitoring"]
+    assert not admits(server, "alice", "wrong") and not admits(server, "bob")
+
+
+def test_a_stopped_server_denies_until_it_is_back(broker, slapd):
+    server = broker(PATTERN, f'queries.resource_access={{in_group, "{dn("admins")}"}}.')
+    assert admits(server, "alice")
+    # The pooled connection is dead afterwards.
+    slapd.close()
+    slapd.start()
+    channel = connect(server, "alice").channel()
+    slapd.close()
+    assert not admits(server, "alice")
+    with pytest.raises((pika.exceptions.ChannelClosedByBroker, pika.exceptions.ConnectionClosedByBroker)):
+        declare("q")(channel)
+    wait_for_log(server, "Connection refused")
+    slapd.start()
+    assert may(server, "alice", declare("q"))
+
+
+def test_servers_that_refuse_or_hang_are_skipped(broker, slapd):
+    with socket.create_server(("127.0.0.3", slapd.tls_port)):
+        server = broker(
+            PATTERN, "servers.1=127.0.0.2", "servers.2=127.0.0.3", "servers.3=127.0.0.1", "use_ssl=true",
+            f"port={slapd.tls_port}", f"ssl_options.cacertfile={slapd.authority}", "ssl_options.verify=verify_peer",
+            "timeout=4000")
+        assert admits(server, "alice")
+
+
+def test_a_wrong_service_password_is_logged_as_the_cause(broker):
+    server = broker(*LOOKUP, f"dn_lookup_bind.user_dn={SERVICE}", "dn_lookup_bind.password=secret-of-nobody")
+    assert not admits(server, "alice")
+    wait_for_log(server, f"the bind as '{SERVICE}' failed: Invalid credentials")
+
+
+def test_the_server_does_not_link_libldap():
+    dynamic = subprocess.run(["readelf", "--dynamic", BINARY], capture_output=True, text=True, check=True).stdout
+    assert "libc.so" in dynamic and "ldap" not in dynamic
