@@ -142,7 +142,10 @@ let package = Package(
             ]),
         module(
             "Authentication",
-            ["CCrypto", "CLDAP", "Gateway", "Primitives", "Topology", nioCore, nioHTTP1, nioPosix, nioSSL, logging],
+            [
+                "CCrypto", "CLDAP", "Gateway", "ManagementFormat", "Primitives", "Topology", nioCore, nioHTTP1, nioPosix,
+                nioSSL, logging,
+            ],
             offMessagePath),
         module("AMQPClient", ["AMQP", "Primitives", nioCore, nioPosix, nioSSL]),
         module(
@@ -207,7 +210,7 @@ let package = Package(
             dependencies: [
                 "AMQP", "AMQP10", "Gateway", "Links", "LogStore", "Messages", "PeerLink", "Primitives", "QueueClient",
                 "QuorumQueue", "Raft", "Replication", "STOMP", "Settings", "StreamLog", "StreamProtocol", "Topology",
-                "Authentication", "MQTT", "MQTTServer", "MQTTStore",
+                "MQTT", "MQTTServer", "MQTTStore",
             ], path: "Tests/FuzzTargets", swiftSettings: settings),
 
         .executableTarget(

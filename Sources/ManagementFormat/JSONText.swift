@@ -42,6 +42,9 @@ package struct JSONText {
         return value
     }
 
+    /// Reads the value that a document holds, for modules that do not use Foundation.
+    package static func value(inBytes content: [UInt8]) throws(JSONProblem) -> JSON { try value(in: Data(content)) }
+
     private init(_ content: Data) throws(JSONProblem) {
         let start = [UInt8](content.prefix(2))
         let isBigEndian = start == [0xFE, 0xFF] || (start.first == 0 && start.count == 2)

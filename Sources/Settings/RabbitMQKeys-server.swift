@@ -88,7 +88,7 @@ extension RabbitMQKeys {
         passedOver(
             "Warren supports only its internal user database",
             keys: [
-                "auth_oauth2.*", "management.oauth_*", "management.uaa_*",
+                "management.oauth_*", "management.uaa_*",
                 "trust_store.*",
             ]),
         passedOver("use anonymous_login_user, as in RabbitMQ 4", keys: ["amqp1_0.default_user"]),

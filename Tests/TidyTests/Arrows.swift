@@ -7,7 +7,7 @@ enum Arrows {
         "Raft", "StreamLog", "StreamProtocol",
         "QuorumQueue", "QueueClient", "MQTTStore", "Topology", "LogStore", "PeerLink", "Replication", "QueueHost",
         "MQTTHost", "Gateway", "AMQPServer", "AMQP10Server", "STOMPServer", "MQTTServer", "StreamServer", "Links",
-        "Authentication", "Settings", "History", "CConsoleFiles", "ManagementFormat", "Management",
+        "ManagementFormat", "Authentication", "Settings", "History", "CConsoleFiles", "Management",
         "ManagementClient", "Migration", "AMQPClient", "Bench", "FaultProbes", "SimulatorArguments", "warren",
         "Simulation", "Simulator",
     ]

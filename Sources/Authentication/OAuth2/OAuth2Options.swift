@@ -1,0 +1,105 @@
+package import Gateway
+package import Logging
+import ManagementFormat
+package import Primitives
+
+/// The `auth_oauth2.*` settings.
+package struct OAuth2Options: BackendOptions {
+    package static let names = ["oauth2", "oauth"]
+    package static let keyPrefix = "auth_oauth2."
+
+    private var root = ResourceServerOptions()
+    private var servers: [String: ResourceServerOptions] = [:]
+    /// By name. The provider of the top-level keys has the name nil.
+    private var providers: [String?: ProviderOptions] = [:]
+    /// How often downloaded keys are downloaded again.
+    private(set) var refreshInterval = Interval.seconds(60)
+
+    package init() {}
+
+    package mutating func apply(_ key: String, _ value: String) -> KeyOutcome {
+        // A backslash makes a dot part of a name.
+        let path = key.replacing("\\.", with: "\n").split(separator: ".").map { String($0).replacing("\n", with: ".") }
+        let rest = Array(path.dropFirst(2))
+        switch (path.first ?? "", path.count) {
+        case ("resource_server_id", 1): root.id = value
+        case ("default_oauth_provider", 1): root.provider = value
+        case ("jwks_refresh_interval", 1): return .milliseconds(value, from: 1_000, &refreshInterval)
+        case ("oauth_providers", 3...): return providers[path[1], default: .init()].apply(rest, value)
+        case ("resource_servers", 3) where rest == ["id"]: servers[path[1], default: .init()].id = value
+        case ("resource_servers", 3) where rest == ["oauth_provider_id"]:
+            servers[path[1], default: .init()].provider = value
+        case ("resource_servers", 3...): return servers[path[1], default: .init()].apply(rest, value)
+        default:
+            let outcome = root.apply(path, value)
+            return outcome == .unknown ? providers[nil, default: .init()].apply(path, value) : outcome
+        }
+        return .applied
+    }
+
+    package var problems: [String] {
+        let (prefix, all) = (OAuth2Options.keyPrefix, resourceServers)
+        var problems = root.problems(section: prefix)
+        problems += servers.flatMap { $1.problems(section: "\(prefix)resource_servers.\($0).") }.sorted()
+        if all.isEmpty { problems.append("\(prefix)resource_server_id is not set, but auth_backends lists oauth2") }
+        if Set(all.map(\.id)).count < all.count { problems.append("\(prefix)resource_servers has the same ID twice") }
+        for server in all {
+            let (options, section) = provider(named: server.options.provider)
+            guard !options.downloadsKeys && options.keyFiles.isEmpty else { continue }
+            problems.append("\(section)issuer, jwks_uri or signing_keys must be set for resource server '\(server.id)'")
+        }
+        return problems
+    }
+
+    package func makeBackend(logger: Logger) throws(ConfigurationError) -> any Authenticator {
+        try OAuth2Backend(self, logger: logger)
+    }
+
+    // MARK: Resource servers and providers
+
+    var resourceServers: [ResourceServer] {
+        let named = servers.sorted { $0.key < $1.key }.map {
+            ResourceServer(id: $0.value.id ?? $0.key, options: $0.value.inheriting(from: root))
+        }
+        guard let id = root.id, !id.isEmpty else { return named }
+        return [ResourceServer(id: id, options: root)] + named
+    }
+
+    /// The audiences that are accepted, beginning with `resource_server_id`.
+    package var resourceServerIDs: [String] { resourceServers.map(\.id) }
+
+    /// - Parameter id: nil for the default provider.
+    package func issuer(ofResourceServer id: String?) -> String? { provider(ofResourceServer: id).options.issuer }
+
+    /// Returns a provider's settings, and what their keys begin with.
+    func provider(named name: String?) -> (options: ProviderOptions, section: String) {
+        (providers[name] ?? ProviderOptions(), OAuth2Options.keyPrefix + (name.map { "oauth_providers.\($0)." } ?? ""))
+    }
+
+    func provider(ofResourceServer id: String?) -> (options: ProviderOptions, section: String) {
+        provider(named: (resourceServers.first { $0.id == id }?.options ?? root).provider)
+    }
+
+    /// Returns the one resource server that a token is for.
+    func resourceServer(for token: WebToken) throws(LoginRefusal) -> ResourceServer {
+        let (audience, all) = (token.claims["aud"]?.words ?? [], resourceServers)
+        let named = all.filter { audience.contains($0.id) }
+        let candidates = named.isEmpty ? all.filter { $0.options.verifiesAudience == false } : named
+        guard candidates.count <= 1 else { throw .refused("the token's audience fits more than one resource server") }
+        guard let server = candidates.first else {
+            throw .refused("the token's audience does not include \(all.map(\.id).joined(separator: " or "))")
+        }
+        return server
+    }
+
+    /// Checks the times of a token whose signature and issuer have been verified, and returns its user.
+    package func principal(
+        ofVerified token: WebToken, for client: LoginClient, now: WallTime
+    ) throws(LoginRefusal) -> Principal {
+        let server = try resourceServer(for: token)
+        let expiry = try token.expiry(isRequired: server.options.requiresExpiry ?? true, now: now)
+        var principal = try server.principal(of: token, for: client)
+        principal.expiry = expiry
+        return principal
+    }
+}

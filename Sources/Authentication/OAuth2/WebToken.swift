@@ -1,0 +1,101 @@
+package import Gateway
+import ManagementFormat
+package import Primitives
+import Topology
+
+/// A signed JSON Web Token in compact form (RFC 7519). Parsing does not verify the signature.
+///
+/// No refusal quotes a part of the token, because refusals are logged.
+package struct WebToken: Sendable {
+    package static let sizeLimit = 65_536
+
+    /// What the token claims to be signed with. The key and the configuration decide whether that is allowed.
+    package let algorithm: SignatureAlgorithm
+    package let keyID: String?
+    let claims: [String: JSON]
+    let signedPart: [UInt8]
+    let signature: [UInt8]
+
+    /// Whether a password has the outline of a token: three parts, of which the first encodes a JSON object.
+    package static func isCandidate(_ password: [UInt8]) -> Bool {
+        password.first == UInt8(ascii: "e") && password.count { $0 == UInt8(ascii: ".") } == 2
+    }
+
+    package init(parsing text: [UInt8]) throws(LoginRefusal) {
+        guard text.count <= WebToken.sizeLimit else {
+            throw .refused("the token is larger than \(WebToken.sizeLimit) bytes")
+        }
+        let parts = text.split(separator: UInt8(ascii: "."), maxSplits: 3, omittingEmptySubsequences: false)
+        guard parts.count == 3, let header = Base64.decodeURLSafe(parts[0]).flatMap(JSON.members),
+            let claims = Base64.decodeURLSafe(parts[1]).flatMap(JSON.members),
+            let signature = Base64.decodeURLSafe(parts[2]), header["kid"] == nil || header["kid"]?.string != nil
+        else { throw .refused("the password is not a well-formed token") }
+        guard let algorithm = header["alg"]?.string.flatMap(SignatureAlgorithm.init) else {
+            throw .refused("the token is unsigned, or its algorithm is unknown")
+        }
+        // RFC 7515, section 4.1.11: a critical extension must be understood, and Warren implements none.
+        guard header["crit"] == nil else { throw .refused("the token needs an unsupported extension") }
+        (self.algorithm, self.claims, self.signature) = (algorithm, claims, signature)
+        keyID = header["kid"]?.string
+        signedPart = Array(text[..<parts[1].endIndex])
+    }
+
+    /// Checks `exp` and `nbf`, and returns the time of expiry if there is one.
+    package func expiry(isRequired: Bool, now: WallTime) throws(LoginRefusal) -> WallTime? {
+        if let start = try time("nbf"), now < start {
+            throw .refused("the token is not valid for another \((start.milliseconds - now.milliseconds) / 1000 + 1) s")
+        }
+        guard let end = try time("exp") else {
+            if isRequired { throw .refused("the token has no exp claim") }
+            return nil
+        }
+        guard now < end else {
+            throw .refused("the token expired \((now.milliseconds - end.milliseconds) / 1000) s ago")
+        }
+        return end
+    }
+
+    private func time(_ claim: String) throws(LoginRefusal) -> WallTime? {
+        guard let value = claims[claim] else { return nil }
+        guard let seconds = value.double else { throw .refused("the token's \(claim) claim is not a number") }
+        // The upper bound, in the year 2286, keeps an interval in nanoseconds within 64 bits.
+        return WallTime(milliseconds: UInt64(min(max(seconds, 0), 1e10)) * 1000)
+    }
+
+    /// Whether `iss` names the issuer. Providers differ in whether they end it with a slash.
+    func isIssued(by issuer: String) -> Bool {
+        guard let named = claims["iss"]?.string else { return false }
+        return named == issuer || named == issuer + "/" || named + "/" == issuer
+    }
+}
+
+extension JSON {
+    /// Parses an object. The parser stops at its depth limit.
+    static func members(_ text: [UInt8]) -> [String: JSON]? {
+        if case .object(let members)? = try? JSONText.value(inBytes: text) { members } else { nil }
+    }
+
+    /// The strings of a list, or the words of a string.
+    var words: [String] { string?.words ?? array?.compactMap(\.string) ?? [] }
+}
+
+extension String {
+    var words: [String] { utf8.split(separator: UInt8(ascii: " ")).map { String(decoding: $0, as: UTF8.self) } }
+}
+
+extension Base64 {
+    /// Decodes the URL-safe alphabet without padding (RFC 7515, section 2).
+    static func decodeURLSafe(_ text: some Sequence<UInt8>) -> [UInt8]? {
+        var digits: [UInt8] = []
+        for byte in text {
+            switch Unicode.Scalar(byte) {
+            case "-": digits.append(UInt8(ascii: "+"))
+            case "_": digits.append(UInt8(ascii: "/"))
+            case "+", "/", "=": return nil
+            default: digits.append(byte)
+            }
+        }
+        while !digits.count.isMultiple(of: 4) { digits.append(UInt8(ascii: "=")) }
+        return decode(String(decoding: digits, as: UTF8.self))
+    }
+}

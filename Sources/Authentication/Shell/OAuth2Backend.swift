@@ -1,0 +1,66 @@
+import Gateway
+import Logging
+import NIOCore
+import Primitives
+
+/// Accepts a signed JSON Web Token in place of a password. The user name that comes with it is ignored.
+///
+/// Tokens are parsed and verified on the backends' thread.
+final class OAuth2Backend: Authenticator {
+    private typealias Outcome = Result<Principal, LoginRefusal>
+
+    private let options: OAuth2Options
+    /// By the provider's name. Every resource server's provider is here.
+    private let stores: [String?: SigningKeyStore]
+
+    init(_ options: OAuth2Options, logger: Logger) throws(ConfigurationError) {
+        var stores: [String?: SigningKeyStore] = [:]
+        for server in options.resourceServers where stores[server.options.provider] == nil {
+            stores[server.options.provider] = try SigningKeyStore(options, resourceServer: server.id, logger: logger)
+        }
+        (self.options, self.stores) = (options, stores)
+    }
+
+    var name: String { "oauth2" }
+
+    func authenticate(_ request: LoginRequest, on broker: BrokerLoop, _ answer: @escaping BrokerLoop.LoginAnswer) {
+        guard case .password(_, let text) = request.credentials, WebToken.isCandidate(text) else {
+            return answer(.failure(.refused("the password is not a token")))
+        }
+        let (now, began) = (broker.node.wallTime, NIODeadline.now())
+        BackendLoop.eventLoop.flatSubmit { [self] in verify(text, for: request.client, now: now, began: began) }
+            .answerOnCurrentLoop { answer($0.flatMap { $0 }) }
+    }
+
+    /// As in RabbitMQ, the permissions come from the token that the client gave to the other backend.
+    func authorize(
+        _ user: String, _ request: LoginRequest, on broker: BrokerLoop, _ answer: @escaping BrokerLoop.LoginAnswer
+    ) {
+        authenticate(request, on: broker, answer)
+    }
+
+    /// - Parameter now: the time of day at the moment `began`.
+    private func verify(
+        _ text: [UInt8], for client: LoginClient, now: WallTime, began: NIODeadline
+    ) -> EventLoopFuture<Outcome> {
+        do throws(LoginRefusal) {
+            let token = try WebToken(parsing: text)
+            let name = try options.resourceServer(for: token).options.provider
+            let provider = options.provider(named: name).options
+            try provider.checkAlgorithm(of: token)
+            guard let store = stores[name] else { preconditionFailure("every provider in use has a key store") }
+            return store.keys(for: token).map { [options] found -> Outcome in
+                let waited = UInt64(clamping: (NIODeadline.now() - began).nanoseconds / 1_000_000)
+                do throws(LoginRefusal) {
+                    try provider.verify(token, keys: found.keys, discoveredIssuer: found.issuer)
+                    let now = WallTime(milliseconds: now.milliseconds + waited)
+                    return .success(try options.principal(ofVerified: token, for: client, now: now))
+                } catch {
+                    return .failure(error)
+                }
+            }
+        } catch {
+            return BackendLoop.eventLoop.makeSucceededFuture(.failure(error))
+        }
+    }
+}

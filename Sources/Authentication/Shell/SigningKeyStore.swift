@@ -1,0 +1,123 @@
+import CCrypto
+import Gateway
+import Logging
+import NIOCore
+import Primitives
+
+/// The signing keys of one provider: those in files, and those that it publishes.
+///
+/// An unknown key ID starts a download, but only one runs at a time, and a pause follows it. Tokens with invented IDs
+/// therefore cannot flood the provider. After the first download, a timer repeats it to drop withdrawn keys.
+final class SigningKeyStore: Sendable {
+    /// Keys by their IDs, and the issuer that the discovery document names.
+    struct KeySet: Sendable {
+        var keys: [String: [SigningKey]] = [:]
+        var issuer: String?
+    }
+
+    private struct State: Sendable {
+        var published = KeySet()
+        /// The latest download. Its result answers for unknown key IDs until the pause has ended.
+        var download: EventLoopFuture<KeySet>?
+        var isDownloading = false
+        var pausedUntil = NIODeadline.distantPast
+        var waitingLogins = 0
+    }
+
+    private static let pause = TimeAmount.seconds(3)
+    private static let waitingLimit = 2_000
+
+    private let client: OAuth2Client
+    private let configured: KeySet
+    private let refreshInterval: TimeAmount
+    private let logger: Logger
+    private let state = NIOLoopBoundBox.makeBoxSendingValue(State(), eventLoop: BackendLoop.eventLoop)
+
+    init(_ options: OAuth2Options, resourceServer id: String, logger: Logger) throws(ConfigurationError) {
+        let (provider, section) = options.provider(ofResourceServer: id)
+        var keys: [String: [SigningKey]] = [:]
+        for (name, path) in provider.keyFiles {
+            guard let content = SigningKeyStore.content(ofFile: path) else {
+                throw ConfigurationError("\(section)signing_keys.\(name): cannot read \(path)")
+            }
+            guard let key = SigningKey.read(file: content) else {
+                throw ConfigurationError(
+                    "\(section)signing_keys.\(name): \(path) is not a PEM public key, a PEM certificate or a JSON Web "
+                        + "Key for signatures, or it is an RSA key of fewer than 2048 bits")
+            }
+            keys[name] = [key]
+        }
+        client = try OAuth2Client(options, resourceServer: id)
+        configured = KeySet(keys: keys)
+        refreshInterval = .nanoseconds(Int64(clamping: options.refreshInterval.nanoseconds))
+        self.logger = logger
+    }
+
+    private static func content(ofFile path: String) -> [UInt8]? {
+        defer { ERR_clear_error() }
+        guard let file = BIO_new_file(path, "rb") else { return nil }
+        defer { BIO_free(file) }
+        let limit: Int32 = 65_536
+        var content = [UInt8](repeating: 0, count: Int(limit))
+        let count = BIO_read(file, &content, limit)
+        return count < 0 ? nil : Array(content[..<Int(count)])
+    }
+
+    /// Returns the keys that have the token's key ID, which may be none. It must be called on the backends' thread.
+    func keys(for token: WebToken) -> EventLoopFuture<(keys: [SigningKey], issuer: String?)> {
+        let (id, loop) = (token.keyID ?? client.provider.defaultKey ?? "", BackendLoop.eventLoop)
+        let published = state.value.published
+        if let keys = configured.keys[id] { return loop.makeSucceededFuture((keys, nil)) }
+        if let keys = published.keys[id] { return loop.makeSucceededFuture((keys, published.issuer)) }
+        guard client.provider.downloadsKeys else { return loop.makeSucceededFuture(([], nil)) }
+        guard state.value.waitingLogins < SigningKeyStore.waitingLimit else {
+            return loop.makeFailedFuture(
+                BackendFailure("\(SigningKeyStore.waitingLimit) logins are already waiting for signing keys"))
+        }
+        state.value.waitingLogins += 1
+        return downloadForUnknownKey().always { [self] _ in state.value.waitingLogins -= 1 }
+            .map { ($0.keys[id] ?? [], $0.issuer) }
+    }
+
+    private func downloadForUnknownKey() -> EventLoopFuture<KeySet> {
+        if let latest = state.value.download {
+            if state.value.isDownloading || .now() < state.value.pausedUntil { return latest }
+        } else {
+            BackendLoop.eventLoop.scheduleRepeatedTask(initialDelay: refreshInterval, delay: refreshInterval) {
+                [self] _ in
+                if !state.value.isDownloading { _ = download() }
+            }
+        }
+        return download().always { [self] _ in state.value.pausedUntil = .now() + SigningKeyStore.pause }
+    }
+
+    /// A failure keeps the keys that are known, so that an outage of the provider does not lock clients out.
+    private func download() -> EventLoopFuture<KeySet> {
+        let (provider, deadline) = (client.provider, NIODeadline.now() + OAuth2Client.timeout)
+        state.value.isDownloading = true
+        let endpoints =
+            provider.endpoints.keySet != nil
+            ? BackendLoop.eventLoop.makeSucceededFuture(provider.endpoints)
+            : client.discover(at: provider.issuer.flatMap(provider.discoveryURL(of:)))
+        let download = endpoints.flatMap { [client] endpoints -> EventLoopFuture<KeySet> in
+            guard let url = endpoints.keySet else {
+                return BackendLoop.eventLoop.makeFailedFuture(
+                    BackendFailure("the discovery document has no https:// jwks_uri"))
+            }
+            return client.get(url, deadline: deadline).flatMapThrowing { body in
+                guard let keys = SigningKey.read(keySet: body) else {
+                    throw BackendFailure("\(url): the answer is not a JWK Set")
+                }
+                return KeySet(keys: keys, issuer: endpoints.issuer)
+            }
+        }.always { [self] result in
+            state.value.isDownloading = false
+            switch result {
+            case .success(let keys): state.value.published = keys
+            case .failure(let error): logger.warning("cannot download the OAuth 2 signing keys: \(error)")
+            }
+        }
+        state.value.download = download
+        return download
+    }
+}
