@@ -85,7 +85,9 @@ def test_either_release_lists_the_clients_of_the_other(older):
                 path = "connections/" + urllib.parse.quote(connection["name"])
                 assert ask(path, node)["name"] == connection["name"]
                 channel, = ask(path + "/channels", node)
-                assert len(ask("channels/" + urllib.parse.quote(channel["name"]), node)["consumer_details"]) == 1
+                details = ask("channels/" + urllib.parse.quote(channel["name"]), node)
+                # Only the newer release lists a channel's consumers.
+                assert (len(details["consumer_details"]) if node == 1 else details["consumer_count"]) == 1
         assert [one["protocol"] for one in ask("consumers", 1)] == ["AMQP 0-9-1"] * 3
         amqp = ask("warren/protocols", 1)[0]
         assert (amqp["protocol"], amqp["connections"], amqp["consumers"]) == ("amqp091", 3, 3)
