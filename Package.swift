@@ -210,7 +210,7 @@ let package = Package(
             dependencies: [
                 "AMQP", "AMQP10", "Gateway", "Links", "LogStore", "Messages", "PeerLink", "Primitives", "QueueClient",
                 "QuorumQueue", "Raft", "Replication", "STOMP", "Settings", "StreamLog", "StreamProtocol", "Topology",
-                "MQTT", "MQTTServer", "MQTTStore",
+                "Authentication", "MQTT", "MQTTServer", "MQTTStore",
             ], path: "Tests/FuzzTargets", swiftSettings: settings),
 
         .executableTarget(
@@ -228,6 +228,7 @@ let package = Package(
         tests("AMQPTests", ["AMQP", "Primitives"]),
         tests("AMQP10Tests", ["AMQP10", "Primitives"]),
         tests("AMQPClientTests", ["AMQPClient", "AMQP", "Primitives", nioCore, nioPosix, nioEmbedded]),
+        tests("AuthenticationTests", ["Authentication", "Gateway", "Primitives", "Topology"]),
         tests("BenchTests", ["AMQPClient", "Bench", "FaultProbes", "ManagementFormat", "Primitives"]),
         tests(
             "BrokerTests",

@@ -18,8 +18,7 @@ package struct OAuth2Options: BackendOptions {
     package init() {}
 
     package mutating func apply(_ key: String, _ value: String) -> KeyOutcome {
-        // A backslash makes a dot part of a name.
-        let path = key.replacing("\\.", with: "\n").split(separator: ".").map { String($0).replacing("\n", with: ".") }
+        let path = key.split(separator: ".").map(String.init)
         let rest = Array(path.dropFirst(2))
         switch (path.first ?? "", path.count) {
         case ("resource_server_id", 1): root.id = value

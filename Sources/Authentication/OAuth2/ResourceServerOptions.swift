@@ -44,10 +44,10 @@ struct ResourceServerOptions: Sendable {
             if path[0] == "verify_aud" { verifiesAudience = flag } else { requiresExpiry = flag }
             return outcome
         case ("preferred_username_claims", 2): usernameClaims[path[1]] = value
-        case ("scope_aliases", 2): namedAliases[path[1]] = value.words
         case ("scope_aliases", 3) where path[2] == "alias": indexedAliases[path[1], default: (nil, nil)].alias = value
         case ("scope_aliases", 3) where path[2] == "scope":
             indexedAliases[path[1], default: (nil, nil)].scopes = value.words
+        case ("scope_aliases", 2...): namedAliases[path.dropFirst().joined(separator: ".")] = value.words
         default: return .unknown
         }
         return .applied
