@@ -22,7 +22,9 @@ package struct BackendConfiguration: Sendable {
         }
     }
 
-    private static let kinds: [any BackendOptions.Type] = [HTTPBackendOptions.self, LDAPOptions.self, OAuth2Options.self]
+    private static let kinds: [any BackendOptions.Type] = [
+        HTTPBackendOptions.self, LDAPOptions.self, OAuth2Options.self,
+    ]
     private static let chainPrefixes = (all: "auth_backends.", http: "http_dispatch.auth_backends.")
     private static let cachePrefix = "auth_cache."
     private static let (internalName, cacheName) = ("internal", "cache")
