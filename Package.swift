@@ -83,6 +83,7 @@ let package = Package(
         .target(name: "CLDAP"),
         .target(name: "CPlatform"),
         .target(name: "CRelease"),
+        .target(name: "CResolver"),
         module("Primitives", ["CLZ4", "CPlatform"]),
         module("AMQP", ["Primitives"], exclude: ["Generator"]),
         module("AMQP10", ["Primitives"]),
@@ -147,6 +148,7 @@ let package = Package(
                 nioSSL, logging,
             ],
             offMessagePath),
+        module("Discovery", ["CCrypto", "CResolver", "PeerLink", logging], offMessagePath),
         module("AMQPClient", ["AMQP", "Primitives", nioCore, nioPosix, nioSSL]),
         module(
             "Bench",
@@ -160,7 +162,10 @@ let package = Package(
             offMessagePath),
         module(
             "Settings",
-            ["Authentication", "Gateway", "PeerLink", "Primitives", "QuorumQueue", "Replication", "Topology"],
+            [
+                "Authentication", "Discovery", "Gateway", "PeerLink", "Primitives", "QuorumQueue", "Replication",
+                "Topology",
+            ],
             offMessagePath),
         module("History", ["Primitives"]),
         module("ManagementFormat", ["Primitives"], offMessagePath),
@@ -183,7 +188,7 @@ let package = Package(
             name: "warren",
             dependencies: [
                 "AMQP10Server", "AMQPClient", "AMQPServer", "Authentication", "Bench", "CPlatform", "FaultProbes",
-                "Gateway", "Links",
+                "Discovery", "Gateway", "Links",
                 "LogStore",
                 "MQTTHost", "MQTTServer", "MQTTStore", "Management", "ManagementClient", "ManagementFormat",
                 "Migration", "PeerLink", "Primitives", "QueueHost", "QuorumQueue", "Replication", "STOMPServer",
@@ -238,6 +243,7 @@ let package = Package(
                 "Topology", nioCore, nioEmbedded, nioPosix, logging,
             ]),
         tests("SettingsTests", ["Settings", "Gateway", "Primitives", "Replication", "Topology"]),
+        tests("DiscoveryTests", ["Discovery", "PeerLink"]),
         tests("FuzzTests", ["FuzzTargets"], exclude: ["Corpus"]),
         tests("HistoryTests", ["History", "Primitives"]),
         tests("LinksTests", ["AMQP", "AMQP10", "Links", "Primitives", "Topology"]),

@@ -21,10 +21,6 @@ extension RabbitMQKeys {
             keys: ["default_users.*"]),
         refused("set limits for each virtual host with 'warren limit set'", keys: ["default_limits.*"]),
         refused("set operator policies with 'warren policy set --operator'", keys: ["default_policies.*"]),
-        refused(
-            "peers are discovered only through cluster_formation.classic_config.nodes", unless: "classic_config",
-            "classic",
-            "config", "rabbit_peer_discovery_classic_config", keys: ["cluster_formation.peer_discovery_backend"]),
 
         // MARK: Clients
         refused("message interceptors are not supported", keys: ["message_interceptors.*"]),

@@ -13,14 +13,13 @@ extension RabbitMQKeys {
             keys: ["quorum_queue.property_equivalence.*"]),
         passedOver("replication is tuned automatically", keys: ["raft.*", "quorum_queue.*", "metadata_store.*"]),
         passedOver(
-            "peers are discovered only through cluster_formation.classic_config.nodes",
+            "peers are discovered only through cluster_formation.classic_config.nodes or DNS",
             keys: [
                 "cluster_formation.aws.*", "cluster_formation.consul.*", "cluster_formation.discovery_*",
                 "cluster_formation.dns.*", "cluster_formation.etcd.*", "cluster_formation.internal_lock_retries",
                 "cluster_formation.k8s.*", "cluster_formation.lock_retry_*", "cluster_formation.node_cleanup.*",
                 "cluster_formation.node_type", "cluster_formation.proxy.*",
                 "cluster_formation.randomized_startup_delay_range.*", "cluster_formation.registration.*",
-                "cluster_formation.target_cluster_size_hint",
             ]),
         passedOver("nodes authenticate each other with cluster.secret", keys: ["distributed_cookie"]),
         passedOver(

@@ -12,7 +12,9 @@ extension ServerConfiguration {
             + clientListKeys + ["administrator", "monitoring", "policymaker", "management"].map { tagList + $0 }
     }
 
-    private static let tables = [table, clientKeys, userKeys, logKeys, managementKeys, peerKeys, tlsKeys, protocolKeys]
+    private static let tables = [
+        table, clientKeys, userKeys, logKeys, managementKeys, peerKeys, tlsKeys, protocolKeys, discoveryKeys,
+    ]
 
     private static let singleKeys = tables.flatMap { Array($0.keys) }.sorted()
 

@@ -1,4 +1,5 @@
 package import Authentication
+package import Discovery
 package import Gateway
 package import Primitives
 package import Replication
@@ -26,6 +27,8 @@ package struct ServerConfiguration: Sendable {
     package var managementTLS = TLSOptions(section: managementTLSSection)
     /// Sorted by number; a single node when nothing is configured.
     package var nodes: [ConfiguredNode] = []
+    /// The settings of peer discovery by DNS; nil if the configuration lists the nodes.
+    package var discovery: DiscoveryOptions?
     /// `cluster.secret`: what the nodes prove to each other.
     package var secret: String?
     /// `cluster.secret_file`: the file that holds it, and perhaps others.

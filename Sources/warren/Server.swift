@@ -1,5 +1,6 @@
 import Authentication
 import CPlatform
+import Discovery
 import Foundation
 import Gateway
 import Glibc
@@ -42,12 +43,22 @@ struct Server: Service {
 
     func run() async throws {
         warren_keep_free_memory(1)
-        let configuration = try self.configuration.withLoginBackends(logger: logger)
+        var configuration = try self.configuration.withLoginBackends(logger: logger)
+        let discovery = try PeerDiscovery.start(configuration, logger: logger)
+        if let discovery {
+            let record = try await discovery.findCluster { Task.isCancelled || Task.isShuttingDownGracefully }
+            guard let record else { return logger.info("stopped") }
+            configuration.adopt(record)
+        }
+        try await run(configuration, discovery: discovery)
+    }
+
+    private func run(_ configuration: ServerConfiguration, discovery: PeerDiscovery?) async throws {
         let own = try configuration.ownNode()
         let certificates = try ServerCertificates(configuration)
         for warning in certificates.warnings { logger.warning("\(warning)") }
         let definitions = try configuration.definitions.isEmpty ? nil : BootDefinitions(configuration.definitions)
-        var nodeConfiguration = try nodeConfiguration(own)
+        var nodeConfiguration = try nodeConfiguration(own, among: configuration.nodes)
         nodeConfiguration.encryption = certificates.peers?.peerEncryption
         let store = try OpenedStore(configuration: nodeConfiguration, logger: logger)
         let limits = configuration.broker.resourceLimits
@@ -88,9 +99,16 @@ struct Server: Service {
             }
             tasks.addTask { await measure(node, on: loop, beside: group) }
             if let definitions {
-                tasks.addTask { await load(definitions, view, onFailure: { end.yield(.failure($0)) }) }
+                tasks.addTask {
+                    await load(
+                        definitions, view, nodes: configuration.nodes.count, onFailure: { end.yield(.failure($0)) })
+                }
             }
             tasks.addTask { await certificates.watch(hangups, on: loop, logger: logger) }
+            tasks.addTask {
+                guard let reason = await discovery?.trackMembers(of: node, on: loop) else { return }
+                if !Task.isShuttingDownGracefully { end.yield(.restart(reason)) }
+            }
             try await gracefulShutdown()
             logger.info("stopping")
             try await stop(node, on: loop)
@@ -103,11 +121,11 @@ struct Server: Service {
 
     /// Loads the definitions of `load_definitions`, when it is for this node to do so, and lets clients in.
     private func load(
-        _ definitions: BootDefinitions, _ view: NodeView, onFailure: @Sendable (String) -> Void
+        _ definitions: BootDefinitions, _ view: NodeView, nodes: Int, onFailure: @Sendable (String) -> Void
     ) async {
         do {
             try await definitions.load(
-                into: view, nodes: configuration.nodes.count, skipsKnown: configuration.skipsKnownDefinitions,
+                into: view, nodes: nodes, skipsKnown: configuration.skipsKnownDefinitions,
                 skipsUnsupported: configuration.skipsUnsupportedDefinitions,
                 logger: logger)
         } catch {
@@ -148,12 +166,13 @@ struct Server: Service {
         try await NIOThreadPool.singleton.runIfActive { close() }
     }
 
-    private func nodeConfiguration(_ own: ConfiguredNode) throws -> NodeConfiguration {
-        let endpoints = configuration.nodes.filter { $0.id != own.id }.map {
+    private func nodeConfiguration(_ own: ConfiguredNode, among nodes: [ConfiguredNode]) throws -> NodeConfiguration {
+        let endpoints = nodes.filter { $0.id != own.id }.map {
             PeerEndpoint(node: $0.id, address: $0.peerAddress)
         }
         var result = NodeConfiguration(
-            node: own.id, directory: configuration.dataDirectory, listen: own.peerAddress, peers: endpoints,
+            node: own.id, directory: configuration.dataDirectory,
+            listen: configuration.discovery?.listenAddress(for: own) ?? own.peerAddress, peers: endpoints,
             secrets: try configuration.peerSecrets())
         result.mayHaveJoiners = endpoints.isEmpty && configuration.hasPeerSecret
         result.shard = configuration.shard

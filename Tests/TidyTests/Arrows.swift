@@ -3,11 +3,11 @@ enum Arrows {
     /// The targets from the bottom up: one may import those before it.
     static let order = [
         "CCrypto", "CHeap", "CLDAP", "CLZ4", "CPCRE2", "CPlatform", "CRelease", "Primitives", "AMQP", "AMQP10", "MQTT",
-        "Messages", "STOMP",
+        "CResolver", "Messages", "STOMP",
         "Raft", "StreamLog", "StreamProtocol",
         "QuorumQueue", "QueueClient", "MQTTStore", "Topology", "LogStore", "PeerLink", "Replication", "QueueHost",
         "MQTTHost", "Gateway", "AMQPServer", "AMQP10Server", "STOMPServer", "MQTTServer", "StreamServer", "Links",
-        "ManagementFormat", "Authentication", "Settings", "History", "CConsoleFiles", "Management",
+        "ManagementFormat", "Authentication", "Discovery", "Settings", "History", "CConsoleFiles", "Management",
         "ManagementClient", "Migration", "AMQPClient", "Bench", "FaultProbes", "SimulatorArguments", "warren",
         "Simulation", "Simulator",
     ]
@@ -36,7 +36,7 @@ enum Arrows {
     ]
     /// Pure but for the files in their `Shell` folder.
     static let pureCore: Set = [
-        "LogStore", "PeerLink", "Replication", "Gateway", "Links", "Migration", "Authentication",
+        "LogStore", "PeerLink", "Replication", "Gateway", "Links", "Migration", "Authentication", "Discovery",
     ]
 
     /// Libraries of a target; for one with a pure core, those of the core.
@@ -79,6 +79,7 @@ enum Arrows {
         "PeerLink": ["Glibc", "Musl", "Logging", "NIOCore", "NIOPosix", "Synchronization"],
         "Replication": ["Glibc", "Musl", "Logging", "NIOCore", "NIOPosix", "Synchronization"],
         "Authentication": ["Glibc", "Musl", "NIOCore", "NIOHTTP1", "NIOPosix", "NIOSSL", "Synchronization"],
+        "Discovery": ["Foundation", "Glibc", "Logging", "Synchronization"],
         "Links": ["Glibc", "Musl", "NIOCore", "NIOPosix", "NIOSSL"],
         "Gateway": ["NIOCore", "NIOHTTP1", "NIOPosix", "NIOSSL", "NIOWebSocket", "Synchronization"],
     ]

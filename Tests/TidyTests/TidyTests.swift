@@ -58,7 +58,7 @@ import Testing
 
     /// Targets of C carry their documentation in the header.
     @Test func everyModuleHasItsPage() throws {
-        let shims: Set = ["CCrypto", "CHeap", "CLDAP", "CLZ4", "CPCRE2", "CPlatform", "CRelease"]
+        let shims: Set = ["CCrypto", "CHeap", "CLDAP", "CLZ4", "CPCRE2", "CPlatform", "CRelease", "CResolver"]
         for target in try Repository.this.targets(in: "Sources") where !shims.contains(target) {
             let path = "Sources/\(target)/\(target).docc/\(target).md"
             guard let page = Repository.this.text(of: path) else {

@@ -1,4 +1,5 @@
 import Authentication
+import Discovery
 import Foundation
 import Gateway
 import Logging
@@ -8,7 +9,10 @@ import Settings
 
 extension ServerConfiguration {
     /// The secrets that peers prove to each other. A single node needs none and makes one up.
-    func peerSecrets() throws -> [PeerSecret] {
+    func peerSecrets() throws -> [PeerSecret] { try peerSecretTexts().compactMap { PeerSecret($0) } }
+
+    /// The same secrets as text.
+    func peerSecretTexts() throws -> [String] {
         let file = try secretFile.map { path in
             guard let content = try? String(contentsOfFile: path, encoding: .utf8) else {
                 throw ConfigurationError("cluster.secret_file = \(path): cannot be read")
@@ -16,14 +20,14 @@ extension ServerConfiguration {
             return content
         }
         var secrets = peerSecrets(file: file)
-        if secrets.isEmpty && nodes.count == 1 {
+        if secrets.isEmpty && nodes.count == 1 && (discovery == nil || !hasPeerSecret) {
             secrets = ["\(UInt64.random(in: .min ... .max))\(UInt64.random(in: .min ... .max))"]
         }
         guard !secrets.isEmpty else {
             throw ConfigurationError(
                 "cluster.secret or cluster.secret_file: a cluster of several nodes needs a shared secret")
         }
-        return secrets.compactMap { PeerSecret($0) }
+        return secrets
     }
 
     /// What a start looks at besides the settings: the files that they name.

@@ -1,0 +1,123 @@
+package import PeerLink
+
+/// Decides which cluster a node belongs to, from rounds of DNS lookups and the answers of other nodes.
+///
+/// A node promises itself to at most one list of founders, and a cluster starts only when all of its founders have made
+/// that promise. So two clusters never share a founder, whatever DNS says.
+package struct ClusterSearch: Sendable {
+    /// The result of one round.
+    package enum Decision: Hashable, Sendable {
+        /// Another round is needed, for this reason.
+        case wait(String)
+        /// The node may start as a member of this cluster.
+        case start(DiscoveryRecord)
+    }
+
+    /// What this node answers. The caller must store a changed record before any other node can see it.
+    package private(set) var report: DiscoveryReport
+    private let size: Int
+    /// Once set, this node never proposes a new cluster.
+    private var hasSeenCluster = false
+    /// The addresses of the last proposal. Those nodes may have made their promise, so they are asked even after DNS
+    /// has stopped showing them.
+    private var proposed: [PeerAddress] = []
+
+    /// - Parameter size: the number of nodes that form a new cluster.
+    package init(_ report: DiscoveryReport, size: Int) { (self.report, self.size) = (report, size) }
+
+    /// The addresses to ask in addition to those in DNS.
+    package var knownAddresses: [PeerAddress] { proposed + (report.record.map { Array($0.members.values) } ?? []) }
+
+    /// Evaluates one round.
+    ///
+    /// - Parameters:
+    ///   - listed: the addresses in DNS.
+    ///   - answers: the authenticated answers of this round, including the node's own.
+    package mutating func decide(listed: [PeerAddress], answers: [PeerAddress: DiscoveryReport]) -> Decision {
+        let round = DiscoveryRound(answers, of: report)
+        report.proposal = []
+        report.record?.updateAddresses(from: round)
+        if let record = report.record, record.stage != .promised { return .start(record) }
+        let clusters = round.others.compactMap(\.record).filter { $0.stage != .promised }
+        hasSeenCluster = hasSeenCluster || !clusters.isEmpty
+        if let name = round.duplicateName {
+            return .wait("several nodes are named \(name); give each its own node.name")
+        }
+        if !clusters.isEmpty { return join(clusters, round) }
+        if report.record == nil, let reason = promise(listed: listed, round) { return .wait(reason) }
+        guard var record = report.record else { return .wait("this node has made no promise") }
+        let missing = record.founders.filter { name in
+            name != record.name && !round.others.contains { $0.name == name && $0.record?.founders == record.founders }
+        }
+        guard missing.isEmpty else {
+            return .wait("\(list(missing)) must confirm the founders \(list(record.founders))")
+        }
+        record.stage = .agreed
+        report.record = record
+        return .start(record)
+    }
+
+    private mutating func join(_ clusters: [DiscoveryRecord], _ round: DiscoveryRound) -> Decision {
+        let founders = report.record?.founders ?? clusters[0].founders
+        if let other = clusters.first(where: { $0.founders != founders }) {
+            return .wait("the nodes disagree about the founders: \(list(founders)) or \(list(other.founders))")
+        }
+        let isFormed = clusters.contains { $0.stage == .formed }
+        guard isFormed || founders.contains(report.name) else {
+            return .wait("\(list(founders)) are still forming the cluster")
+        }
+        guard let address = round.addresses(of: report.name).first ?? report.record?.members[report.name] else {
+            return .wait("the cluster exists, but DNS does not show this node yet")
+        }
+        var record = DiscoveryRecord(
+            name: report.name, founders: founders, stage: isFormed ? .formed : .agreed, members: [report.name: address])
+        for cluster in clusters { record.members.merge(cluster.members) { known, _ in known } }
+        let names = Array(record.members.keys) + round.others.map(\.name)
+        if let other = names.first(where: {
+            $0 != record.name && record.number(of: $0) == record.number(of: record.name)
+        }) {
+            return .wait("this node's name gives it the same number as \(other); choose another node.name")
+        }
+        record.updateAddresses(from: round)
+        report.record = record
+        return .start(record)
+    }
+
+    /// Makes the promise if it is due. Otherwise, returns the reason.
+    private mutating func promise(listed: [PeerAddress], _ round: DiscoveryRound) -> String? {
+        guard !hasSeenCluster else { return "the cluster exists, but none of its members answers" }
+        if let other = round.others.compactMap(\.record).first {
+            // That node has seen all founders propose this list, so DNS no longer matters.
+            guard other.founders.contains(report.name), other.members[report.name] != nil else {
+                return "\(list(other.founders)) are forming the cluster"
+            }
+            var record = other
+            record.name = report.name
+            record.updateAddresses(from: round)
+            report.record = record
+            return nil
+        }
+        guard listed.count == size else {
+            return "DNS shows \(listed.count) nodes, and a new cluster needs exactly \(size)"
+        }
+        let silent = listed.filter { round.answers[$0] == nil }
+        guard silent.isEmpty else {
+            return "no answer from \(list(silent.map(\.description))) over UDP; the nodes need the same cluster secret"
+        }
+        var members: [String: PeerAddress] = [:]
+        for address in listed { members[round.answers[address]?.name ?? ""] = address }
+        guard members[report.name] != nil else { return "DNS does not show this node" }
+        guard members.count == size else { return "several addresses in DNS belong to the same node" }
+        let founders = members.keys.sorted()
+        report.proposal = founders
+        proposed = listed
+        let dissenting = round.others.filter { members[$0.name] != nil && $0.proposal != founders }
+        guard dissenting.isEmpty else {
+            return "\(list(dissenting.map(\.name))) must also find exactly \(list(founders)) in DNS"
+        }
+        report.record = DiscoveryRecord(name: report.name, founders: founders, stage: .promised, members: members)
+        return nil
+    }
+
+    private func list(_ names: [String]) -> String { names.sorted().joined(separator: ", ") }
+}

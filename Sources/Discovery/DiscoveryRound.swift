@@ -1,0 +1,42 @@
+import PeerLink
+
+/// The answers that a node has received in one round.
+struct DiscoveryRound {
+    let answers: [PeerAddress: DiscoveryReport]
+    private let own: DiscoveryReport
+    /// The answers of other processes, sorted by name.
+    let others: [DiscoveryReport]
+
+    init(_ answers: [PeerAddress: DiscoveryReport], of own: DiscoveryReport) {
+        self.answers = answers
+        self.own = own
+        others = answers.values.filter { $0.process != own.process }.sorted { $0.name < $1.name }
+    }
+
+    /// A name that several processes use.
+    var duplicateName: String? {
+        let all = others + [own]
+        return all.first { one in all.contains { $0.name == one.name && $0.process != one.process } }?.name
+    }
+
+    /// Returns the addresses at which a node has answered, sorted.
+    ///
+    /// - Parameter founders: if given, another node counts only if it belongs to their cluster.
+    func addresses(of name: String, founders: [String]? = nil) -> [PeerAddress] {
+        let matching = answers.filter { _, answer in
+            if name == own.name { return answer.process == own.process }
+            return answer.name == name && (founders == nil || answer.record?.founders == founders)
+        }
+        return matching.keys.sorted { $0.description < $1.description }
+    }
+}
+
+extension DiscoveryRecord {
+    /// Replaces the address of each member that answers only at another one.
+    mutating func updateAddresses(from round: DiscoveryRound) {
+        for (name, address) in members {
+            let found = round.addresses(of: name, founders: founders)
+            if let first = found.first, !found.contains(address) { members[name] = first }
+        }
+    }
+}

@@ -1,0 +1,38 @@
+import Discovery
+import Logging
+import NIOCore
+import PeerLink
+import Primitives
+import Replication
+import Settings
+import Topology
+
+extension PeerDiscovery {
+    /// Returns nil if the configuration lists the nodes itself.
+    static func start(_ configuration: ServerConfiguration, logger: Logger) throws -> PeerDiscovery? {
+        guard let options = configuration.discovery else { return nil }
+        return try PeerDiscovery(
+            options, name: configuration.nodeName, directory: configuration.dataDirectory,
+            secrets: try configuration.peerSecretTexts(), logger: logger)
+    }
+
+    /// Returns why the node must restart, or nil when the task is cancelled.
+    func trackMembers(of node: NIOLoopBound<RunningNode>, on loop: any EventLoop) async -> String? {
+        await trackMembers {
+            try await loop.submit {
+                let replication = node.value.replication
+                let members = replication.shard.topology.nodes.map(\.id)
+                let connected = (members + replication.shard.peerNodes).filter { replication.isUp($0) }
+                return (members: Set(members.map(\.rawValue)), connected: Set(connected.map(\.rawValue)))
+            }.get()
+        }
+    }
+}
+
+extension DiscoveryOptions {
+    /// The address for replication traffic. It does not depend on the recorded address, which may be out of date.
+    func listenAddress(for own: ConfiguredNode) -> PeerAddress {
+        let isIPv6 = own.peerAddress.host.utf8.contains(UInt8(ascii: ":"))
+        return PeerAddress(host: listenHost ?? (isIPv6 ? "::" : "0.0.0.0"), port: port)
+    }
+}
