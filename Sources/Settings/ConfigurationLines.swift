@@ -68,7 +68,9 @@ struct ConfigurationLines {
         guard String(validating: text[start..<value.end], as: UTF8.self) != nil else {
             throw ConfigurationError("\(origin): \(setting.key): not valid UTF-8; save the file as UTF-8")
         }
-        if setting.value != loose {
+        // Nobody opens three quotes by mistake.
+        let isBlock = text[equals + 1..<line.upperBound].drop { $0 <= 0x20 }.starts(with: "'''".utf8)
+        if setting.value != loose && !(isBlock && value.end > line.upperBound) {
             let difference: LooseReading.Difference =
                 value.end > line.upperBound ? .lines : setting.value.first == "\"" ? .quotes : .hash
             setting.loose = LooseReading(value: loose, difference: difference)
