@@ -3,7 +3,6 @@ import base64
 import contextlib
 import json
 import socket
-import subprocess
 import urllib.error
 import urllib.request
 
@@ -12,7 +11,6 @@ import pytest
 
 from authority import Authority
 from peers import wait_for
-from single import BINARY
 from slapd import BASE, GROUPS, PEOPLE, SERVICE, Slapd, dn, password
 
 PATTERN = f"user_dn_pattern=uid=${{username}},{PEOPLE}"
@@ -180,7 +178,7 @@ def test_queries_decide_tags_virtual_hosts_resources_and_topics(broker):
         f'queries.tags=[{{administrator, {{in_group, "{dn("admins")}"}}}},'
         f' {{monitoring, {{in_group, "{dn("staff")}"}}}},'
         ' {management, {equals, {attribute, "${user_dn}", "mail"}, "bob@example.com"}}].',
-        f'queries.vhost_access={{in_group_nested, "cn=vhost-${{vhost}},{GROUPS}"}}.',
+        f'queries.vhost_access={{in_group_nested, "cn=vhost-${{vhost}},{GROUPS}", "member"}}.',
         'queries.resource_access={for, [{permission, configure, {match, "${name}", "^${username}-"}},'
         f' {{permission, write, {{exists, "{GROUPS}"}}}}]}}.',
         'queries.topic_access={match, {string, "${routing_key}"}, {string, "^${username}[.]"}}.')
@@ -232,6 +230,12 @@ def test_a_wrong_service_password_is_logged_as_the_cause(broker):
     wait_for_log(server, f"the bind as '{SERVICE}' failed: Invalid credentials")
 
 
-def test_the_server_does_not_link_libldap():
-    dynamic = subprocess.run(["readelf", "--dynamic", BINARY], capture_output=True, text=True, check=True).stdout
-    assert "libc.so" in dynamic and "ldap" not in dynamic
+def test_only_a_node_that_uses_ldap_needs_the_library(broker, node, tmp_path, monkeypatch):
+    # These empty files hide the system's library from the loader.
+    for name in ("libldap.so.2", "libldap-2.5.so.0", "libldap_r-2.4.so.2"):
+        (tmp_path / name).touch()
+    monkeypatch.setenv("LD_LIBRARY_PATH", str(tmp_path), prepend=":")
+    with pytest.raises(pika.exceptions.AMQPError):
+        broker(PATTERN)
+    assert "needs OpenLDAP's library libldap" in (tmp_path / "log").read_text()
+    assert node().get("overview")[0] == 200

@@ -12,7 +12,7 @@ package struct FuzzTarget: Sendable {
 
     package static let all: [FuzzTarget] = [
         .amqp, .amqp10, .amqp10frames, .peer, .log, .snapshot, .streamlog, .message, .configuration, .stomp, .stream,
-        .transport, .sqlFilter, .token,
+        .transport, .sqlFilter, .ldap, .token,
         .link, .linkFrames, .mqtt, .mqttStore, .mqttFrames,
     ]
 }

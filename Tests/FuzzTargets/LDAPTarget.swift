@@ -1,0 +1,42 @@
+import Authentication
+
+extension FuzzTarget {
+    /// The text of an LDAP query, which also serves as a user's name in DNs and filters.
+    static let ldap = FuzzTarget(
+        name: "ldap", maximumLength: 1_024, seeds: { LDAPTarget.seeds.map { Array($0.utf8) } },
+        run: { LDAPTarget.run(String(decoding: $0, as: UTF8.self)) })
+}
+
+private struct LDAPTarget: LDAPDirectory {
+    static let seeds = [
+        "{constant, true}.", #"{exists, "ou=${vhost},dc=x"}"#, #"{in_group, "cn=a, dc=x", "uniqueMember"}"#,
+        #"{in_group_nested, "cn=\\2c${username}", "member", one_level}"#, "{'not', {'or', []}} % comment",
+        #"{for, [{permission, read, {constant, false}}, {vhost, <<"/"/utf8>>, {'and', []}}]}"#,
+        #"{equals, "${user" "name}", {attribute, "${user_dn}", "cn"}}"#, #"{match, {string, "a"}, "^${username}\\."}"#,
+        "[{administrator, {constant, true}}]", "*)(uid=*", " #a,b=c+d\\ ", "DOMAIN\\user",
+    ]
+
+    func bind(_ identity: LDAPIdentity) -> String? { nil }
+
+    func search(_ base: String, _ scope: LDAPScope, filter: String, attribute: String?) -> [String]? {
+        promise(filter.utf8.count { "()".utf8.contains($0) } == 2, "a filter is one comparison")
+        return ["cn=a,dc=x"]
+    }
+
+    static func run(_ text: String) {
+        let filter = LDAPText.filter("uid", equals: text).utf8
+        promise(filter.count { "()*\0".utf8.contains($0) } == 2, "a value adds no syntax to a filter")
+        var escaped = Array(LDAPText.escapedForDN(text).utf8)[...]
+        while let byte = escaped.popFirst() {
+            promise(!",+=;\"<>\0".utf8.contains(byte), "a value adds no syntax to a DN")
+            if byte == UInt8(ascii: "\\") { promise(escaped.popFirst() != nil, "an escape is complete") }
+        }
+        _ = LDAPText.comparable(dn: text)
+        _ = try? LDAPQuery.tags(parsing: text)
+        guard let query = try? LDAPQuery(parsing: text) else { return }
+        let variables = LDAPText.variables(user: text).merging(["user_dn": text, "permission": "read"]) { $1 }
+        let evaluator = LDAPEvaluator(LDAPTarget(), variables: variables, groupBase: "dc=x")
+        let (plain, negated) = (try? evaluator.evaluate(query), try? evaluator.evaluate(.not(query)))
+        promise(plain.map { !$0 } == negated, "a negation is the opposite, or has no answer either")
+    }
+}
