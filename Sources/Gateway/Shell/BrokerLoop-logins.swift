@@ -15,6 +15,7 @@ extension BrokerLoop {
     {
         let (logins, host) = (configuration.logins, request.client.address)
         let backends = (request.client.clientProtocol == .http ? logins.httpBackends : nil) ?? logins.backends
+        let chain = BackendChain(backends: backends, request: request, broker: self, observer: observer)
         let conclude: LoginAnswer = { result in
             answer(
                 result.flatMap {
@@ -22,9 +23,7 @@ extension BrokerLoop {
                         ? .success($0) : .failure(.notLoopback)
                 })
         }
-        guard case .password(let user, let password) = request.credentials else {
-            return ask(backends[...], request, observer, conclude)
-        }
+        guard case .password(let user, let password) = request.credentials else { return chain.ask(conclude) }
         guard node.topology.isBootstrapped else { return answer(.failure(.noUsers)) }
         // Clients with tokens often share a user name, so a few expired tokens would lock the others out.
         let isThrottled = !request.credentials.isToken
@@ -32,7 +31,7 @@ extension BrokerLoop {
             statistics.churn.loginsFailed += 1
             return answer(.failure(.tooManyGuesses(pause)))
         }
-        ask(backends[...], request, observer) { [self] result in
+        chain.ask { [self] result in
             switch result {
             case .success:
                 if isThrottled { connectionCount.logins.withLock { $0.succeeded(user: user, host: host) } }
@@ -46,18 +45,23 @@ extension BrokerLoop {
             conclude(result)
         }
     }
+}
 
-    private func ask(
-        _ backends: ArraySlice<any Authenticator>, _ request: LoginRequest, _ observer: LoginObserver?,
-        earlier: [LoginRefusal.BackendRefusal] = [], _ answer: @escaping LoginAnswer
-    ) {
-        guard let backend = backends.first else { return answer(.failure(.byAll(earlier))) }
-        backend.authenticate(request, on: self) { [self] result in
+/// One login's way through the backends.
+private struct BackendChain {
+    let backends: [any Authenticator]
+    let request: LoginRequest
+    let broker: BrokerLoop
+    let observer: BrokerLoop.LoginObserver?
+
+    /// - Parameter earlier: the refusals of the backends that were asked already.
+    func ask(after earlier: [LoginRefusal.BackendRefusal] = [], _ answer: @escaping BrokerLoop.LoginAnswer) {
+        guard let backend = backends.dropFirst(earlier.count).first else { return answer(.failure(.byAll(earlier))) }
+        backend.authenticate(request, on: broker) { result in
             observer?(backend.name, result)
-            let isOnlyInternal = earlier.isEmpty && backends.count == 1 && backend is InternalAuthenticator
+            let isOnlyInternal = backends.count == 1 && backend is InternalAuthenticator
             guard case .failure(let refusal) = result, !isOnlyInternal else { return answer(result) }
-            let refusals = earlier + [.init(backend: backend.name, refusal: refusal)]
-            ask(backends.dropFirst(), request, observer, earlier: refusals, answer)
+            ask(after: earlier + [.init(backend: backend.name, refusal: refusal)], answer)
         }
     }
 }
