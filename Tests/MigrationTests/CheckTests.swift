@@ -66,6 +66,15 @@ import Testing
         #expect(try !report(source, skips: true).isBlocked)
     }
 
+    @Test func loginBackendsNeedTheirSettingsButDoNotBlock() throws {
+        let client = ClientConnection(["vhost": "/", "user": "ann", "peer_host": "h", "protocol": "AMQP 0-9-1"])
+        let node: JSON = ["enabled_plugins": ["rabbitmq_auth_backend_ldap", "rabbitmq_trust_store", "rabbitmq_top"]]
+        let report = try report(ClusterSnapshot(nodes: [node], connections: [client]))
+        #expect(report.findings.first { $0.code == "plugins" }?.objects == ["rabbitmq_top"])
+        #expect(report.findings.first { $0.code == "login-plugins" }?.objects.count == 2)
+        #expect(report.findings.contains { $0.code == "external-users" } && !report.isBlocked)
+    }
+
     @Test func aShovelBackToRabbitMQBlocksUnlessItIsPaused() throws {
         let back: JSON = [
             "vhost": "/", "component": "shovel", "name": "back",

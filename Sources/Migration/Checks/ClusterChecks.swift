@@ -29,7 +29,12 @@ package struct ClusterChecks {
             "federation_prometheus", "management", "management_agent", "prometheus", "queue_federation",
             "random_exchange", "recent_history_exchange", "shovel", "shovel_management", "shovel_prometheus", "stomp",
             "stream", "stream_management", "web_dispatch", "web_stomp", "mqtt", "web_mqtt", "amqp1_0", "web_amqp",
-        ].map { "rabbitmq_\($0)" })
+        ].map { "rabbitmq_\($0)" } + ["oauth2_client"] + loginPlugins)
+
+    /// The plugins that Warren has built in, but whose settings are in RabbitMQ's configuration files.
+    private static let loginPlugins = [
+        "auth_backend_cache", "auth_backend_http", "auth_backend_ldap", "auth_backend_oauth2", "trust_store",
+    ].map { "rabbitmq_\($0)" }
 
     package var findings: [MigrationFinding] { access + definitions + clients }
 
@@ -116,6 +121,10 @@ package struct ClusterChecks {
                 .warning, "plugins", plugins.filter { !ClusterChecks.coveredPlugins.contains($0) }.sorted(),
                 "Warren does not have these plugins."),
             MigrationFinding(
+                .note, "login-plugins", plugins.filter(ClusterChecks.loginPlugins.contains).sorted(),
+                "Warren has these plugins built in. Copy their settings to Warren's configuration, because the "
+                    + "definitions do not include them."),
+            MigrationFinding(
                 .warning, "links", links.flatMap { titles($0.string("component"), [$0]) },
                 "RabbitMQ's shovels and federation upstreams are imported paused, and keep running on RabbitMQ. Check "
                     + "their URIs, and resume each on Warren when you have removed it there."),
@@ -165,10 +174,11 @@ package struct ClusterChecks {
                 .unsupported, "protocols", lines { ClusterChecks.listeners(for: $0.protocolName) == nil },
                 "Warren does not speak the protocol of these clients."),
             MigrationFinding(
-                .unsupported, "external-users",
+                .warning, "external-users",
                 lines { !$0.user.isEmpty && !users.contains($0.user) && !$0.protocolName.hasPrefix("Direct") },
                 "The users of these clients are not in RabbitMQ's database, so they come from a backend such as LDAP "
-                    + "or OAuth 2. Create them on Warren."),
+                    + "or OAuth 2. Configure the same auth_backends on Warren, and check a login with "
+                    + "'warren user test'."),
             MigrationFinding(
                 .warning, "listeners",
                 lines { client in
