@@ -6,7 +6,7 @@ package enum EnabledPlugins {
         "rabbitmq_stomp", "rabbitmq_web_stomp", "rabbitmq_web_stomp_examples", "rabbitmq_web_amqp", "rabbitmq_stream",
         "rabbitmq_stream_management", "rabbitmq_shovel", "rabbitmq_shovel_management", "rabbitmq_federation",
         "rabbitmq_federation_management", "rabbitmq_mqtt", "rabbitmq_web_mqtt", "rabbitmq_web_mqtt_examples",
-        "rabbitmq_amqp1_0",
+        "rabbitmq_amqp1_0", "rabbitmq_trust_store",
     ]
 
     /// Returns a warning for a misspelt name. Most other plugins are built in, or do not affect clients.

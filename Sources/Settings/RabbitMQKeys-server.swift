@@ -88,8 +88,9 @@ extension RabbitMQKeys {
             "Warren supports only its internal user database",
             keys: [
                 "management.oauth_*", "management.uaa_*",
-                "trust_store.*",
             ]),
+        passedOver(
+            "certificates are read only from trust_store.directory", unless: "file", keys: ["trust_store.*"]),
         passedOver("use anonymous_login_user, as in RabbitMQ 4", keys: ["amqp1_0.default_user"]),
         passedOver("use default_vhost, as in RabbitMQ 4", keys: ["amqp1_0.default_vhost"]),
         passedOver("like RabbitMQ 4, Warren has no such setting for AMQP 1.0", keys: ["amqp1_0.*"]),

@@ -32,6 +32,7 @@ extension ServerConfiguration {
         for setting in counting where inherits(setting) { try? configuration.apply(setting) }
         configuration.settleInheritedVerification(Set(counting.map(\.key)))
         configuration.settleCiphers(\.managementTLS, &problems)
+        configuration.settleTrustStore(counting, &problems)
         configuration.settleOptionalTLS()
         configuration.settleAMQP10(counting)
         configuration.settleLogins(counting, &problems)

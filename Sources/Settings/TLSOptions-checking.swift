@@ -57,7 +57,7 @@ extension TLSOptions {
         guard certificateFile != nil && keyFile != nil else {
             throw ConfigurationError("\(listener): needs \(section).certfile and \(section).keyfile")
         }
-        guard !verifiesPeer || authorityFile != nil else {
+        guard !verifiesPeer || authorityFile != nil || trustStore != nil else {
             let reason = listener == section ? section : "\(section).verify = verify_peer"
             throw ConfigurationError("\(reason): needs \(section).cacertfile")
         }

@@ -12,6 +12,15 @@ import Testing
         try ServerConfiguration.problems(settings(lines)).map(\.description)
     }
 
+    @Test func discoveryByDNSNeedsANameASizeAndASecret() throws {
+        let backend = "cluster_formation.peer_discovery_backend = dns"
+        let (name, size) = ("cluster_formation.dns.hostname = a.test", "cluster_formation.target_cluster_size_hint")
+        #expect(try problems(backend).count == 3)
+        #expect(try problems(backend, name, "\(size) = 3", "cluster.secret = s").isEmpty)
+        #expect(try problems(backend, name, "\(size) = 1", "cluster.secret = s").count == 1)
+        #expect(try problems(name, "\(size) = 1").isEmpty)
+    }
+
     @Test func tellsEveryError() throws {
         #expect(
             try problems("heartbeat = many", "data_dir = /d", "lag.level = info", "listeners.ssl.default = 5671") == [

@@ -81,7 +81,7 @@ enum Arrows {
         "Authentication": ["Glibc", "Musl", "NIOCore", "NIOHTTP1", "NIOPosix", "NIOSSL", "Synchronization"],
         "Discovery": ["Foundation", "Glibc", "Logging", "Synchronization"],
         "Links": ["Glibc", "Musl", "NIOCore", "NIOPosix", "NIOSSL"],
-        "Gateway": ["NIOCore", "NIOHTTP1", "NIOPosix", "NIOSSL", "NIOWebSocket", "Synchronization"],
+        "Gateway": ["Glibc", "NIOCore", "NIOHTTP1", "NIOPosix", "NIOSSL", "NIOWebSocket", "Synchronization"],
     ]
 
     static func allows(_ imported: String, in file: SourceFile) -> Bool {

@@ -15,6 +15,8 @@ package struct TLSOptions: Hashable, Sendable {
     package var verifiesPeer = false
     /// `fail_if_no_peer_cert`: whether they must have one.
     package var requiresCertificate = false
+    /// The client certificates that are accepted in addition to those that the authorities have signed.
+    package var trustStore: TrustStoreOptions?
     /// `versions.N`; the first and the last of them hold.
     package var versions: Set<TLSVersionName> = [.tls12, .tls13]
     /// `ciphers.N`: OpenSSL's names of the suites for TLS 1.2 and older; empty for the default.
@@ -26,6 +28,17 @@ package struct TLSOptions: Hashable, Sendable {
 
     /// Without certificate and key nothing can be shown.
     package init(section: String) { self.section = section }
+}
+
+/// The settings of `trust_store`.
+package struct TrustStoreOptions: Hashable, Sendable {
+    /// `directory`: it has one PEM file for each accepted certificate.
+    package var directory: String
+    /// `refresh_interval`, in seconds. With 0, the directory is read only at the start and on SIGHUP.
+    package var refreshInterval: UInt32 = 30
+
+    /// Uses RabbitMQ's default interval.
+    package init(directory: String) { self.directory = directory }
 }
 
 /// The passwords of key files are in nobody's log.

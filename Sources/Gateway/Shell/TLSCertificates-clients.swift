@@ -6,7 +6,7 @@ extension TLSCertificates {
     /// Puts TLS in front of what serves a client.
     package func addHandlers(to channel: any Channel, logger: Logger) throws {
         let pipeline = channel.pipeline.syncOperations
-        try pipeline.addHandler(NIOSSLServerHandler(context: context))
+        try pipeline.addHandler(makeServerHandler())
         try pipeline.addHandler(HandshakeWitness(logger))
     }
 }

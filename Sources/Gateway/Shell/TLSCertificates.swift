@@ -1,7 +1,7 @@
 package import Logging
 package import NIOCore
 import NIOPosix
-package import NIOSSL
+import NIOSSL
 import Synchronization
 
 /// The certificates of a section of the configuration. The files are read again from time to time: new connections get
@@ -17,6 +17,11 @@ package final class TLSCertificates: Sendable {
     private struct State: Sendable {
         var contents: Contents
         var context: NIOSSLContext
+        /// Both are nil without a trust store.
+        var trustStore: TrustStore?
+        var verifier: ChainVerifier?
+        /// The problems of the trust store that have been logged.
+        var loggedProblems: Set<String> = []
         /// Why the files cannot be used now: logged once.
         var trouble: ConfigurationError?
     }
@@ -37,7 +42,11 @@ package final class TLSCertificates: Sendable {
     package init(_ options: TLSOptions) throws(ConfigurationError) {
         self.options = options
         let contents = try TLSCertificates.read(options)
-        state = Mutex(State(contents: contents, context: try TLSCertificates.context(contents, options)))
+        state = Mutex(
+            State(
+                contents: contents, context: try TLSCertificates.context(contents, options),
+                trustStore: options.trustStore.map { TrustStore(directory: $0.directory) },
+                verifier: options.trustStore.map { _ in ChainVerifier(authorities: contents.authorities) }))
     }
 
     /// The file with the certificates.
@@ -45,18 +54,57 @@ package final class TLSCertificates: Sendable {
     /// Until when all of them hold, in seconds since 1970.
     package var end: Int { state.withLock { $0.contents.chain }.map { Int($0.notValidAfter) }.min() ?? 0 }
 
-    /// For the next connection.
-    package var context: NIOSSLContext { state.withLock { $0.context } }
+    /// Makes the handler for a client's connection.
+    func makeServerHandler() -> NIOSSLServerHandler {
+        let (context, trustStore, verifier) = state.withLock { ($0.context, $0.trustStore, $0.verifier) }
+        guard let trustStore, let verifier else { return NIOSSLServerHandler(context: context) }
+        let verify: NIOSSLCustomVerificationCallback = { chain, promise in
+            let isListed = chain.first.map(trustStore.accepts) ?? false
+            promise.succeed(isListed || verifier.accepts(chain) ? .certificateVerified : .failed)
+        }
+        return NIOSSLServerHandler(context: context, customVerificationCallback: verify)
+    }
 
-    /// Reads the files again. While they cannot be used, what was there before holds.
+    /// Reads the certificate files and the trust store again.
     package func reload(logger: Logger) {
+        reloadFiles(logger: logger)
+        reloadTrustStore(logger: logger)
+    }
+
+    private func reloadTrustStore(logger: Logger) {
+        guard let directory = options.trustStore?.directory else { return }
+        let store = TrustStore(directory: directory)
+        let (problems, hasChanged) = state.withLock { state in
+            let problems = store.problems.subtracting(state.loggedProblems)
+            let hasChanged = store.certificates != state.trustStore?.certificates
+            // A resumed session is not verified again. A new context makes the earlier sessions invalid.
+            if hasChanged, let context = try? TLSCertificates.context(state.contents, options) {
+                state.context = context
+            }
+            state.trustStore = store
+            state.loggedProblems = store.problems
+            return (problems, hasChanged)
+        }
+        for problem in problems.sorted() { logger.warning("\(problem)") }
+        guard hasChanged else { return }
+        logger.info("the trust store has changed", metadata: ["certificates": "\(store.certificates.count)"])
+    }
+
+    /// While the files cannot be used, their previous contents stay in effect.
+    private func reloadFiles(logger: Logger) {
         do throws(ConfigurationError) {
             let contents = try TLSCertificates.read(options)
             guard contents != state.withLock({ $0.contents }) else {
                 return state.withLock { $0.trouble = nil }
             }
             let context = try TLSCertificates.context(contents, options)
-            state.withLock { $0 = State(contents: contents, context: context) }
+            let verifier = options.trustStore.map { _ in ChainVerifier(authorities: contents.authorities) }
+            state.withLock { state in
+                state.contents = contents
+                state.context = context
+                state.verifier = verifier
+                state.trouble = nil
+            }
             logger.info("loaded a new certificate", metadata: ["section": "\(options.section)"])
         } catch {
             let isKnown = state.withLock { state in
@@ -71,7 +119,16 @@ package final class TLSCertificates: Sendable {
     package func watch(on eventLoop: any EventLoop, logger: Logger) {
         let interval = TLSCertificates.interval
         eventLoop.scheduleRepeatedAsyncTask(initialDelay: interval, delay: interval) { [self] _ in
-            NIOThreadPool.singleton.runIfActive(eventLoop: eventLoop) { [self] in reload(logger: logger) }
+            NIOThreadPool.singleton.runIfActive(eventLoop: eventLoop) { [self] in reloadFiles(logger: logger) }
+        }
+        guard let seconds = options.trustStore?.refreshInterval else { return }
+        // The first run logs the problems of the files that were read at the start.
+        eventLoop.scheduleRepeatedAsyncTask(initialDelay: .zero, delay: .seconds(Int64(max(seconds, 1)))) {
+            [self] task in
+            if seconds == 0 { task.cancel() }
+            return NIOThreadPool.singleton.runIfActive(eventLoop: eventLoop) { [self] in
+                reloadTrustStore(logger: logger)
+            }
         }
     }
 
@@ -104,7 +161,7 @@ package final class TLSCertificates: Sendable {
                 guard let password = options.password else { return try NIOSSLPrivateKey(file: file, format: .pem) }
                 return try NIOSSLPrivateKey(file: file, format: .pem) { $0(password.utf8) }
             },
-            authorities: options.verifiesPeer
+            authorities: options.verifiesPeer && (options.trustStore == nil || options.authorityFile != nil)
                 ? try read(options.authorityFile, "\(options.section).cacertfile") {
                     try NIOSSLCertificate.fromPEMFile($0)
                 } : [])
@@ -137,7 +194,8 @@ package final class TLSCertificates: Sendable {
             configuration.trustRoots = .certificates(contents.authorities)
             configuration.certificateVerification =
                 options.requiresCertificate ? .noHostnameVerification : .optionalVerification
-            configuration.sendCANameList = true
+            // Some clients present a certificate only if its issuer is in this list.
+            configuration.sendCANameList = options.trustStore == nil
         }
         do {
             return try NIOSSLContext(configuration: configuration)

@@ -1,0 +1,42 @@
+import Gateway
+
+// The keys of RabbitMQ's trust store plugin. They are in effect only if that plugin is enabled.
+extension ServerConfiguration {
+    private static let directoryKey = "trust_store.directory"
+    private static let intervalKey = "trust_store.refresh_interval"
+
+    /// `settleTrustStore` reads the values.
+    static let trustStoreKeys: [String: Parser] = [directoryKey: { _, _ in nil }, intervalKey: { _, _ in nil }]
+
+    /// Applies the trust store to `ssl_options`. Other sections do not inherit it, as in RabbitMQ.
+    mutating func settleTrustStore(_ settings: [Setting], _ problems: inout [ConfigurationError]) {
+        let own = settings.filter { $0.key.hasPrefix("trust_store.") }
+        guard listeners.plugins.contains("rabbitmq_trust_store") else {
+            for setting in own where ServerConfiguration.trustStoreKeys[setting.key] != nil {
+                warnings.append(
+                    "\(setting.origin): \(setting.key) has no effect: rabbitmq_trust_store is not in enabled_plugins")
+            }
+            return
+        }
+        var options = TrustStoreOptions(directory: dataDirectory + "/trust_store/whitelist")
+        for setting in own {
+            var expected: String?
+            if setting.key == ServerConfiguration.directoryKey {
+                options.directory = setting.value
+                if setting.value.isEmpty { expected = "a directory" }
+            } else if setting.key == ServerConfiguration.intervalKey {
+                options.refreshInterval = UInt32(setting.value) ?? 0
+                if UInt32(setting.value) == nil { expected = "seconds, 0 for never" }
+            } else if setting.key.hasPrefix("trust_store.providers.") {
+                let isFile = ["file", "rabbit_trust_store_file_provider"].contains(setting.value)
+                if !isFile { expected = "file, because certificates are read only from a directory" }
+            }
+            if let expected {
+                problems.append(ConfigurationError("\(setting.origin): \(setting.shown): expected \(expected)"))
+            }
+        }
+        tls.trustStore = options
+        tls.verifiesPeer = true
+        tls.requiresCertificate = true
+    }
+}
