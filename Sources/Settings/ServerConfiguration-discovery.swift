@@ -78,7 +78,6 @@ extension ServerConfiguration {
         }
         let name = hasNodeName ? nodeName : machine.nodeName ?? (machine.hostName.isEmpty ? nodeName : machine.hostName)
         nodeName = String(name.map { $0 == "@" ? "-" : $0 })
-        hasNodeName = true
         if !DiscoveryOptions.isValid(nodeName: nodeName) {
             problems.append(located("node.name = \(name): expected at most 253 ASCII characters without spaces"))
         }

@@ -122,10 +122,7 @@ extension ServerConfiguration {
     // MARK: The node
 
     private static let table: [String: Parser] = [
-        "node.name": { configuration, value in
-            configuration.hasNodeName = true
-            return text(\.nodeName)(&configuration, value)
-        },
+        "node.name": text(\.nodeName),
         "data_dir": text(\.dataDirectory),
         "cluster_name": text(\.clusterName),
         "load_definitions": text(\.definitions),

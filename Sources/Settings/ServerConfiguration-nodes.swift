@@ -37,6 +37,9 @@ package struct Machine: Sendable {
 extension ServerConfiguration {
     static let nodePrefix = "cluster_formation.classic_config.nodes."
 
+    /// Whether `node.name` was given.
+    var hasNodeName: Bool { hasOrigins["node.name"] != nil }
+
     static func nodeParser(_ key: String) -> Parser? {
         guard key.hasPrefix(nodePrefix) else { return nil }
         let number = UInt16(key.dropFirst(nodePrefix.count)) ?? 0

@@ -67,8 +67,6 @@ package struct ServerConfiguration: Sendable {
     var hasMechanisms = false
     /// `management.tcp` was given.
     var hasPlainManagement = false
-    /// `node.name` was given.
-    var hasNodeName = false
     /// Where each key was set.
     var hasOrigins: [String: String] = [:]
     /// Which of `nodes` this server is.
