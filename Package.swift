@@ -178,7 +178,8 @@ let package = Package(
         module(
             "Management",
             [
-                "AMQP", "CHeap", "CConsoleFiles", "CPlatform", "Gateway", "History", "Links", "LogStore",
+                "AMQP", "Authentication", "CHeap", "CConsoleFiles", "CPlatform", "Gateway", "History", "Links",
+                "LogStore",
                 "ManagementFormat", "Messages", "PeerLink", "Primitives", "QueueHost", "QuorumQueue", "Replication",
                 "MQTT", "MQTTHost", "MQTTServer", "MQTTStore", "StreamLog", "Topology",
                 hummingbird, hummingbirdCore, nioCore, nioHTTP1, nioPosix, nioSSL, logging,

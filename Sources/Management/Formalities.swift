@@ -8,6 +8,7 @@ import Topology
 /// What RabbitMQ's tools ask for before they get to their business.
 struct Formalities {
     let view: NodeView
+    let isOAuthEnabled: Bool
 
     private struct Name: ResponseEncodable {
         var name: String
@@ -17,8 +18,8 @@ struct Formalities {
         var status = "ok"
     }
 
-    private struct Authentication: ResponseEncodable {
-        var oauth_enabled = false
+    private struct LoginSettings: ResponseEncodable {
+        var oauth_enabled: Bool
     }
 
     func addRoutes(to group: RouterGroup<ManagementContext>) {
@@ -29,7 +30,7 @@ struct Formalities {
             let name = try await request.json(context).text(of: "name")
             return try await Parameters(view: view).put(Topology.clusterNameParameter, .string(name), context.principal)
         }
-        group.get("auth") { _, _ in Authentication() }
+        group.get("auth") { _, _ in LoginSettings(oauth_enabled: isOAuthEnabled) }
         // There are none.
         for path in ["extensions", "deprecated-features", "deprecated-features/used"] {
             group.get(RouterPath(path)) { _, _ in [String]() }

@@ -20,11 +20,10 @@ package struct ManagementServer: Sendable {
     ///   - view: the node that is looked into.
     ///   - certificates: all that the node has.
     ///   - trustedOrigins: whose pages may ask for changes besides the node's own.
-    ///   - acceptsBasic: false if requests need a token.
     ///   - connectionLimit: of all listeners; who comes beyond it waits until another goes.
     package init(
         view: NodeView, listeners: [ManagementListener], certificates: [TLSCertificates], trustedOrigins: [String] = [],
-        acceptsBasic: Bool = true, connectionLimit: Int = .max, logger: Logger
+        logins: ManagementLogins, connectionLimit: Int = .max, logger: Logger
     ) {
         self.view = view
         patterns = PatternWatch(view: view, logger: logger)
@@ -37,8 +36,9 @@ package struct ManagementServer: Sendable {
         let checks = HealthChecks(view: view, managementListeners: listeners, certificates: certificates)
         checks.addOpenRoutes(to: api)
         let origins = TrustedOrigins(trustedOrigins)
+        LoginRoutes(logins: logins, origins: origins).addRoutes(to: router)
         let restricted = api.add(
-            middleware: RequestAuthentication(view: view, origins: origins, acceptsBasic: acceptsBasic))
+            middleware: RequestAuthentication(view: view, origins: origins, acceptsBasic: logins.acceptsBasic))
         restricted.add(middleware: CurrentMetadata(view: view))
         checks.addRoutes(to: restricted)
         Overview(view: view, managementListeners: listeners).addRoutes(to: restricted)
@@ -51,7 +51,7 @@ package struct ManagementServer: Sendable {
         Failovers(view: view).addRoutes(to: restricted)
         Latencies(view: view).addRoutes(to: restricted)
         Traces(view: view).addRoutes(to: restricted)
-        Formalities(view: view).addRoutes(to: restricted)
+        Formalities(view: view, isOAuthEnabled: !logins.providers.isEmpty).addRoutes(to: restricted)
         VirtualHosts(view: view).addRoutes(to: restricted)
         Users(view: view).addRoutes(to: restricted)
         LoginTests(view: view).addRoutes(to: restricted)

@@ -1,3 +1,5 @@
+package import Authentication
+
 /// What the management port allows and keeps, wherever it listens.
 package struct ManagementOptions: Hashable, Sendable {
     /// `management.trusted_origins`: whose pages may ask for changes besides the node's own.
@@ -6,4 +8,5 @@ package struct ManagementOptions: Hashable, Sendable {
     package var historyMemory = 64 << 20
     /// False with `management.disable_basic_auth`: the HTTP API then accepts only tokens.
     package var acceptsBasic = true
+    package var consoleLogin = ConsoleLoginOptions()
 }

@@ -6,11 +6,7 @@ extension RabbitMQKeys {
             "password validation rules are not supported", unless: "rabbit_credential_validator_accept_everything",
             keys: ["credential_validator.validation_backend"]),
         refused(
-            "the console and the HTTP API support only logins with a user name and password", unless: "false",
-            keys: [
-                "management.enable_uaa", "management.oauth_disable_basic_auth",
-                "management.oauth_enabled",
-            ]),
+            "use management.oauth_enabled, as in RabbitMQ 4", unless: "false", keys: ["management.enable_uaa"]),
         refused(
             "metrics are served on the management port without authentication", unless: "false",
             keys: ["prometheus.authentication.enabled"]),

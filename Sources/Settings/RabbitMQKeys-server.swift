@@ -84,11 +84,7 @@ extension RabbitMQKeys {
             "management.listener.ssl is not true", unless: "none",
             keys: ["management.listener.ssl_opts", "management.listener.ssl_opts.*"]),
         passedOver("metrics are served on the management port", keys: ["prometheus.*"]),
-        passedOver(
-            "Warren supports only its internal user database",
-            keys: [
-                "management.oauth_*", "management.uaa_*",
-            ]),
+        passedOver("use management.oauth_*, as in RabbitMQ 4", keys: ["management.uaa_*"]),
         passedOver(
             "certificates are read only from trust_store.directory", unless: "file", keys: ["trust_store.*"]),
         passedOver("use anonymous_login_user, as in RabbitMQ 4", keys: ["amqp1_0.default_user"]),

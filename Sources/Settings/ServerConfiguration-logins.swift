@@ -4,15 +4,23 @@ import Gateway
 // The keys of the login backends. Whether one is in effect depends on `auth_backends`, so they are read together.
 extension ServerConfiguration {
     static func loginParser(_ key: String) -> Parser? {
-        guard BackendConfiguration.owns(key) else { return nil }
+        guard BackendConfiguration.owns(key) || key.hasPrefix(ConsoleLoginOptions.keyPrefix) else { return nil }
         return { _, _ in nil }
     }
 
     mutating func settleLogins(_ settings: [Setting], _ problems: inout [ConfigurationError]) {
         let own = settings.filter { BackendConfiguration.owns($0.key) }
         let count = problems.count
-        for setting in (0...2).flatMap({ rank in own.filter { BackendConfiguration.rank(of: $0.key) == rank } }) {
-            switch loginBackends.apply(setting.key, setting.value) {
+        let console = settings.filter { $0.key.hasPrefix(ConsoleLoginOptions.keyPrefix) }
+        var ordered = (0...2).flatMap { rank in own.filter { BackendConfiguration.rank(of: $0.key) == rank } }
+        ordered += console.filter { $0.key == ConsoleLoginOptions.enablingKey }
+        ordered += console.filter { $0.key != ConsoleLoginOptions.enablingKey }
+        for setting in ordered {
+            let outcome =
+                BackendConfiguration.owns(setting.key)
+                ? loginBackends.apply(setting.key, setting.value)
+                : managementOptions.consoleLogin.apply(setting.key, setting.value)
+            switch outcome {
             case .applied: break
             case .ignored(let reason): warnings.append("\(setting.origin): \(setting.key) has no effect: \(reason)")
             case .invalid(let expected):
@@ -26,5 +34,9 @@ extension ServerConfiguration {
         }
         // An invalid value would also be reported as missing.
         if problems.count == count { problems += loginBackends.problems.map { located($0) } }
+        if problems.count == count {
+            let backend = loginBackends.options(OAuth2Options.self)
+            problems += managementOptions.consoleLogin.problems(with: backend).map { located($0) }
+        }
     }
 }

@@ -54,6 +54,7 @@ struct Server: Service {
     }
 
     private func run(_ configuration: ServerConfiguration, discovery: PeerDiscovery?) async throws {
+        let managementLogins = try configuration.managementLogins()
         let own = try configuration.ownNode()
         let certificates = try ServerCertificates(configuration)
         for warning in certificates.warnings { logger.warning("\(warning)") }
@@ -81,7 +82,7 @@ struct Server: Service {
         let management = ManagementServer(
             view: view, listeners: certificates.managementListeners(configuration),
             certificates: certificates.all, trustedOrigins: configuration.managementOptions.trustedOrigins,
-            acceptsBasic: configuration.managementOptions.acceptsBasic,
+            logins: managementLogins,
             connectionLimit: managementLimit, logger: logger)
         // Before the node can start anew: a handler that came later would undo that the signal is ignored then.
         let hangups = await UnixSignalsSequence(trapping: .sighup)
@@ -269,6 +270,13 @@ extension ResourceReading {
 }
 
 extension ServerConfiguration {
+    func managementLogins() throws(ConfigurationError) -> ManagementLogins {
+        let console = managementOptions.consoleLogin
+        return ManagementLogins(
+            acceptsBasic: managementOptions.acceptsBasic, hidesPasswordForm: console.hidesPasswordForm,
+            providers: try ConsoleLogin.all(console, backend: loginBackends.options(OAuth2Options.self)))
+    }
+
     /// Returns the configuration with its login backends, which read the files that their settings name.
     func withLoginBackends(logger: Logger) throws(ConfigurationError) -> ServerConfiguration {
         var configuration = self

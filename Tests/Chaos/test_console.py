@@ -135,7 +135,7 @@ def test_every_page_is_whole_and_readable(queue, page, width):
     page.log_in()
     loaded = page.script("return performance.getEntries().map(entry => [entry.name, entry.encodedBodySize ?? 0])")
     size = sum(size for name, size in loaded if "/api/" not in name)
-    assert 100_000 < size < 200_000
+    assert 100_000 < size < 203_000
     with connect(1, client_properties={"connection_name": queue}) as connection:
         connection.channel().basic_consume(queue, lambda *_: None)
         own = next(one["name"] for one in ask("connections") if one.get("user_provided_name") == queue)

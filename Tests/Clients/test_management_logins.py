@@ -29,7 +29,8 @@ class Backend(http.server.BaseHTTPRequestHandler):
             tags = USERS.get((asked["username"], asked.get("password")))
             answer = f"allow {tags}" if tags else "deny"
         else:
-            answer = "allow" if asked["vhost"] in ("/", "shop") and asked.get("permission", "read") == "read" else "deny"
+            is_allowed = asked["vhost"] in ("/", "shop") and asked.get("permission", "read") == "read"
+            answer = "allow" if is_allowed else "deny"
         self.send_response(200)
         self.send_header("Content-Length", str(len(answer)))
         self.end_headers()

@@ -1,4 +1,4 @@
-// The management API with the user's name and password, which stay in this tab.
+// The management API with the user's password or token, which stays in this tab.
 
 /**
  * An object of the API's JSON.
@@ -41,8 +41,26 @@ export const basic = (name, password) => "Basic " + btoa(octets(name + ":" + pas
 
 export function logOut() {
   authorization = null
-  sessionStorage.removeItem("authorization")
+  for (const key of ["authorization", "renewal"]) sessionStorage.removeItem(key)
 }
+
+/** @type {Promise<void> | null} */
+let renewing = null
+
+/** @param {Item} tokens what the node got from the identity provider */
+export function keep({ access_token, renewal }) {
+  sessionStorage.setItem("authorization", authorization = "Bearer " + access_token)
+  sessionStorage.setItem("renewal", JSON.stringify(renewal))
+}
+
+/**
+ * Requests share one renewal, because a refresh token may work only once.
+ * @param {Item} grant
+ */
+const renew = grant => renewing ??= post("warren/login/token", grant).then(
+  tokens => { if (authorization) keep(tokens) },
+  error => { if (error.status && error.status < 500) logOut(); else throw error },
+).finally(() => renewing = null)
 
 /**
  * Keeps credentials once they have proved good, and throws when they have not.
@@ -52,22 +70,22 @@ export function logOut() {
 export async function logIn(offered, proof = "whoami", isGood = () => true) {
   const answer = JSON.parse(await request("GET", proof, { headers: { authorization: offered } }))
   if (!isGood(answer)) throw new Refusal(401, "Login failed")
-  authorization = offered
-  sessionStorage.setItem("authorization", offered)
+  sessionStorage.setItem("authorization", authorization = offered)
 }
 
 /**
  * The text of an answer.
  * @param {string} method @param {string} path
  * @param {{body?: BodyInit, headers?: Record<string, string>, seconds?: number}} options
+ * @returns {Promise<string>}
  */
-export async function request(method, path, { body, headers, seconds = 15 } = {}) {
-  const patience = new AbortController()
-  const timer = setTimeout(() => patience.abort(), seconds * 1000)
+export async function request(method, path, { body, headers, seconds = 15 } = {}, mayRenew = true) {
+  const sent = authorization, deadline = new AbortController()
+  const timer = setTimeout(() => deadline.abort(), seconds * 1000)
   let answer, text
   try {
     answer = await fetch("api/" + path, {
-      method, body, credentials: "omit", cache: "no-store", signal: patience.signal,
+      method, body, credentials: "omit", cache: "no-store", signal: deadline.signal,
       headers: { authorization: authorization ?? "", ...body && { "content-type": "application/json" }, ...headers },
     })
     text = await answer.text()
@@ -82,8 +100,13 @@ export async function request(method, path, { body, headers, seconds = 15 } = {}
   if (answer.ok) return text
   let value
   try { value = JSON.parse(text) } catch { /* no JSON: the status says enough */ }
-  // The password has changed, or the user is gone.
-  if (answer.status === 401 && value?.reason === "Login failed" && !headers?.authorization) logOut()
+  // The token has expired, the password has changed, or the user is gone.
+  if (answer.status === 401 && value?.reason === "Login failed" && !headers?.authorization) {
+    const grant = mayRenew && JSON.parse(sessionStorage.getItem("renewal") ?? "null")
+    if (grant && sent === authorization) await renew(grant)
+    if (grant && authorization) return request(method, path, { body, headers, seconds }, false)
+    logOut()
+  }
   throw new Refusal(answer.status, value?.reason ?? (answer.statusText || `status ${answer.status}`), value)
 }
 

@@ -1,8 +1,8 @@
 // The one page: the login, which part is shown, and the keys that lead about.
 
 import { accessPage } from "./access.js"
-import { route } from "./address.js"
-import { basic, credentials, logIn, logOut, statusOf } from "./api.js"
+import { parameter, route } from "./address.js"
+import { basic, credentials, get, keep, logIn, logOut, post, statusOf } from "./api.js"
 import { clientsPage, connectionPage } from "./clients.js"
 import { definitionsPage } from "./definitions.js"
 import { byID, fill, h } from "./dom.js"
@@ -96,7 +96,7 @@ async function enter() {
   show()
 }
 
-function ask() {
+async function ask() {
   const login = form("Log in", "Log in", [
     field("User", "name", { required: true, autocomplete: "username" }),
     field("Password", "password", { type: "password", autocomplete: "current-password" }),
@@ -104,13 +104,34 @@ function ask() {
     await logIn(basic(name, password))
     enter()
   }, { keeps: true })
-  fill(content, h("div", { class: "login" }, h("h1", null, "Log in"), login))
+  /** @type {{password: boolean, resources: {id: string, label: string}[]}} */
+  const { password, resources } = await get("warren/login").catch(() => ({ password: true, resources: [] }))
+  if (credentials()) return
+  fill(content, h("div", { class: "login" }, h("h1", null, "Log in"),
+    resources.map(({ id, label }) => form(label, "Log in to " + label, [], async () => {
+      const start = await post("warren/login/start", { resource: id, console: new URL(".", location.href) })
+      sessionStorage.setItem("login", JSON.stringify({ ...start, hash: location.hash }))
+      location.assign(start.url)
+    })), password ? login : !resources.length && h("p", null, "This node accepts only tokens.")))
   login.querySelector("input")?.focus()
+}
+
+/** Takes the identity provider's answer. */
+async function finishLogin() {
+  const start = JSON.parse(sessionStorage.getItem("login") ?? "{}")
+  const [state, code, error] = ["state", "code", "error"].map(parameter)
+  sessionStorage.removeItem("login")
+  history.replaceState(null, "", start.hash || "#/")
+  if (state !== start.state) throw Error("This login did not begin in this tab. Try again.")
+  if (!code) throw Error("The identity provider refused the login: " + error)
+  keep(await post("warren/login/token", { ...start.grant, code }))
 }
 
 // The link's own address would be taken for a page's.
 byID("skip").onclick = event => { event.preventDefault(); content.focus() }
-if (credentials()) {
+if (route()[0] === "login") {
+  finishLogin().then(enter, error => credentials() ? enter() : (ask(), tell(complaint(error), true)))
+} else if (credentials()) {
   enter()
 } else {
   ask()

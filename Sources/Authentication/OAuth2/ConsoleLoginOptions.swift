@@ -1,0 +1,120 @@
+/// The `management.oauth_*` settings: how the console logs its users in at an identity provider.
+package struct ConsoleLoginOptions: Hashable, Sendable {
+    /// The console's registration at a provider.
+    struct Client: Hashable, Sendable {
+        var id: String?
+        var secret: String?
+        var scopes: String?
+        var providerURL: String?
+        var metadataURL: String?
+        var authorizationParameters: [String: String] = [:]
+        var tokenParameters: [String: String] = [:]
+    }
+
+    /// A resource server that the login page offers.
+    struct Resource: Hashable, Sendable {
+        var id: String
+        var label: String?
+        var isDisabled = false
+        var client = Client()
+    }
+
+    package static let keyPrefix = "management.oauth_"
+    /// Must be applied first, because the other keys are read only if it is true.
+    package static let enablingKey = keyPrefix + "enabled"
+
+    package private(set) var isEnabled = false
+    /// Whether the login page has no form for a password. The HTTP API is not affected.
+    package private(set) var hidesPasswordForm = true
+    private var common = Client()
+    /// By the name in their keys.
+    private var named: [String: Resource] = [:]
+
+    package init() {}
+
+    /// - Parameter key: with its prefix.
+    package mutating func apply(_ key: String, _ value: String) -> KeyOutcome {
+        if key == ConsoleLoginOptions.enablingKey { return .flag(value, &isEnabled) }
+        guard isEnabled else { return .ignored(reason: "\(ConsoleLoginOptions.enablingKey) is not true") }
+        // A backslash makes a dot part of a name.
+        let path = key.replacing("\\.", with: "\n").split(separator: ".").dropFirst().map {
+            String($0).replacing("\n", with: ".")
+        }
+        if path == ["oauth_disable_basic_auth"] { return .flag(value, &hidesPasswordForm) }
+        guard path.count > 2, path[0] == "oauth_resource_servers" else { return common.apply(path, value) }
+        var resource = named[path[1]] ?? Resource(id: path[1])
+        defer { named[path[1]] = resource }
+        switch Array(path[2...]) {
+        case ["id"]: resource.id = value
+        case ["label"]: resource.label = value
+        case ["disabled"]: return .flag(value, &resource.isDisabled)
+        case let rest: return resource.client.apply(rest, value)
+        }
+        return .applied
+    }
+
+    /// The backend's resource servers that have a client ID and are not disabled.
+    func resources(of backend: OAuth2Options) -> [Resource] {
+        backend.resourceServerIDs.map { id in
+            var resource = named.sorted { $0.key < $1.key }.first { $0.value.id == id }?.value ?? Resource(id: id)
+            resource.client.inherit(from: common)
+            return resource
+        }.filter { !$0.isDisabled && $0.client.id != nil }
+    }
+
+    /// What is wrong with the settings together. Each line begins with the key that it is about.
+    ///
+    /// - Parameter backend: nil if it is not in use.
+    package func problems(with backend: OAuth2Options?) -> [String] {
+        let (prefix, enabling) = (ConsoleLoginOptions.keyPrefix, ConsoleLoginOptions.enablingKey)
+        guard isEnabled else { return [] }
+        guard let backend else { return ["\(enabling) needs oauth2 in auth_backends"] }
+        var problems = named.filter { !$0.value.isDisabled && !backend.resourceServerIDs.contains($0.value.id) }.map {
+            "\(prefix)resource_servers.\($0.key): auth_oauth2 has no resource server '\($0.value.id)'"
+        }.sorted()
+        let offered = resources(of: backend)
+        if offered.isEmpty { problems.append("\(enabling) needs \(prefix)client_id and an enabled resource server") }
+        for resource in offered where resource.client.providerURL == nil && resource.client.metadataURL == nil {
+            let provider = backend.provider(ofResourceServer: resource.id).options
+            if provider.issuer == nil && (provider.endpoints.authorization == nil || provider.endpoints.token == nil) {
+                problems.append("\(enabling) needs \(prefix)provider_url or an issuer for '\(resource.id)'")
+            }
+        }
+        return problems
+    }
+}
+
+extension ConsoleLoginOptions.Client {
+    fileprivate mutating func apply(_ path: [String], _ value: String) -> KeyOutcome {
+        switch (path.first ?? "", path.count) {
+        case ("oauth_client_id", 1): id = value
+        case ("oauth_client_secret", 1):
+            guard !value.hasPrefix("encrypted:") else { return .unsupported(reason: "encrypted values cannot be read") }
+            secret = value
+        case ("oauth_scopes", 1): scopes = value
+        case ("oauth_provider_url", 1), ("oauth_metadata_url", 1):
+            guard HTTPURL(value)?.isSecure == true else { return .invalid(expected: "an https:// URL") }
+            if path[0] == "oauth_provider_url" { providerURL = value } else { metadataURL = value }
+        case ("oauth_authorization_endpoint_params", 2): authorizationParameters[path[1]] = value
+        case ("oauth_token_endpoint_params", 2): tokenParameters[path[1]] = value
+        case ("oauth_response_type", 1):
+            if value != "code" { return .ignored(reason: "the console always uses the authorization code flow") }
+        case ("oauth_initiated_logon_type", 1):
+            if value == "idp_initiated" { return .unsupported(reason: "a login must begin at the console") }
+            if value != "sp_initiated" { return .invalid(expected: "sp_initiated") }
+        default: return .unknown
+        }
+        return .applied
+    }
+
+    fileprivate mutating func inherit(from common: Self) {
+        // A secret belongs to its client ID, and must not go to another client's provider.
+        if id == nil || id == common.id { secret = secret ?? common.secret }
+        if providerURL == nil { metadataURL = metadataURL ?? common.metadataURL }
+        id = id ?? common.id
+        scopes = scopes ?? common.scopes
+        providerURL = providerURL ?? common.providerURL
+        authorizationParameters.merge(common.authorizationParameters) { own, _ in own }
+        tokenParameters.merge(common.tokenParameters) { own, _ in own }
+    }
+}

@@ -1,0 +1,109 @@
+import CCrypto
+package import Gateway
+import ManagementFormat
+import Topology
+
+/// The console's client at the identity provider of one resource server: the authorization code flow (RFC 6749) with
+/// PKCE (RFC 7636).
+///
+/// The node does this in place of the browser, which must not learn the client secret and has no SHA-256 on plain HTTP.
+/// The browser keeps the state and the verifier, so each step may go to another node.
+package struct ConsoleLogin: Sendable {
+    package enum Grant: Sendable {
+        case code(String, verifier: String, redirectURI: String)
+        case refreshToken(String)
+    }
+
+    /// The ID of the resource server.
+    package let id: String
+    package let label: String
+    private let client: ConsoleLoginOptions.Client
+    private let provider: OAuth2Client
+
+    /// Returns the logins that the console offers. It reads the files that the providers' TLS settings name.
+    package static func all(
+        _ options: ConsoleLoginOptions, backend: OAuth2Options?
+    ) throws(ConfigurationError) -> [ConsoleLogin] {
+        guard options.isEnabled, let backend else { return [] }
+        var logins: [ConsoleLogin] = []
+        for resource in options.resources(of: backend) {
+            logins.append(
+                ConsoleLogin(
+                    id: resource.id, label: resource.label ?? resource.id, client: resource.client,
+                    provider: try OAuth2Client(backend, resourceServer: resource.id)))
+        }
+        return logins
+    }
+
+    /// Returns where the browser goes to log in, and what it must keep until it comes back.
+    package func begin(redirectURI: String) async throws(LoginRefusal) -> (url: String, state: String, verifier: String)
+    {
+        let (state, verifier) = (ConsoleLogin.randomText(), ConsoleLogin.randomText())
+        var digest = [UInt8](repeating: 0, count: 32)
+        guard EVP_Digest(verifier, verifier.utf8.count, &digest, nil, EVP_sha256(), nil) == 1 else {
+            throw .unavailable("SHA-256 is not available")
+        }
+        let own = [
+            "response_type": "code", "client_id": client.id ?? "", "redirect_uri": redirectURI,
+            "scope": client.scopes ?? "openid profile", "state": state,
+            "code_challenge": ConsoleLogin.base64URL(digest), "code_challenge_method": "S256",
+        ]
+        let parameters = client.authorizationParameters.merging(own) { $1 }.sorted { $0.key < $1.key }
+        guard let endpoint = try await endpoints().authorization else {
+            throw .unavailable("the provider has no https:// authorization endpoint")
+        }
+        let url = endpoint.appending(parameters.map { ($0.key, Array($0.value.utf8)) })
+        return (url.origin + url.target, state, verifier)
+    }
+
+    /// Exchanges a code or a refresh token for an access token, and a refresh token if the provider issues one.
+    package func redeem(_ grant: Grant) async throws(LoginRefusal) -> (access: String, refresh: String?) {
+        var own: [String: String] =
+            switch grant {
+            case .code(let code, let verifier, let uri):
+                ["grant_type": "authorization_code", "code": code, "code_verifier": verifier, "redirect_uri": uri]
+            case .refreshToken(let token): ["grant_type": "refresh_token", "refresh_token": token]
+            }
+        own["client_id"] = client.id
+        own["client_secret"] = client.secret
+        let form = client.tokenParameters.merging(own) { $1 }.sorted { $0.key < $1.key }
+        guard let endpoint = try await endpoints().token else {
+            throw .unavailable("the provider has no https:// token endpoint")
+        }
+        let answer: (status: Int, body: [UInt8])
+        do {
+            answer = try await provider.post(form: form.map { ($0.key, $0.value) }, to: endpoint)
+        } catch {
+            throw .unavailable("\(error)")
+        }
+        let members = try? JSONText.value(inBytes: answer.body)
+        if answer.status == 400 || answer.status == 401 {
+            // Only the standard codes are passed on, because other text might repeat the request.
+            let code = ConsoleLogin.errorCodes.first { $0 == members?["error"]?.string }
+            throw .refused(code ?? "HTTP status \(answer.status)")
+        }
+        guard answer.status == 200, let access = members?["access_token"]?.string else {
+            throw .unavailable("\(endpoint): HTTP status \(answer.status) without an access token")
+        }
+        return (access, members?["refresh_token"]?.string)
+    }
+
+    private static let errorCodes = [
+        "invalid_request", "invalid_client", "invalid_grant", "unauthorized_client", "unsupported_grant_type",
+        "invalid_scope",
+    ]
+
+    private func endpoints() async throws(LoginRefusal) -> OAuth2Endpoints {
+        do {
+            return try await provider.endpoints(providerURL: client.providerURL, metadataURL: client.metadataURL)
+        } catch {
+            throw .unavailable("\(error)")
+        }
+    }
+
+    private static func randomText() -> String { base64URL((0..<32).map { _ in UInt8.random(in: .min ... .max) }) }
+
+    private static func base64URL(_ bytes: [UInt8]) -> String {
+        Base64.encode(bytes).replacing("+", with: "-").replacing("/", with: "_").replacing("=", with: "")
+    }
+}
