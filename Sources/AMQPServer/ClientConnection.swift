@@ -80,6 +80,7 @@ package final class ClientConnection: ProtocolAdapter {
                 offset = ProtocolHeader.octets.count
                 stage = .handshake
                 let configuration = broker.configuration
+                parser.maximumFrameSize = max(parser.maximumFrameSize, configuration.logins.frameSize)
                 let start = handshake.start(
                     configuration: configuration,
                     cluster: broker.node.topology.announcedName(configured: configuration.clusterName),

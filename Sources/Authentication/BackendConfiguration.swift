@@ -13,7 +13,6 @@ package struct BackendConfiguration: Sendable {
 
         /// - Parameter role: what follows the position in the key: nothing, `authn` or `authz`.
         mutating func set(role: Substring?, to value: String) -> KeyOutcome {
-            guard role == nil || role == "authn" || role == "authz" else { return .unknown }
             guard let name = BackendConfiguration.backendName(value) else {
                 return .invalid(expected: BackendConfiguration.knownNames.joined(separator: ", "))
             }
@@ -52,7 +51,7 @@ package struct BackendConfiguration: Sendable {
     }
 
     private static func backendName(_ value: String) -> String? {
-        let prefix = "rabbit_auth_backend_"
+        let (prefix, value) = ("rabbit_auth_backend_", value.lowercased())
         let name = value.hasPrefix(prefix) ? String(value.dropFirst(prefix.count)) : value
         return name == internalName || name == cacheName ? name : kinds.first { $0.names.contains(name) }?.names[0]
     }
@@ -74,13 +73,13 @@ package struct BackendConfiguration: Sendable {
         for (prefix, path) in [(prefixes.all, \Self.chain), (prefixes.http, \Self.httpChain)]
         where key.hasPrefix(prefix) {
             let parts = key.dropFirst(prefix.count).split(separator: ".", maxSplits: 1)
-            guard let position = parts.first.flatMap({ UInt($0) }) else {
-                // Earlier releases took any such key that named the internal backend.
+            let role = parts.dropFirst().first
+            guard let position = parts.first.flatMap({ UInt($0) }), [nil, "authn", "authz"].contains(role) else {
+                // Released versions accept any such key that names the internal backend.
                 let isInternal = BackendConfiguration.backendName(value) == BackendConfiguration.internalName
-                return isInternal
-                    ? .ignored(reason: "its position is not a number") : .invalid(expected: "a number in the key")
+                return isInternal ? .ignored(reason: "it names no position in the chain") : .unknown
             }
-            return self[keyPath: path][position, default: Entry()].set(role: parts.dropFirst().first, to: value)
+            return self[keyPath: path][position, default: Entry()].set(role: role, to: value)
         }
         if key.hasPrefix(BackendConfiguration.cachePrefix) {
             guard namesInUse.contains(BackendConfiguration.cacheName) else { return .ignored(reason: unused) }
@@ -136,6 +135,7 @@ package struct BackendConfiguration: Sendable {
         }
         backends[BackendConfiguration.cacheName] = CacheBackend(
             backend(for: cached), lifetime: cacheLifetime, cachesRefusals: cachesRefusals)
+        if options(OAuth2Options.self) != nil { logins.frameSize = UInt32(WebToken.sizeLimit) + 8_192 }
         if !chain.isEmpty { logins.backends = chain.sorted { $0.key < $1.key }.map { backend(for: $0.value) } }
         if !httpChain.isEmpty {
             logins.httpBackends = httpChain.sorted { $0.key < $1.key }.map { backend(for: $0.value) }

@@ -102,7 +102,8 @@ package struct ClusterSearch: Sendable {
         }
         let silent = listed.filter { round.answers[$0] == nil }
         guard silent.isEmpty else {
-            return "no answer from \(list(silent.map(\.description))) over UDP; the nodes need the same cluster secret"
+            return "no answer from \(list(silent.map(\.description))) yet: "
+                + "the node is not running, UDP is blocked, or it has another cluster secret"
         }
         var members: [String: PeerAddress] = [:]
         for address in listed { members[round.answers[address]?.name ?? ""] = address }

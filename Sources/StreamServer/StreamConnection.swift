@@ -24,7 +24,8 @@ package final class StreamConnection: ProtocolAdapter {
         self.gateway = gateway
         output = gateway.output
         input = SerialInput(gateway)
-        frameLimit = Int(gateway.broker.configuration.stream.initialFrameMax)
+        let configuration = gateway.broker.configuration
+        frameLimit = Int(max(configuration.stream.initialFrameMax, configuration.logins.frameSize))
         handshake = StreamHandshake(self)
     }
 

@@ -66,7 +66,9 @@ import Topology
 
     @Test func theSummaryListsTheScopesInForce() throws {
         let claims = #"{"aud":"r","scope":"openid r.tag:monitoring r.read:a/b r.read:a x.read:c/d"}"#
-        #expect(try policy(claims).summary == ["read:a/b", "tag:monitoring"])
+        let ignored = "read:a (ignored: not PERMISSION:VHOST/NAME or tag:TAG)"
+        #expect(try policy(claims).summary == [ignored, "read:a/b", "tag:monitoring"])
+        #expect(try policy(#"{"aud":"r","scope":"read:a/b"}"#).summary.first?.hasPrefix("no scope begins") == true)
         #expect(try policy(#"{"aud":"r","scope":"read:a/b"}"#, ["scope_prefix": "''"]).summary == ["read:a/b"])
         #expect(try policy(#"{"aud":"r","scope":"a.b"}"#, ["scope_aliases.a.b": "r.tag:x"]).summary == ["tag:x"])
     }

@@ -1,14 +1,18 @@
 """Chains of login backends, the cache and the HTTP backend, with the clients of every protocol."""
 import base64
 import concurrent.futures
+import contextlib
 import json
 import ssl
+import struct
 import subprocess
 import urllib.error
 import urllib.request
 
+import mqtt_wire
 import pika
 import pytest
+import stream_wire
 from authority import Authority
 from conftest import Management
 from login_service import LoginService
@@ -116,6 +120,48 @@ def test_requests_have_the_parameters_of_rabbitmq(node, service, method):
     assert service.asked("topic") == [
         {**topic, "permission": permission, "routing_key": key}
         for permission, key in [("read", "a.#"), ("write", "a.b"), ("write", "a.c")]]
+
+
+def test_a_queue_can_get_its_name_from_the_server(node, service):
+    with connect(node(*CHAIN, *service.settings)) as connection:
+        arguments = {"x-dead-letter-exchange": "amq.direct"}
+        name = connection.channel().queue_declare("", exclusive=True, arguments=arguments).method.queue
+    assert [each["name"] for each in service.asked("resource")] == [name, name, "amq.direct"]
+
+
+def test_stream_metadata_and_large_super_streams_wait_for_the_service(node, service):
+    protocol, port = next(each for each in PROTOCOLS if each.is_stream), free_port()
+    server = node(*CHAIN, *service.settings, *protocol.listener(port))
+    assert server.put("queues/%2F/log", protocol.queue)[0] == 201
+    with protocol.open_stream(port) as stream:
+        client = stream_wire.StreamWire(stream)
+        client.log_in(**ALICE)
+        client.send(15, struct.pack(">I", 7) + stream_wire.texts(["log"]))
+        assert stream_wire.text("log") + b"\0\1" in client.expect(0x800F)[1]
+        names = stream_wire.texts([f"part-{number}" for number in range(130)])
+        assert client.request(29, stream_wire.text("wide") + names + names + stream_wire.table({}))[0] == 1
+
+
+def test_a_will_is_published_after_its_permission_has_been_forgotten(node, service):
+    """The large topics push the answer about the will out of the connection's memory."""
+    port = free_port()
+    node(*CHAIN, *service.settings, "auth_http.http_method=post", f"mqtt.listeners.tcp.1=127.0.0.1:{port}")
+    watcher, wire = mqtt_wire.MQTT.open(port), mqtt_wire.MQTT.open(port)
+    with contextlib.closing(watcher), contextlib.closing(wire):
+        watcher.connect().subscribe("will")
+        wire.connect("c", **ALICE, will=mqtt_wire.Will("will"))
+        for number in range(40):
+            wire.publish(f"{number}/" + "x" * 60_000)
+        wire.close()
+        assert watcher.payloads(1) == [b"gone"]
+
+
+def test_the_user_test_names_a_failure_of_the_service(node, service):
+    server = node(*CHAIN, service.settings[0])
+    done = subprocess.run(
+        [BINARY, "user", "test", "alice", "--node", f"http://127.0.0.1:{server.http}"], input="secret\n",
+        capture_output=True, text=True, check=True)
+    assert "failed to decide: auth_http.vhost_path is not set" in done.stdout
 
 
 def test_the_http_api_uses_the_backend(node, service):

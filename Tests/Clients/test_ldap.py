@@ -239,3 +239,15 @@ def test_only_a_node_that_uses_ldap_needs_the_library(broker, node, tmp_path, mo
         broker(PATTERN)
     assert "needs OpenLDAP's library libldap" in (tmp_path / "log").read_text()
     assert node().get("overview")[0] == 200
+
+
+def test_a_name_with_stray_spaces_is_refused(broker):
+    server = broker(PATTERN)
+    assert [admits(server, name, password("alice")) for name in ("alice", "alice ", " alice")] == [True, False, False]
+
+
+def test_a_misspelled_group_is_named_in_the_log(broker):
+    server = broker(PATTERN, f"groups.vhost=cn=typo,{GROUPS}", f"groups.tags.monitoring=cn=other-typo,{GROUPS}")
+    assert not admits(server, "alice")
+    for name in ("typo", "other-typo"):
+        wait_for(lambda name=name: f"the group 'cn={name},{GROUPS}' does not exist" in server.text())

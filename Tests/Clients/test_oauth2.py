@@ -1,5 +1,6 @@
 """Logins with OAuth 2 tokens that a local provider has signed."""
 import concurrent.futures
+import contextlib
 import hmac
 import json
 import subprocess
@@ -167,6 +168,15 @@ def shared(tmp_path_factory):
         server = Node(directory, *settings(provider, {**add_keys(provider), **SCOPE_SETTINGS}), *listeners)
         yield server, provider, ports
         server.stop()
+
+
+@pytest.mark.parametrize("protocol", ADAPTERS, ids=lambda each: each.name)
+def test_a_large_token_with_a_line_break_is_accepted(shared, protocol):
+    server, provider, ports = shared
+    token = provider.token(groups=[f"{number:036}" for number in range(600)])
+    with contextlib.closing((client := protocol.open(ports.get(protocol.name, server.amqp))).stream):
+        client.log_in("any", token + ("" if protocol.name == "stomp" else "\r\n"))
+    assert len(token) > 30_000
 
 
 def test_every_algorithm_and_source_of_keys_is_accepted(shared):

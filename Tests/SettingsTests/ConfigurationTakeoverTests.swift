@@ -22,7 +22,7 @@ import Testing
 
     @Test(arguments: [
         "auth_backends.1 = rabbit_auth_backend_internal", "proxy_protocol = FALSE", "proxy_protocol = \"false\"",
-        "vhost_max = infinity",
+        "vhost_max = infinity", "auth_backends.1 = Internal", "http_dispatch.auth_backends.1 = INTERNAL",
         "cluster_formation.peer_discovery_backend = classic_config", "ssl_options.secure_renegotiate = true",
         "max_connections = infinity", "consumer_max_per_channel = infinity", "handshake_timeout = infinity",
         "channel_max = 0", "max_channels_per_connection = 0", "frame_max = 0", "frame_max = 128KB", "heartbeat = 0",

@@ -2,7 +2,7 @@ import Primitives
 import Topology
 
 /// Evaluates queries against a directory.
-package struct LDAPEvaluator {
+package final class LDAPEvaluator {
     /// The most groups that one search for a nested group visits.
     private static let groupLimit = 1_000
     private static let anyEntry = "(objectClass=*)"
@@ -10,6 +10,8 @@ package struct LDAPEvaluator {
     private let directory: any LDAPDirectory
     private let variables: LDAPText.Variables
     private let groupBase: String
+    /// The first group that was not found although its DN has no variable, so that it is probably misspelled.
+    private(set) var missingGroup: String?
     private var userDN: String { variables["user_dn"] ?? "" }
 
     package init(_ directory: any LDAPDirectory, variables: LDAPText.Variables, groupBase: String) {
@@ -22,9 +24,10 @@ package struct LDAPEvaluator {
         switch query {
         case .constant(let value): return value
         case .exists(let dn): return try entry(dn, matches: LDAPEvaluator.anyEntry)
-        case .inGroup(let dn, let attribute): return try entry(dn, matches: LDAPText.filter(attribute, equals: userDN))
+        case .inGroup(let dn, let attribute):
+            return noting(group: dn, try entry(dn, matches: LDAPText.filter(attribute, equals: userDN)))
         case .inNestedGroup(let dn, let attribute, let scope):
-            return try isNestedMember(of: LDAPText.dn(dn, variables), attribute, scope)
+            return noting(group: dn, try isNestedMember(of: LDAPText.dn(dn, variables), attribute, scope))
         case .select(let branches):
             for branch in branches {
                 guard let value = variables[branch.variable] else { return nil }
@@ -43,6 +46,11 @@ package struct LDAPEvaluator {
                 LDAPEvaluator.search(expression, in: subjects)
             }
         }
+    }
+
+    private func noting(group: String, _ isMember: Bool?) -> Bool? {
+        if isMember == nil && !group.contains("${") { missingGroup = missingGroup ?? group }
+        return isMember
     }
 
     private func combine<Part>(_ parts: [Part], until decisive: Bool, _ test: (Part) throws -> Bool?) rethrows -> Bool?

@@ -6,11 +6,17 @@ package struct LDAPLogin: Sendable {
     package let name: String
     package let dn: String
     package private(set) var tags: [String] = []
+    /// What was wrong with a query for a tag.
+    private(set) var warning: String?
     /// The credentials for queries. They are the user's own unless `other_bind` is set.
     private let identity: LDAPIdentity
 
     /// Returns why a login is refused without asking a server, if it is.
     package static func refusal(user: String, password: [UInt8]?, _ options: LDAPOptions) -> LoginRefusal? {
+        // A directory ignores such spaces, which would give one user many names.
+        guard user.split(whereSeparator: \.isWhitespace).joined(separator: " ") == user else {
+            return .refused("the user name has leading, trailing or repeated white space")
+        }
         guard let password else {
             guard options.otherAccount.identity != nil else {
                 return .refused("a login without a password needs auth_ldap.other_bind")
@@ -63,6 +69,7 @@ package struct LDAPLogin: Sendable {
         variables["vhost"] = client.vhost
         let evaluator = LDAPEvaluator(directory, variables: variables, groupBase: options.groupBase ?? "")
         login.tags = try queries.filter { try evaluator.evaluate($0.query) == true }.map(\.tag)
+        login.warning = evaluator.missingGroup.map(describe(missingGroup:))
         return .success(login)
     }
 
@@ -88,7 +95,15 @@ package struct LDAPLogin: Sendable {
         }
         try LDAPLogin.bind(identity, directory)
         let evaluator = LDAPEvaluator(directory, variables: variables, groupBase: options.groupBase ?? "")
-        return try evaluator.evaluate(options.rules.query(LDAPRules.Subject(question))) == true
+        let answer = try evaluator.evaluate(options.rules.query(LDAPRules.Subject(question)))
+        if answer == nil, let group = evaluator.missingGroup {
+            throw LDAPFailure(LDAPLogin.describe(missingGroup: group))
+        }
+        return answer == true
+    }
+
+    private static func describe(missingGroup: String) -> String {
+        "the group '\(missingGroup)' does not exist or cannot be read"
     }
 
     /// A pattern without `=` yields no DN but a name such as `user@example.com`, in which nothing can be escaped.

@@ -93,6 +93,9 @@ package struct LDAPOptions: BackendOptions {
         case ("use_starttls", nil): return .flag(value, &usesStartTLS)
         case ("anon_auth", nil): return .flag(value, &allowsAnonymous)
         case ("ssl_options", let name?): return applyTLSKey(String(name), value)
+        case ("user_dn_pattern", nil) where !LDAPOptions.namesUser(value),
+            ("user_bind_pattern", nil) where optional != nil && !LDAPOptions.namesUser(value):
+            return .invalid(expected: "a pattern with ${username} or ${ad_user}")
         case ("user_dn_pattern", nil): userDNPattern = value
         case ("user_bind_pattern", nil): userBindPattern = optional
         case ("dn_lookup_attribute", nil):
@@ -118,6 +121,11 @@ package struct LDAPOptions: BackendOptions {
             return LDAPOptions.isHost(value) ? tls.apply(key, value) : .invalid(expected: "a host name")
         default: return tls.apply(key, value)
         }
+    }
+
+    /// Otherwise, every name would bind as the same entry.
+    private static func namesUser(_ pattern: String) -> Bool {
+        pattern.contains("${username}") || pattern.contains("${ad_user}")
     }
 
     private static func isHost(_ text: String) -> Bool {

@@ -8,6 +8,8 @@ struct ResourceServer: Sendable {
     let id: String
     let options: ResourceServerOptions
 
+    private var prefix: String { options.scopePrefix ?? id + "." }
+
     /// - Parameter token: its signature must have been verified.
     func principal(of token: WebToken, for client: LoginClient) throws(LoginRefusal) -> Principal {
         let scopes = self.scopes(in: .object(token.claims))
@@ -15,7 +17,7 @@ struct ResourceServer: Sendable {
             throw .refused("the token has more than \(ResourceServer.scopeLimit) scopes")
         }
         let texts = token.claims.compactMapValues(\.string)
-        let policy = ScopePolicy(scopes: scopes, variables: texts.mapValues { Array($0.utf8) })
+        let policy = ScopePolicy(scopes: scopes, prefix: prefix, variables: texts.mapValues { Array($0.utf8) })
         let name = (options.preferredClaims + ["sub", "client_id"]).compactMap { texts[$0] }.first ?? "unknown"
         return Principal(name: name, tags: policy.tags, grants: .external(Authorization(policy, for: client)))
     }
@@ -31,7 +33,7 @@ struct ResourceServer: Sendable {
         }
         let aliases = options.aliases
         scopes.formUnion(scopes.flatMap { aliases[$0] ?? [] })
-        let prefix = (options.scopePrefix ?? id + ".").utf8
+        let prefix = self.prefix.utf8
         let own = scopes.filter { $0.utf8.starts(with: prefix) }.map {
             String(decoding: $0.utf8.dropFirst(prefix.count), as: UTF8.self)
         }

@@ -11,13 +11,16 @@ struct ScopePolicy: AccessPolicy {
 
     private var grants: [Grant] = []
     private(set) var tags: [String] = []
-    /// The scopes that are in force, without their prefix.
+    /// The scopes without their prefix, with a remark on those that are not in force.
     private(set) var summary: [String] = []
 
     /// - Parameter scopes: without their prefix. Those that are malformed or mean nothing to a broker are ignored.
-    init(scopes: [String], variables: [String: [UInt8]]) {
+    init(scopes: [String], prefix: String, variables: [String: [UInt8]]) {
+        if scopes.isEmpty { summary = ["no scope begins with '\(prefix)'; see scope_prefix and additional_scopes_key"] }
         for scope in scopes {
             let halves = Array(scope.utf8).split(separator: UInt8(ascii: ":"), maxSplits: 1)
+            var isInForce = false
+            defer { summary.append(isInForce ? scope : "\(scope) (ignored: not PERMISSION:VHOST/NAME or tag:TAG)") }
             guard halves.count == 2, halves[0].startIndex == 0 else { continue }
             let kind = String(decoding: halves[0], as: UTF8.self)
             if kind == "tag" {
@@ -30,7 +33,7 @@ struct ScopePolicy: AccessPolicy {
                 else { continue }
                 grants.append(Grant(permission: permission, patterns: patterns))
             }
-            summary.append(scope)
+            isInForce = true
         }
     }
 

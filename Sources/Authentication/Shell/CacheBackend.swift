@@ -84,6 +84,9 @@ private struct CachedPolicy: AccessPolicy {
         let address: String?
     }
 
+    /// Larger questions are not cached, which bounds the cache in bytes too.
+    private static let sizeLimit = 1_024
+
     let policy: any AccessPolicy
     let login: [UInt8]
     let decisions: ExpiringCache<Key, Bool>
@@ -100,6 +103,9 @@ private struct CachedPolicy: AccessPolicy {
         _ question: AccessQuestion, for client: LoginClient, on broker: BrokerLoop,
         _ answer: @escaping (Result<Bool, LoginRefusal>) -> Void
     ) {
+        guard question.size <= CachedPolicy.sizeLimit else {
+            return policy.ask(question, for: client, on: broker, answer)
+        }
         let isEntry = if case .virtualHost = question { true } else { false }
         let key = Key(login: login, question: question, address: isEntry ? client.address : nil)
         if let known = decisions.value(for: key, now: broker.now) { return answer(.success(known)) }

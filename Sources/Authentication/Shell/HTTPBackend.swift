@@ -86,9 +86,12 @@ final class HTTPBackend: Authenticator {
         let text = String(decoding: response.body.prefix(4_096), as: UTF8.self)
         let words = text.drop { $0 == "\u{FEFF}" }.split(whereSeparator: \.isWhitespace)
         switch words.first?.lowercased() {
-        case "allow": return .allow(tags: words.dropFirst().map { $0.lowercased() })
+        case "allow":
+            return .allow(tags: words.dropFirst().flatMap { $0.lowercased().split(separator: ",") }.map(String.init))
         case "deny": return .deny(reason: String(words.dropFirst().joined(separator: " ").prefix(200)))
-        default: throw BackendFailure("\(url) answered neither 'allow' nor 'deny'")
+        default:
+            throw BackendFailure(
+                "\(url) answered neither 'allow' nor 'deny' as plain text, but \(response.body.count) other bytes")
         }
     }
 }

@@ -4,6 +4,12 @@ import NIOHTTP1
 import NIOPosix
 import NIOSSL
 
+#if canImport(Glibc)
+    import Glibc
+#else
+    import Musl
+#endif
+
 struct HTTPRequest: Sendable {
     var url: HTTPURL
     var method = HTTPMethod.GET
@@ -144,7 +150,7 @@ final class HTTPClient: Sendable {
         case let failure as BackendFailure: return failure.description
         case let failure as NIOConnectionError:
             return failure.connectionErrors.first.map { reason($0.error) } ?? "the host name cannot be resolved"
-        case let failure as IOError: return "\(failure)".split(separator: ": ").dropFirst().joined(separator: ": ")
+        case let failure as IOError: return String(cString: strerror(failure.errnoCode))
         case ChannelError.connectTimeout: return "cannot connect in time"
         case is HTTPParserError: return "the answer is not valid HTTP"
         case let failure as NIOSSLExtraError where failure == .failedToValidateHostname:

@@ -6,11 +6,12 @@ import NIOCore
 final class LDAPBackend: Authenticator {
     fileprivate let options: LDAPOptions
     fileprivate let pool: LDAPPool
+    private let logger: Logger
     /// The answers that need no server.
     fileprivate let constants: [LDAPRules.Subject: Bool]
 
     init(_ options: LDAPOptions, logger: Logger) throws(ConfigurationError) {
-        self.options = options
+        (self.options, self.logger) = (options, logger)
         pool = try LDAPPool(options)
         constants = LDAPRules.Subject.allCases.reduce(into: [:]) { constants, subject in
             if case .constant(let value) = options.rules.query(subject) { constants[subject] = value }
@@ -48,6 +49,7 @@ final class LDAPBackend: Authenticator {
         .answerOnCurrentLoop { [self] result in
             answer(
                 result.flatMap { $0 }.map { login in
+                    if let warning = login.warning { logger.warning("LDAP: \(warning)", metadata: ["user": "\(user)"]) }
                     let authorization = Authorization(LDAPPolicy(backend: self, login: login), for: client)
                     return Principal(name: user, tags: login.tags, grants: .external(authorization))
                 })
@@ -61,7 +63,7 @@ private struct LDAPPolicy: AccessPolicy {
     let login: LDAPLogin
 
     var summary: [String] {
-        ["DN: \(login.dn)"]
+        ["DN: \(login.dn)"] + (login.warning.map { ["warning: \($0)"] } ?? [])
             + LDAPRules.Subject.allCases.map { subject in
                 let verdict = backend.constants[subject].map { $0 ? "always allowed" : "always denied" }
                 return "\(subject.rawValue): \(verdict ?? "an LDAP query decides each request")"

@@ -71,7 +71,7 @@ final class LDAPConnection: LDAPDirectory, @unchecked Sendable {
             result == -2
             ? "; check the files of auth_ldap.ssl_options"
             : result < 0 && tls.verifiesPeer
-                ? "; the server's certificate may be untrusted, expired or for another name" : ""
+                ? "; the server's certificate may be untrusted, expired or for another name, or the port wrong" : ""
         throw BackendFailure("TLS failed: \(describe(result))\(hint)")
     }
 

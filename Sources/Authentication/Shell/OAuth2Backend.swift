@@ -24,9 +24,12 @@ final class OAuth2Backend: Authenticator {
     var name: String { "oauth2" }
 
     func authenticate(_ request: LoginRequest, on broker: BrokerLoop, _ answer: @escaping BrokerLoop.LoginAnswer) {
-        guard case .password(_, let text) = request.credentials, WebToken.isCandidate(text) else {
-            return answer(.failure(.refused("the password is not a token")))
+        guard case .password(_, let password) = request.credentials, WebToken.isCandidate(password) else {
+            let hint = request.credentials.hasBearerPrefix ? "; leave out 'Bearer '" : ""
+            return answer(.failure(.refused("the password is not a token" + hint)))
         }
+        // A token that was read from a file or from a command's output often ends with a line break.
+        let text = password.dropLast(password.reversed().prefix { $0 == 10 || $0 == 13 }.count).map(\.self)
         let (now, began) = (broker.node.wallTime, NIODeadline.now())
         BackendLoop.eventLoop.flatSubmit { [self] in verify(text, for: request.client, now: now, began: began) }
             .answerOnCurrentLoop { answer($0.flatMap { $0 }) }
@@ -62,5 +65,11 @@ final class OAuth2Backend: Authenticator {
         } catch {
             return BackendLoop.eventLoop.makeSucceededFuture(.failure(error))
         }
+    }
+}
+
+extension Credentials {
+    fileprivate var hasBearerPrefix: Bool {
+        if case .password(_, let password) = self { password.starts(with: "Bearer ey".utf8) } else { false }
     }
 }

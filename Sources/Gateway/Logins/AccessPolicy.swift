@@ -29,6 +29,9 @@ package enum AccessQuestion: Hashable, Sendable, CustomStringConvertible {
         }
     }
 
+    /// The bytes of its names. An MQTT topic can have 65,535.
+    package var size: Int { parts.reduce(0) { $0 + $1.utf8.count } }
+
     /// Names are compared by their bytes. `String` would take differently composed names for the same.
     package static func == (a: AccessQuestion, b: AccessQuestion) -> Bool {
         a.parts.count == b.parts.count && zip(a.parts, b.parts).allSatisfy { $0.hasSameBytes(as: $1) }

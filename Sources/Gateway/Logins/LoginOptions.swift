@@ -10,6 +10,14 @@ package struct LoginOptions: Sendable {
     package var certificateName = CertificateLogin.distinguishedName
     /// The users that may connect only from this machine.
     package var loopbackUsers: Set<String> = ["guest"]
+    /// The frame size that protocols must accept before a login, if a backend's credentials can be large.
+    package var frameSize: UInt32 = 0
+
+    /// A directory ignores the letter case of a name, so another spelling must not lift the restriction.
+    func isLoopbackOnly(_ principal: Principal) -> Bool {
+        guard principal.authorization != nil else { return loopbackUsers.contains(principal.name) }
+        return loopbackUsers.contains { $0.lowercased() == principal.name.lowercased() }
+    }
 }
 
 /// The SASL mechanisms of `auth_mechanisms`.

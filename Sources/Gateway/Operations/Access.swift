@@ -67,12 +67,23 @@ package struct Access {
 
     /// Whether the user has lost a permission that it is using. A backend is not asked again for that.
     func isRevoked(_ kind: PermissionKind, queue name: String) -> Bool {
-        principal.authorization?.revokes(.resource(vhost: vhost, .queue, name: name, kind)) ?? !allows(
-            kind, queue: name)
+        guard let authorization = principal.authorization else { return !allows(kind, queue: name) }
+        return authorization.revokes(.resource(vhost: vhost, .queue, name: name, kind))
     }
 
     package func check(_ kind: PermissionKind, queue name: String) throws(Refusal) {
         guard allows(kind, queue: name) else { throw refused(kind, .queue(name, vhost: vhost)) }
+    }
+
+    /// Goes on after a failed check, so that a login backend is asked about all queues together.
+    func check(_ kinds: [PermissionKind], queues names: [String]) throws(Refusal) {
+        var first: Refusal?
+        for name in names {
+            for kind in kinds where !allows(kind, queue: name) {
+                first = first ?? refused(kind, .queue(name, vhost: vhost))
+            }
+        }
+        if let first { throw first }
     }
 
     package func check(_ kind: PermissionKind, exchange name: String) throws(Refusal) {

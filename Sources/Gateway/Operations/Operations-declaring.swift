@@ -45,12 +45,17 @@ extension Operations {
     }
 
     package func declare(_ asked: QueueRequest, _ answer: @escaping Answer<DeclaredQueue>) {
+        // Every attempt must use the same name, because a login backend decides for that name.
+        var generatedName: String?
         attempt(answer) { () throws(Refusal) in
             var request = asked
             request.name = access.plain(queue: asked.name)
             try Operations.checkNotReserved("queue", request.name)
             let isServerNamed = request.name.isEmpty
-            if isServerNamed { request.name = broker.uniqueName("amq.gen-") }
+            if isServerNamed {
+                request.name = generatedName ?? broker.uniqueName("amq.gen-")
+                generatedName = request.name
+            }
             try access.check(.configure, queue: request.name)
             if broker.needsTextCheck { try TextCheck.check(request.arguments) }
             let implied = broker.type(impliedBy: request.arguments, in: vhost)

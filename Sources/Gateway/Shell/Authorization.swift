@@ -11,12 +11,16 @@ package final class Authorization: Hashable, Sendable {
     static let lifetimes = (allowed: Interval.seconds(60), denied: Interval.seconds(2))
     /// The most answers that are kept, and the most questions that are asked together.
     private static let limits = (answers: 4_096, questions: 1_024)
+    /// The same limits in bytes of names.
+    private static let sizeLimits = (answers: 2 << 20, questions: 512 << 10)
 
     private struct State {
         var answers: [AccessQuestion: (isAllowed: Bool, expiry: Instant)] = [:]
         /// The questions in `answers`, oldest first.
         var order = Ring<AccessQuestion>()
         var undecided: Set<AccessQuestion> = []
+        var sizes = (answers: 0, undecided: 0)
+        var lastFailure: LoginRefusal?
     }
 
     package let policy: any AccessPolicy
@@ -34,13 +38,19 @@ package final class Authorization: Hashable, Sendable {
         if let decision = policy.decision(on: question, for: client) { return decision }
         return state.withLock { state in
             if let known = state.answers[question], now.map({ $0 < known.expiry }) ?? true { return known.isAllowed }
-            if state.undecided.count < Authorization.limits.questions { state.undecided.insert(question) }
+            let hasRoom =
+                state.undecided.count < Authorization.limits.questions
+                && state.sizes.undecided < Authorization.sizeLimits.questions
+            if hasRoom && state.undecided.insert(question).inserted { state.sizes.undecided += question.size }
             return false
         }
     }
 
     /// Whether the policy denies the access without asking its backend.
     func revokes(_ question: AccessQuestion) -> Bool { policy.decision(on: question, for: client) == false }
+
+    /// Why the backend last failed to answer a question, if it has.
+    package var lastFailure: LoginRefusal? { state.withLock { $0.lastFailure } }
 
     var hasUndecided: Bool { state.withLock { !$0.undecided.isEmpty } }
 
@@ -50,7 +60,7 @@ package final class Authorization: Hashable, Sendable {
     /// - Returns: false, without calling `done`, if there are none.
     func askUndecided(for user: String, on broker: BrokerLoop, _ done: @escaping () -> Void) -> Bool {
         let questions = state.withLock { state in
-            defer { state.undecided = [] }
+            defer { (state.undecided, state.sizes.undecided) = ([], 0) }
             return state.undecided
         }
         guard !questions.isEmpty else { return false }
@@ -60,6 +70,7 @@ package final class Authorization: Hashable, Sendable {
             policy.ask(question, for: client, on: broker) { [self] result in
                 if case .failure(let refusal) = result, failure == nil {
                     failure = refusal
+                    self.state.withLock { $0.lastFailure = refusal }
                     broker.logger.warning(
                         "\(question) is denied, because the login backend failed: \(refusal)",
                         metadata: ["user": "\(user)"])
@@ -81,10 +92,14 @@ package final class Authorization: Hashable, Sendable {
                 let expiry = now + (isAllowed ? Authorization.lifetimes.allowed : Authorization.lifetimes.denied)
                 if state.answers.updateValue((isAllowed, expiry), forKey: question) == nil {
                     state.order.append(question)
+                    state.sizes.answers += question.size
                 }
             }
-            while state.order.count > Authorization.limits.answers, let oldest = state.order.popFirst() {
+            while state.order.count > Authorization.limits.answers
+                || state.sizes.answers > Authorization.sizeLimits.answers, let oldest = state.order.popFirst()
+            {
                 state.answers[oldest] = nil
+                state.sizes.answers -= oldest.size
             }
         }
     }

@@ -19,7 +19,7 @@ extension BrokerLoop {
         let conclude: LoginAnswer = { result in
             answer(
                 result.flatMap {
-                    request.client.isLoopback || !logins.loopbackUsers.contains($0.name)
+                    request.client.isLoopback || !logins.isLoopbackOnly($0)
                         ? .success($0) : .failure(.notLoopback)
                 })
         }

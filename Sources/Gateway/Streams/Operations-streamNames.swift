@@ -35,6 +35,7 @@ extension Operations {
                     return error
                 }
             }
+            for case .forbidden(let text)? in found where access.isUndecided { throw .forbidden(text) }
             for case .notFound? in found { try checkCurrent() }
             answer(.success(found))
         }

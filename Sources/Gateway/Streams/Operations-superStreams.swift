@@ -70,9 +70,9 @@ extension Operations {
         }
         try Operations.checkNotReserved("exchange", name)
         for kind in [PermissionKind.configure, .read] { try access.check(kind, exchange: name) }
+        for partition in partitions { try QueueRequest.check(name: partition, vhost: vhost) }
+        try access.check([.configure, .write], queues: partitions)
         for partition in partitions {
-            try QueueRequest.check(name: partition, vhost: vhost)
-            for kind in [PermissionKind.configure, .write] { try access.check(kind, queue: partition) }
             guard topology.queue(partition, vhost: vhost)?.type ?? .stream == .stream else {
                 throw .conflict("\(TopologyResource.queue(partition, vhost: vhost)) is not a stream")
             }
@@ -88,7 +88,7 @@ extension Operations {
                 throw .notFound("no super stream '\(name)' in vhost '\(vhost)'")
             }
             let partitions = streams(boundTo: name).map(\.stream)
-            for partition in partitions { try access.check(.configure, queue: partition) }
+            try access.check([.configure], queues: partitions)
             forEach(partitions.indices, answer) { index, done in
                 deleteStream(partitions[index]) { result in
                     if case .failure(.notFound) = result { done(.success(())) } else { done(result) }

@@ -40,6 +40,7 @@ package final class StreamChannel {
     /// Subscriptions that may have both credit and chunks, in the order of their turns.
     private var ready = Ring<ChunkSubscription>()
     private var holdsReading = false
+    private var isWriteCheckScheduled = false
 
     package init(_ channel: GatewayChannel, adapter: any StreamAdapter) {
         (self.channel, self.adapter) = (channel, adapter)
@@ -77,7 +78,30 @@ package final class StreamChannel {
             }
             guard reference.isEmpty || !isTaken else { throw .conflict("the reference '\(reference)' is in use") }
             publishers[id] = StreamPublisher(id, reference: reference, to: stream, on: self)
+            scheduleWriteCheck()
             answer(.success(()))
+        }
+    }
+
+    /// A login backend does not announce a revoked permission, so it is asked again when its answer has expired.
+    private func scheduleWriteCheck() {
+        guard channel.connection.principal.authorization != nil, !publishers.isEmpty, !isWriteCheckScheduled else {
+            return
+        }
+        isWriteCheckScheduled = true
+        channel.broker.node.schedule(after: Authorization.lifetimes.allowed) { [weak self] in self?.checkWriting() }
+    }
+
+    private func checkWriting() {
+        isWriteCheckScheduled = false
+        guard !channel.hasEnded else { return }
+        let (access, streams) = (channel.access, publishers.values.map(\.stream).sorted { $0.group < $1.group })
+        access.whenDecided({ try? access.check([.write], queues: streams.map(\.name)) }) { [self] in
+            guard !channel.hasEnded else { return }
+            for stream in streams where !access.allows(.write, queue: stream.name) {
+                end(stream, reason: "the user's permission was revoked")
+            }
+            scheduleWriteCheck()
         }
     }
 

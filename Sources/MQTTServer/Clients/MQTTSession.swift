@@ -42,6 +42,8 @@ final class MQTTSession {
     // An idle client needs neither of these.
     private var inbound: Inbound?
     private var deliveries: Outbox?
+    /// How often the current SUBSCRIBE packet has waited for the user's login backend.
+    private var decisionRounds: UInt8 = 0
 
     init(_ request: Connect, _ connection: MQTTConnection, in host: VirtualHostRouter) {
         (id, clientID, stamp) = (connection.gateway.id, Bytes(request.clientID), host.router.nextStamp())
@@ -91,8 +93,7 @@ final class MQTTSession {
         case .puback, .pubrec, .pubcomp: try outbox.take(try Acknowledgement(packet, version))
         case .subscribe:
             let subscribe = try Subscribe(packet, version)
-            if connection.gateway.principal.authorization != nil { try? checkPermissions(for: subscribe.subscriptions) }
-            guard !awaitsDecisions() else { return false }
+            guard !awaitsDecisions(on: subscribe) else { return false }
             SubscriptionChange(subscribe, self).subscribe()
         case .unsubscribe: SubscriptionChange(try Subscribe(packet, version), self).unsubscribe()
         case .pingreq:
@@ -161,6 +162,9 @@ final class MQTTSession {
         if let will { _ = try host.route(will, MessageTargets(), for: connection.gateway) }
     }
 
+    /// A closing connection cannot wait for a login backend, whose answer at the CONNECT packet therefore stands.
+    private var mayPublishWill: Bool { (try? checkWill()) != nil || connection.gateway.access.isUndecided }
+
     /// Checks the permissions that RabbitMQ requires for a subscription, including those for its queue.
     func checkPermissions(for subscription: MQTTSubscription) throws(Refusal) {
         let key = Topic.pattern(of: subscription.filter).withUnsafeBytes(Topic.routingKey)
@@ -198,6 +202,16 @@ final class MQTTSession {
         guard connection.gateway.access.awaitDecisions({ [connection] in connection.finish() }) else { return false }
         connection.begin(limit: host.broker.configuration.operationTimeout)
         return true
+    }
+
+    /// The rounds are limited, because a packet can need more answers than a connection remembers. The filters that
+    /// are still undecided then are refused.
+    private func awaitsDecisions(on subscribe: Subscribe) -> Bool {
+        guard connection.gateway.principal.authorization != nil else { return false }
+        try? checkPermissions(for: subscribe.subscriptions)
+        let waits = decisionRounds < 10 && awaitsDecisions()
+        decisionRounds = waits ? decisionRounds + 1 : 0
+        return waits
     }
 
     // MARK: The store
@@ -257,7 +271,7 @@ final class MQTTSession {
         if isInStore {
             host.store.submit(
                 .disconnect(
-                    connection: id, expiry: finalExpiry, publishesWill: publishesWill && (try? checkWill()) != nil,
+                    connection: id, expiry: finalExpiry, publishesWill: publishesWill && mayPublishWill,
                     sentThrough: deliveries?.sentThrough ?? 0))
         }
         for filter in subscriptions.keys.sorted(by: { $0.precedes($1) }) { set(nil, for: filter) }

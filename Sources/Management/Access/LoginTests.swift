@@ -41,6 +41,7 @@ struct LoginTests {
                 var decisions: [JSON] = []
                 for (kind, name) in resources { decisions.append(try await decide(kind, name, in: vhost, principal)) }
                 report["decisions"] = .array(decisions)
+                report["failure"] = principal.authorization?.lastFailure.map { .string($0.description) }
             }
             return JSONAnswer(value: .object(report))
         }

@@ -49,7 +49,8 @@ struct NodeOptions: ParsableArguments {
 
     var effectiveToken: String? {
         guard token == nil, user == nil, password == nil else { return token }
-        return ProcessInfo.processInfo.environment["WARREN_TOKEN"].flatMap { $0.isEmpty ? nil : $0 }
+        return ProcessInfo.processInfo.environment["WARREN_TOKEN"]
+            .map { $0.trimmingCharacters(in: .whitespacesAndNewlines) }.flatMap { $0.isEmpty ? nil : $0 }
     }
 
     @Option(
@@ -69,7 +70,7 @@ struct NodeOptions: ParsableArguments {
             throw ValidationError("--token cannot be combined with --user or --password.")
         }
         guard effectiveToken.map({ !$0.isEmpty && $0.utf8.allSatisfy { (33...126).contains($0) } }) ?? true else {
-            throw ValidationError("A token consists of printable ASCII characters without spaces.")
+            throw ValidationError("--token and WARREN_TOKEN take printable ASCII characters without spaces.")
         }
     }
 

@@ -82,6 +82,7 @@ extension UserCommand {
                     "Access to \(text(decision["kind"])) '\(text(decision["name"]))' in vhost "
                         + "'\(text(decision["vhost"]))': \(answers.joined(separator: ", "))")
             }
+            if let failure = report["failure"] { lines.append("The backend failed to decide: \(text(failure))") }
             return lines
         }
     }
