@@ -89,7 +89,8 @@ package final class StreamChannel {
             return
         }
         isWriteCheckScheduled = true
-        channel.broker.node.schedule(after: Authorization.lifetimes.allowed) { [weak self] in self?.checkWriting() }
+        let delay = Authorization.lifetimes.allowed + .seconds(1)
+        channel.broker.node.schedule(after: delay) { [weak self] in self?.checkWriting() }
     }
 
     private func checkWriting() {
