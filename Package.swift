@@ -144,7 +144,8 @@ let package = Package(
         module(
             "Authentication",
             [
-                "CCrypto", "CLDAP", "Gateway", "ManagementFormat", "Primitives", "Topology", nioCore, nioHTTP1, nioPosix,
+                "CCrypto", "CLDAP", "Gateway", "ManagementFormat", "Primitives", "Topology", nioCore, nioHTTP1,
+                nioPosix,
                 nioSSL, logging,
             ],
             offMessagePath),
