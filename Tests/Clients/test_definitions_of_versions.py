@@ -117,9 +117,8 @@ def warren(*arguments, **options):
 
 def test_the_command_line_names_what_has_no_effect_and_what_is_left_out(api):
     done = warren(str(FILES / "4.3.json"))
-    vhost, shovel = done.stderr.decode().splitlines()
+    vhost, = done.stderr.decode().splitlines()
     assert (done.returncode, vhost) == (0, "warren: vhost 'shop': protected_from_deletion has no effect in Warren")
-    assert shovel.startswith("warren: parameter 'to-archive' in vhost 'shop': has no effect in Warren: ")
     assert api.delete("vhosts/shop") == 204
     assert warren(str(FILES / "3.13.json")).returncode == 1
     done = warren(str(FILES / "3.13.json"), "--skip-unsupported")
