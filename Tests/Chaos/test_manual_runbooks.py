@@ -55,7 +55,8 @@ def assert_healthy(site, bodies):
 
 def test_every_section_has_a_test():
     assert {int(name.split("_")[2]) for name in globals() if name.startswith("test_runbook_")} == set(RUNBOOKS)
-    assert len(CLUSTERING) == 4
+    # Tests/Clients/test_discovery.py covers the section about DNS, which has no commands.
+    assert len(CLUSTERING.keys() - {"Find the nodes through DNS"}) == 4
 
 
 def test_nodes_are_restarted_added_and_removed(site):
