@@ -35,12 +35,12 @@ package struct ConsoleLoginOptions: Hashable, Sendable {
     /// - Parameter key: with its prefix.
     package mutating func apply(_ key: String, _ value: String) -> KeyOutcome {
         if key == ConsoleLoginOptions.enablingKey { return .flag(value, &isEnabled) }
+        if key == ConsoleLoginOptions.keyPrefix + "disable_basic_auth" { return .flag(value, &hidesPasswordForm) }
         guard isEnabled else { return .ignored(reason: "\(ConsoleLoginOptions.enablingKey) is not true") }
         // A backslash makes a dot part of a name.
         let path = key.replacing("\\.", with: "\n").split(separator: ".").dropFirst().map {
             String($0).replacing("\n", with: ".")
         }
-        if path == ["oauth_disable_basic_auth"] { return .flag(value, &hidesPasswordForm) }
         guard path.count > 2, path[0] == "oauth_resource_servers" else { return common.apply(path, value) }
         var resource = named[path[1]] ?? Resource(id: path[1])
         defer { named[path[1]] = resource }

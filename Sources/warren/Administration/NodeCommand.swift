@@ -34,11 +34,11 @@ struct NodeOptions: ParsableArguments {
             discussion: "The default is 600 for most commands, and 10 for check and top.", valueName: "seconds"))
     var requestTimeout: Double?
 
-    @Option(help: "User name. The user needs a management tag. (default: guest)")
-    var user: String?
+    @Option(help: "User name. The user needs a management tag.")
+    var user = "guest"
 
-    @Option(help: "The user's password. (default: guest)")
-    var password: String?
+    @Option(help: "The user's password.")
+    var password = "guest"
 
     @Option(
         help: """
@@ -47,8 +47,13 @@ struct NodeOptions: ParsableArguments {
             """)
     var token: String?
 
+    /// The parser does not tell a given `guest` from the default.
+    private var namesUser: Bool {
+        CommandLine.arguments.contains { ["--user", "--password"].contains($0.prefix { $0 != "=" }) }
+    }
+
     var effectiveToken: String? {
-        guard token == nil, user == nil, password == nil else { return token }
+        guard token == nil, !namesUser else { return token }
         return ProcessInfo.processInfo.environment["WARREN_TOKEN"]
             .map { $0.trimmingCharacters(in: .whitespacesAndNewlines) }.flatMap { $0.isEmpty ? nil : $0 }
     }
@@ -66,7 +71,7 @@ struct NodeOptions: ParsableArguments {
         guard (0.001...1e9).contains(requestTimeout ?? 1) else {
             throw ValidationError("--request-timeout must be a positive number of seconds.")
         }
-        guard token == nil || (user == nil && password == nil) else {
+        guard token == nil || !namesUser else {
             throw ValidationError("--token cannot be combined with --user or --password.")
         }
         guard effectiveToken.map({ !$0.isEmpty && $0.utf8.allSatisfy { (33...126).contains($0) } }) ?? true else {
@@ -139,8 +144,8 @@ extension NodeCommand {
             StandardError.write("warren: still waiting for a response from \(names)")
         }
         return ManagementClient(
-            nodes: connection.nodes?.addresses ?? local, user: connection.user ?? "guest",
-            password: connection.password ?? "guest", token: connection.effectiveToken,
+            nodes: connection.nodes?.addresses ?? local, user: connection.user,
+            password: connection.password, token: connection.effectiveToken,
             trust: connection.trust, silenceLimit: connection.requestTimeout.map { .seconds($0) } ?? silenceLimit,
             onSilence: saysThatItWaits ? note : nil)
     }
