@@ -53,10 +53,14 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--logins", type=int, default=1000)
     parser.add_argument("--seconds", type=float, default=10)
+    parser.add_argument(
+        "--reconnect", action="store_true", help="keep the default timeouts, so that refused clients come back at once")
     options = parser.parse_args()
+    timeouts = [] if options.reconnect else ["auth_http.request_timeout=600000", "handshake_timeout=600000"]
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     with tempfile.TemporaryDirectory() as directory, LoginService() as service:
-        node = Node(pathlib.Path(directory), "auth_backends.1=internal", "auth_backends.2=http", *service.settings)
+        chain = ["auth_backends.1=internal", "auth_backends.2=http"]
+        node = Node(pathlib.Path(directory), *chain, *service.settings, *timeouts)
         try:
             node.put("queues/%2F/q", {"durable": True, "arguments": {"x-max-length": 100}})
             client = PROTOCOLS[0].open(node.amqp).log_in()
