@@ -1,6 +1,5 @@
 import AMQPClient
 import NIOCore
-import NIOPosix
 import Primitives
 import STOMP
 
@@ -39,12 +38,7 @@ final class STOMPClient: ChannelInboundHandler, @unchecked Sendable {
     static func connect(_ settings: ClientSettings, on eventLoop: any EventLoop) async throws -> STOMPClient {
         let client = STOMPClient(on: eventLoop)
         do {
-            _ = try await ClientBootstrap(group: eventLoop)
-                .connectTimeout(.milliseconds(settings.connectTimeoutMilliseconds))
-                .channelOption(.recvAllocator, value: FixedSizeRecvByteBufferAllocator(capacity: 256 << 10))
-                .channelOption(.writeBufferWaterMark, value: .init(low: 512 << 10, high: 1 << 20))
-                .channelInitializer { $0.pipeline.addHandler(client) }
-                .connect(host: settings.host, port: settings.port).get()
+            try await settings.connect(client, on: eventLoop)
             try await client.request(
                 .connect,
                 [

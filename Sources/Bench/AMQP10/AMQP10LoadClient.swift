@@ -1,7 +1,6 @@
 import AMQP10
 import AMQPClient
 import NIOCore
-import NIOPosix
 import Primitives
 
 /// An `AMQP10Client` on a socket, with one link for each queue of a publisher or a consumer. It is used on its event
@@ -48,12 +47,7 @@ final class AMQP10LoadClient: ChannelInboundHandler, @unchecked Sendable {
     static func connect(_ settings: ClientSettings, on eventLoop: any EventLoop) async throws -> AMQP10LoadClient {
         let client = AMQP10LoadClient(settings, on: eventLoop)
         do {
-            _ = try await ClientBootstrap(group: eventLoop)
-                .connectTimeout(.milliseconds(settings.connectTimeoutMilliseconds))
-                .channelOption(.recvAllocator, value: FixedSizeRecvByteBufferAllocator(capacity: 256 << 10))
-                .channelOption(.writeBufferWaterMark, value: .init(low: 512 << 10, high: 1 << 20))
-                .channelInitializer { $0.pipeline.addHandler(client) }
-                .connect(host: settings.host, port: settings.port).get()
+            try await settings.connect(client, on: eventLoop)
             try await client.request("open") {}
         } catch {
             throw BenchError.setupFailed("cannot connect with AMQP 1.0 to \(settings.host):\(settings.port): \(error)")
