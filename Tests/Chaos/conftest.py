@@ -76,6 +76,33 @@ def ask(path, node=2, body=None):
     return json.loads(answer)
 
 
+# The fixture that has left a cluster which no other test may use.
+discarded_by = None
+
+
+def discard_cluster(request):
+    """Has the cluster replaced before the next test. Only for fixtures that start with `Cluster/up --fresh`."""
+    global discarded_by
+    discarded_by = request.fixturename
+
+
+def replace_discarded_cluster():
+    global discarded_by
+    if discarded_by:
+        run("Cluster/up", "--fresh")
+        discarded_by = None
+
+
+def pytest_runtest_setup(item):
+    """A test with the same fixture replaces the cluster itself, so consecutive tests start one cluster each."""
+    if discarded_by not in item.fixturenames:
+        replace_discarded_cluster()
+
+
+def pytest_sessionfinish():
+    replace_discarded_cluster()
+
+
 @pytest.fixture
 def cluster():
     """All nodes up, before and after."""
@@ -86,12 +113,12 @@ def cluster():
 
 
 @pytest.fixture
-def alone():
+def alone(request):
     """A cluster that begins empty. Other tests count on data directories that were never replaced, and leave some on
     file systems of their own."""
     run("Cluster/up", "--fresh")
     yield
-    run("Cluster/up", "--fresh")
+    discard_cluster(request)
 
 
 @pytest.fixture

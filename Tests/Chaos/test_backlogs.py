@@ -6,7 +6,7 @@ import threading
 
 import pytest
 
-from conftest import NODES, ask, connect, run, wait_for
+from conftest import NODES, ask, connect, discard_cluster, run, wait_for
 from test_chaos import PERSISTENT, leader
 from test_disks import needs_root
 from test_faults import interrupted, start
@@ -16,13 +16,13 @@ MIB = 1 << 20
 
 
 @pytest.fixture
-def limited(tmp_path):
+def limited(request, tmp_path):
     """A new cluster whose nodes have a memory limit of 128 MiB."""
     settings = tmp_path / "limit.conf"
     settings.write_text("vm_memory_high_watermark.absolute = 128MiB\n")
     run("Cluster/up", "--fresh", "--config", settings)
     yield
-    run("Cluster/up", "--fresh")
+    discard_cluster(request)
 
 
 def peak_memory(node):

@@ -149,13 +149,7 @@ def test_a_restore_that_is_killed_goes_on(alone, tmp_path):
     assert warren("restore", file, "--continue", attempt).stdout == "1 queues, 20000 messages\n"
     # Its user keeps the password that he works with until the end.
     assert exchange(1, "whoami")[0] == 401
-    connection = connect(1, credentials=pika.PlainCredentials("guest", "other"))
-    channel = connection.channel()
-    found = []
-    while (answer := channel.basic_get("q", auto_ack=True))[0]:
-        found.append(answer[2])
-    connection.close()
-    judge(there, found)
+    judge(there, drain("q", credentials=pika.PlainCredentials("guest", "other")))
 
 
 @needs_root

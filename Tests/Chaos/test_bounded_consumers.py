@@ -5,7 +5,7 @@ import urllib.parse
 
 import pika
 import pytest
-from conftest import NODES, ask, connect, exchange, run, wait_for
+from conftest import NODES, ask, connect, discard_cluster, exchange, run, wait_for
 
 MIB = 1 << 20
 MESSAGES = 400
@@ -13,7 +13,7 @@ PERSISTENT = pika.BasicProperties(delivery_mode=2)
 
 
 @pytest.fixture
-def limited(tmp_path):
+def limited(request, tmp_path):
     """A new cluster with a memory limit of 256 MiB, in which no node may ever have more than 384 MiB resident."""
     config = tmp_path / "limited.conf"
     config.write_text("vm_memory_high_watermark.absolute = 256MiB\n")
@@ -22,7 +22,7 @@ def limited(tmp_path):
              what="all features")
     yield
     peaks = [resident(node, "VmHWM") for node in NODES]
-    run("Cluster/up", "--fresh")
+    discard_cluster(request)
     print("peak resident MiB:", peaks)
     assert max(peaks) <= 384
 

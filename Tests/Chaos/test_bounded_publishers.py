@@ -4,7 +4,7 @@ import pathlib
 
 import pika
 import pytest
-from conftest import NODES, ask, connect, run, wait_for
+from conftest import NODES, ask, connect, discard_cluster, run, wait_for
 
 MIB = 1 << 20
 LIMIT = 256 * MIB
@@ -12,13 +12,13 @@ MOST_RESIDENT = 384 * MIB
 
 
 @pytest.fixture
-def limited(tmp_path):
+def limited(request, tmp_path):
     """A new cluster with the memory limit."""
     configuration = tmp_path / "limit.conf"
     configuration.write_text(f"vm_memory_high_watermark.absolute = {LIMIT}\n")
     run("Cluster/up", "--fresh", "--config", configuration)
     yield
-    run("Cluster/up", "--fresh")
+    discard_cluster(request)
 
 
 def peak(node):

@@ -44,9 +44,9 @@ class Publisher(threading.Thread):
         return self.confirmed
 
 
-def drain(queue, node=1):
+def drain(queue, node=1, **parameters):
     """Everything in the queue, in order."""
-    connection = connect(node)
+    connection = connect(node, **parameters)
     channel = connection.channel()
     expected = channel.queue_declare(queue, passive=True).method.message_count
     channel.basic_qos(prefetch_count=200)
