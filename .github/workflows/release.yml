@@ -1,10 +1,12 @@
 # Pushing a tag such as v0.2.0 runs all tests, builds the archive and the Debian package, and attaches both to the tag's
-# release. A manual run does the same without a release, and keeps the files as an artifact of the run.
+# release. A manual or weekly run does the same without a release, and keeps the files as an artifact of the run.
 name: Release
 
 on:
   push:
     tags: ["v*"]
+  schedule:
+    - cron: "17 3 * * 0"
   workflow_dispatch:
 
 permissions:
@@ -24,7 +26,7 @@ jobs:
       options: --privileged --init
     steps:
       - uses: actions/checkout@v4
-      - run: Tests/run
+      - run: Tests/run --long
       - if: failure()
         uses: actions/upload-artifact@v4
         with:

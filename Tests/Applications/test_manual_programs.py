@@ -15,7 +15,11 @@ GUIDE = sections("applications")
 COUNT = 10_000
 
 
-@pytest.mark.parametrize("language, file", [("python", "send.py"), ("java", "Publisher.java"), ("go", "send.go")])
+@pytest.mark.parametrize("language, file", [
+    ("python", "send.py"),
+    pytest.param("java", "Publisher.java", marks=pytest.mark.long),
+    pytest.param("go", "send.go", marks=pytest.mark.long),
+])
 def test_a_publisher_and_the_consumer_survive_their_nodes(start, cluster, name, tmp_path, language, file):
     def program(section, language, file):
         [source] = blocks(GUIDE[section], language)

@@ -3,6 +3,7 @@ import json
 import sys
 import threading
 
+import pytest
 from conftest import OFFSET, ROOT, ask, exchange, run, wait_for
 from proton.handlers import MessagingHandler
 from proton.reactor import Container
@@ -10,7 +11,6 @@ from proton.reactor import Container
 sys.path.append(str(ROOT / "Tests/Clients"))
 from amqp10 import data, queue_address  # noqa: E402
 
-KILLS = 20
 # The clients' node, which is never killed.
 HOME = 1
 
@@ -86,7 +86,8 @@ class Traffic(MessagingHandler):
         self.thread.join(20)
 
 
-def test_links_lose_nothing_and_keep_their_credit_while_the_leader_is_killed(queue):
+@pytest.mark.parametrize("kills", [4, pytest.param(20, marks=pytest.mark.long)])
+def test_links_lose_nothing_and_keep_their_credit_while_the_leader_is_killed(queue, kills):
     path = f"queues/%2F/{queue}"
     names = sorted(node["name"] for node in ask("nodes", HOME))
 
@@ -99,7 +100,7 @@ def test_links_lose_nothing_and_keep_their_credit_while_the_leader_is_killed(que
     traffic = Traffic(queue_address(queue))
     try:
         wait_for(lambda: traffic.received or traffic.faults, what="the first message")
-        for kill in range(KILLS):
+        for kill in range(kills):
             victim = 2 + kill % 2
             wait_for(lambda victim=victim: leads(victim), what=f"the leadership of node {victim}")
             traffic.await_progress()

@@ -74,6 +74,7 @@ def judge(confirmed, bodies):
         assert numbers == sorted(numbers)
 
 
+@pytest.mark.long
 def test_failover_loses_nothing(cluster, tmp_path):
     report = tmp_path / "failover.json"
     done = run("Chaos/failover", "--fault", "kill", "--trials", 3, "--json", report, timeout=300)
@@ -81,7 +82,7 @@ def test_failover_loses_nothing(cluster, tmp_path):
     assert json.loads(report.read_text())
 
 
-@pytest.mark.parametrize("lie", ["drop", "duplicate", "swap"])
+@pytest.mark.parametrize("lie", ["drop", pytest.param("duplicate", marks=pytest.mark.long), "swap"])
 def test_failover_notices_a_lie(tmp_path, lie):
     """A broker that drops, duplicates or swaps one confirmed message is found out."""
     environment = {

@@ -129,7 +129,7 @@ def test_keys_lead_about(queue, page):
     page.until(lambda: page.text("h1") == queue)
 
 
-@pytest.mark.parametrize("width", [1280, 390])
+@pytest.mark.parametrize("width", [pytest.param(1280, marks=pytest.mark.long), 390])
 def test_every_page_is_whole_and_readable(queue, page, width):
     page.resize(width)
     page.log_in()

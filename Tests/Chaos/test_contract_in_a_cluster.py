@@ -12,9 +12,14 @@ from test_disks import alarmed
 from test_mqtt_clients import store_leader
 
 sys.path.append(str(ROOT / "Tests/Clients"))
-from protocols import Ended, is_silent, publish  # noqa: E402
+from protocols import PROTOCOLS, Ended, is_silent, publish  # noqa: E402
 
 pytest_plugins = ["protocols"]
+
+# For behaviour that does not depend on the transport.
+websockets_are_long = pytest.mark.parametrize("protocol", [
+    pytest.param(each, id=each.name, marks=[pytest.mark.long] if each.name.startswith("web-") else [])
+    for each in PROTOCOLS])
 
 
 @pytest.fixture(scope="module")
@@ -45,6 +50,7 @@ def log_in(dial, protocol):
     return lambda node: dial(protocol.local_port(node)).log_in()
 
 
+@websockets_are_long
 def test_clients_of_other_nodes_lose_nothing_when_the_leader_is_killed(queue, log_in, protocol):
     victim = store_leader() if protocol.is_mqtt else leader(queue)
     publisher, consumer = (log_in(node) for node in NODES if node != victim)
@@ -70,6 +76,7 @@ def test_clients_of_other_nodes_lose_nothing_when_the_leader_is_killed(queue, lo
     wait_for(lambda: ask(f"queues/%2F/{queue}", survivor).get("messages") == left, what="the queue's length")
 
 
+@websockets_are_long
 def test_an_alarm_blocks_only_publishers_until_it_ends(queue, log_in):
     publisher, consumer = log_in(1), log_in(2)
     publish(publisher, queue, b"before")

@@ -10,7 +10,10 @@ import pytest
 from conftest import NODES, OFFSET, ROOT, ask, exchange, run, wait_for
 
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="cuts and frozen disks are made by root only")
-FAULTS = ["kill", "pause", "stop", *(pytest.param(fault, marks=needs_root) for fault in ("partition", "stall"))]
+# The default run measures a pause in the test of regressions, and a stop in test_reports.py.
+FAULTS = [
+    "kill", *(pytest.param(fault, marks=pytest.mark.long) for fault in ("pause", "stop")),
+    *(pytest.param(fault, marks=needs_root) for fault in ("partition", "stall"))]
 
 
 def measure(tmp_path, *arguments, check=True):
@@ -55,7 +58,7 @@ def test_each_fault_is_measured_and_healed(cluster, tmp_path, fault):
     wait_for(healthy, what="a healthy cluster")
 
 
-@pytest.mark.parametrize("fault", ["kill", "pause"])
+@pytest.mark.parametrize("fault", [pytest.param("kill", marks=pytest.mark.long), "pause"])
 def test_clients_on_the_leader_take_the_next_address(cluster, tmp_path, fault):
     _, report = measure(tmp_path, "--fault", fault, "--clients", "leader", "--trials", 1)
     trial = report["trials"][0]
@@ -100,7 +103,8 @@ def test_a_regression_fails_the_run(cluster, tmp_path):
     assert done.returncode == 64 and "is not a file written by" in done.stderr
 
 
-@pytest.mark.parametrize("fault, is_made", [("pause", paused), pytest.param("partition", drop_rules, marks=needs_root)])
+@pytest.mark.parametrize("fault, is_made", [
+    ("pause", paused), pytest.param("partition", drop_rules, marks=[needs_root, pytest.mark.long])])
 def test_an_interrupted_run_heals(cluster, fault, is_made):
     probe = subprocess.Popen(
         [ROOT / "Chaos/failover", "--fault", fault, "--trials", "1"], stdout=subprocess.PIPE, stderr=subprocess.STDOUT,

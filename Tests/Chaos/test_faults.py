@@ -193,7 +193,8 @@ def writes(directory):
 
 
 @needs_root
-@pytest.mark.parametrize("end", ["time", "interrupt", "heal", "killed and healed"])
+@pytest.mark.parametrize("end", [
+    "time", "interrupt", pytest.param("heal", marks=pytest.mark.long), "killed and healed"])
 def test_a_stalled_disk(cluster, end):
     data = CLUSTER / "node-3/data"
     run("Chaos/slow-disk", 3, "--prepare")

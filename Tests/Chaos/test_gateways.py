@@ -31,7 +31,7 @@ def heal(process):
     process.communicate(timeout=20)
 
 
-@pytest.mark.parametrize("mandatory", [False, True])
+@pytest.mark.parametrize("mandatory", [False, pytest.param(True, marks=pytest.mark.long)])
 def test_a_node_that_hears_no_news_confirms_nothing_that_is_lost(queue, mandatory):
     """A queue is declared anew, and another one is bound, while a node with publishers does not hear of it."""
     bound = f"{queue}-bound"
@@ -155,7 +155,7 @@ def test_the_next_exclusive_consumer_need_not_wait_for_a_dead_one(queue):
     assert not others
 
 
-@pytest.mark.parametrize("place", [0, 1])
+@pytest.mark.parametrize("place", [0, pytest.param(1, marks=pytest.mark.long)])
 def test_a_dead_nodes_clients_find_everything_free(queue, place):
     """Its process is known to be dead. Whoever waits for a silent node waits for a minute."""
     dead, other = roles()[place], roles()[2]

@@ -188,7 +188,7 @@ def test_a_disk_that_is_back_is_ready_when_its_copies_vote(alone):
     assert members("q", 1)[2] == "voter"
 
 
-@pytest.mark.parametrize("others", ["run", "restart"])
+@pytest.mark.parametrize("others", [pytest.param("run", marks=pytest.mark.long), "restart"])
 def test_a_directory_that_was_put_back_is_noticed(alone, others):
     declare(1, "q")
     publish(1, "q", 300)

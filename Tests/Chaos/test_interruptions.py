@@ -64,7 +64,7 @@ def holding(word):
             server.shutdown()
 
 
-@pytest.mark.parametrize("word", ["ready-to-serve-clients", "events"])
+@pytest.mark.parametrize("word", ["ready-to-serve-clients", pytest.param("events", marks=pytest.mark.long)])
 def test_a_request_of_the_probe_that_is_broken_off_is_no_fault_of_the_node(cluster, word):
     with holding(word) as (nodes, is_asked), warren(
             "failover", "--amqp", AMQP, "--node", nodes, "--leader-command", ROOT / "Cluster/leader",

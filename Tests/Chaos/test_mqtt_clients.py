@@ -154,7 +154,8 @@ class Publisher(Device):
             assert self.unfinished.pop(packet.id) is None, packet
 
 
-def test_qos_2_delivers_every_message_once_through_twenty_kills(keep):
+@pytest.mark.parametrize("kills", [4, pytest.param(20, marks=pytest.mark.long)])
+def test_qos_2_delivers_every_message_once_through_kills(keep, kills):
     subscriber, publisher = Subscriber("subscriber", 1), Publisher("publisher", 2)
     limit = float("inf")
     publisher.may_send = lambda: publisher.sent < min(limit, len(subscriber.received) + 50)
@@ -173,7 +174,7 @@ def test_qos_2_delivers_every_message_once_through_twenty_kills(keep):
     for device in (subscriber, publisher):
         device.start()
         keep(device)
-    for kill in range(20):
+    for kill in range(kills):
         await_progress()
         victim = store_leader() if kill % 2 else (publisher if kill % 4 else subscriber).node
         run("Cluster/node", victim, "kill")
@@ -185,7 +186,7 @@ def test_qos_2_delivers_every_message_once_through_twenty_kills(keep):
     await_devices(lambda: subscriber.received[-1] == limit - 1, "the last message")
     await_devices(lambda: not publisher.unfinished and not subscriber.unreleased, "the end of all exchanges")
     assert subscriber.received == list(range(limit))
-    assert min(subscriber.connections, publisher.connections) > 5
+    assert min(subscriber.connections, publisher.connections) > kills // 4
 
 
 @pytest.mark.parametrize("fault, is_leader", [("kill", False), ("kill", True), ("pause", True)])
@@ -216,7 +217,8 @@ def test_a_node_in_a_minority_sends_its_clients_away(keep):
     wait_for(lambda: accepts_mqtt(port(1)), what="MQTT with a majority")
 
 
-@pytest.mark.parametrize("transport, version", [("tcp", V311), ("tls", V5), ("websockets", V5)])
+@pytest.mark.parametrize("transport, version", [
+    ("tcp", V311), pytest.param("tls", V5, marks=pytest.mark.long), ("websockets", V5)])
 def test_paho_loses_nothing_when_its_node_is_killed(keep, transport, version):
     """Both clients are connected to the store's leader, and paho itself resumes their sessions at another node."""
     keep(MQTT.open(port(1))).connect(will=Will("creates/the/store")).disconnect()

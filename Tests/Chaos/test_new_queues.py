@@ -54,7 +54,8 @@ def cut_pairs(done):
     return cuts
 
 
-@pytest.mark.parametrize("links", ["whole", pytest.param("cut", marks=needs_root)])
+@pytest.mark.parametrize("links", [
+    pytest.param("whole", marks=pytest.mark.long), pytest.param("cut", marks=needs_root)])
 def test_what_is_confirmed_is_there(alone, links):
     done = threading.Event()
     with ThreadPoolExecutor(CLIENTS + 1) as pool:

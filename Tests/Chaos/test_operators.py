@@ -203,7 +203,7 @@ def test_a_drain_that_is_called_off(queue):
     channel.connection.close()
 
 
-@pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.parametrize("seed", [1, pytest.param(2, marks=pytest.mark.long)])
 def test_commands_that_cross_leave_a_node_in_service(queue, seed):
     process = run("Cluster/node", 1, "pid").stdout
     publisher = Publisher(2, queue, "p")

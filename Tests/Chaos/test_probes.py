@@ -243,7 +243,7 @@ def test_a_node_has_a_certificate_that_the_others_do_not_know(encrypted):
 
 
 @needs_root
-@pytest.mark.parametrize("declared", ["before", "meanwhile"])
+@pytest.mark.parametrize("declared", [pytest.param("before", marks=pytest.mark.long), "meanwhile"])
 def test_a_node_that_was_down_is_ready_when_it_has_what_was_confirmed_meanwhile(alone, declared):
     run("Chaos/slow-disk", 3, "--prepare")
     connection = connect(1)

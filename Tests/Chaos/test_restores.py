@@ -55,7 +55,8 @@ def test_a_restored_copy_does_not_vote_before_its_witness_returns(alone):
     assert [count(node, "q") for node in NODES] == [20, 20, 20]
 
 
-@pytest.mark.parametrize("elections", [0, 1, 3])
+@pytest.mark.parametrize("elections", [
+    pytest.param(0, marks=pytest.mark.long), 1, pytest.param(3, marks=pytest.mark.long)])
 def test_a_witness_sets_its_history_aside_after_a_block_level_restore(alone, elections):
     restore_without_a_witness(elections, block_level=True)
     wait_for(lambda: count(3, "q") == 0, what="a majority without the witness")
@@ -111,7 +112,7 @@ def move(node):
     put_back(node)
 
 
-@pytest.mark.parametrize("nodes", [[2], NODES])
+@pytest.mark.parametrize("nodes", [pytest.param([2], marks=pytest.mark.long), NODES])
 def test_directories_can_be_moved(alone, nodes):
     declare(1, "q")
     publish(1, "q", 10)

@@ -49,7 +49,7 @@ def stomp_py(transport, nodes):
     return connection
 
 
-@pytest.mark.parametrize("transport", ["tcp", "tls", "ws"])
+@pytest.mark.parametrize("transport", ["tcp", pytest.param("tls", marks=pytest.mark.long), "ws"])
 def test_stomp_py_loses_nothing_when_its_node_is_killed(queue, transport):
     """The publisher is connected to the leader. It reconnects, and sends again what has no receipt."""
     victim, destination = leader(queue), f"/amq/queue/{queue}"

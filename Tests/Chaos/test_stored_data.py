@@ -42,7 +42,8 @@ def lines(document):
     return json.dumps(document, indent=1, sort_keys=True).splitlines()
 
 
-@pytest.mark.parametrize("then", ["nothing", "kill", "stop"])
+@pytest.mark.parametrize("then", [
+    pytest.param("nothing", marks=pytest.mark.long), "kill", pytest.param("stop", marks=pytest.mark.long)])
 @pytest.mark.parametrize("release", RELEASES)
 def test_stored_data_open_whole(alone, release, then):
     """Also what this release has made of them, once it has begun with its own formats."""

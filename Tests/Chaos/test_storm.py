@@ -80,7 +80,11 @@ def test_a_storm_on_queues_with_rules_passes(cluster, tmp_path):
     assert counts["nacks"] > 0
 
 
-@pytest.mark.parametrize("lie, word", [("drop", "lost"), ("duplicate", "duplicates"), ("swap", "order violations")])
+@pytest.mark.parametrize("lie, word", [
+    pytest.param("drop", "lost", marks=pytest.mark.long),
+    ("duplicate", "duplicates"),
+    pytest.param("swap", "order violations", marks=pytest.mark.long),
+])
 def test_a_storm_notices_a_lie(tmp_path, lie, word):
     environment = {
         "WARREN_CLUSTER_DIR": str(tmp_path / "cluster"), "WARREN_PORT_OFFSET": str(OFFSET + 100),

@@ -86,7 +86,7 @@ def test_status_explains_a_node_that_restarted_without_a_majority(cluster):
     assert status.returncode == 1 and "has not reached a majority" in status.stderr
 
 
-@pytest.mark.parametrize("victims", [[2], [1, 2, 3]])
+@pytest.mark.parametrize("victims", [pytest.param([2], marks=pytest.mark.long), [1, 2, 3]])
 def test_heal_restarts_killed_nodes(cluster, victims):
     for node in victims:
         run("Chaos/kill-node", node)
@@ -104,7 +104,7 @@ def test_heal_leaves_stopped_nodes_down(cluster):
     assert "nothing to heal" in run("Chaos/heal").stdout
 
 
-@pytest.mark.parametrize("gone", [1, 3, 5])
+@pytest.mark.parametrize("gone", [1, pytest.param(3, marks=pytest.mark.long), pytest.param(5, marks=pytest.mark.long)])
 def test_scripts_follow_the_membership(alone, gone):
     rest = [node for node in range(1, 6) if node != gone]
     run("Cluster/up", "--nodes", 5)

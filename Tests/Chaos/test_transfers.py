@@ -33,7 +33,8 @@ def vote_on_a_full_disk(node, voted_for):
             filling.communicate(timeout=20)
 
 
-@pytest.mark.parametrize("disk", ["free", pytest.param("full", marks=needs_root)])
+@pytest.mark.parametrize("disk", [
+    pytest.param("free", marks=pytest.mark.long), pytest.param("full", marks=needs_root)])
 def test_an_interrupted_first_transfer_costs_no_vote(alone, disk):
     if disk == "full":
         run("Chaos/fill-disk", 3, "--for", 1)

@@ -241,7 +241,7 @@ def test_messages_and_bindings_stop_at_the_hop_limit(clusters, site):
     assert chain[3].bodies_through(b"one hop") == [b"one hop"]
 
 
-@pytest.mark.parametrize("with_rabbitmq", [False, True])
+@pytest.mark.parametrize("with_rabbitmq", [pytest.param(False, marks=pytest.mark.long), True])
 def test_a_ring_gives_every_site_one_copy(with_rabbitmq, clusters, site, request):
     ring = [site(clusters[0], "k"), site(clusters[1], "k")]
     ring.append(site(request.getfixturevalue("rabbitmq") if with_rabbitmq else clusters[0], "k"))

@@ -37,8 +37,12 @@ def test_messages_arrive_unchanged(here, there, name):
     assert here.depth(name) == 0
 
 
-@pytest.mark.parametrize("direction", ["push", "pull"])
-@pytest.mark.parametrize("kind", ["distinct", "identical"])
+@pytest.mark.parametrize("kind, direction", [
+    ("distinct", "push"),
+    pytest.param("distinct", "pull", marks=pytest.mark.long),
+    pytest.param("identical", "push", marks=pytest.mark.long),
+    ("identical", "pull"),
+])
 def test_cuts_neither_lose_nor_double_messages(here, there, proxy, name, direction, kind):
     source, target = (here, there) if direction == "push" else (there, here)
     sent = numbered(0, 3000, 1000) if kind == "distinct" else [b"x" * 1000] * 3000

@@ -164,6 +164,7 @@ def test_the_management_api_speaks_https(secure, tmp_path):
 SCANNER = shutil.which("testssl") or shutil.which("testssl.sh")
 
 
+@pytest.mark.long
 @pytest.mark.skipif(SCANNER is None, reason="needs Debian's package testssl.sh")
 def test_a_scanner_finds_nothing_above_low(secure, tmp_path):
     port = free_port()

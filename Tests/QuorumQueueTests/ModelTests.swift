@@ -19,7 +19,7 @@ struct ModelTests {
 
     static func single(_ deliveries: [Delivery]) -> [QueueEffect] { single(deliveries.map { .deliver($0) }) }
 
-    @Test(arguments: 0..<UInt64(40), QueueMachine.versions)
+    @Test(arguments: ModelSeeds.selected, QueueMachine.versions)
     func theMachineDoesWhatTheModelDoes(seed: UInt64, version: UInt32) throws {
         try compareWithModel(seed: seed, version: version, hasRules: seed >= 10, hasCredit: false)
     }
