@@ -1,5 +1,7 @@
 """A cluster whose nodes the tests kill, and pika connections to it."""
 import base64
+import contextlib
+import http.client
 import json
 import os
 import pathlib
@@ -76,6 +78,15 @@ def ask(path, node=2, body=None):
     return json.loads(answer)
 
 
+def ensure_up():
+    """Runs `Cluster/up` unless the usual nodes are all ready: the script would still take a CPU second."""
+    is_usual = len(list(CLUSTER.glob("node-*"))) == len(NODES) and not list(CLUSTER.glob("node-*/removed"))
+    with contextlib.suppress(OSError, http.client.HTTPException):
+        if is_usual and all(exchange(node, "health/checks/ready-to-serve-clients")[0] == 200 for node in NODES):
+            return
+    run("Cluster/up")
+
+
 # The fixture that has left a cluster which no other test may use.
 discarded_by = None
 
@@ -106,10 +117,10 @@ def pytest_sessionfinish():
 @pytest.fixture
 def cluster():
     """All nodes up, before and after."""
-    run("Cluster/up")
+    ensure_up()
     wait_for(lambda: run("Cluster/status", check=False).returncode == 0, what="a healthy cluster")
     yield
-    run("Cluster/up")
+    ensure_up()
 
 
 @pytest.fixture
@@ -128,7 +139,7 @@ def queue(cluster, request):
     connection.channel().queue_declare(name, durable=True)
     connection.close()
     yield name
-    run("Cluster/up")
+    ensure_up()
     connection = connect(1)
     connection.channel().queue_delete(name)
     connection.close()

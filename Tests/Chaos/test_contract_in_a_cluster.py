@@ -6,7 +6,7 @@ import uuid
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from conftest import NODES, ROOT, ask, exchange, run, wait_for
+from conftest import NODES, ROOT, ask, ensure_up, exchange, run, wait_for
 from test_chaos import leader
 from test_disks import alarmed
 from test_mqtt_clients import store_leader
@@ -25,7 +25,7 @@ websockets_are_long = pytest.mark.parametrize("protocol", [
 @pytest.fixture(scope="module")
 def running():
     """Other tests do not expect the MQTT store that these leave behind."""
-    run("Cluster/up")
+    ensure_up()
     yield
     run("Cluster/up", "--fresh")
 
@@ -41,7 +41,7 @@ def queue(running, protocol, log_in):
         assert exchange(1, f"bindings/%2F/e/amq.topic/q/{name}", json.dumps({"routing_key": name}).encode())[0] == 201
         log_in(1).declare(name)
     yield name
-    run("Cluster/up")
+    ensure_up()
     exchange(1, f"queues/%2F/{name}", method="DELETE")
 
 

@@ -6,7 +6,7 @@ import sys
 import threading
 
 import pytest
-from conftest import CLUSTER, NODES, OFFSET, ROOT, ask, run, wait_for
+from conftest import CLUSTER, NODES, OFFSET, ROOT, ask, ensure_up, run, wait_for
 
 sys.path.append(str(ROOT / "Tests/Clients"))
 from mqtt_clients import Paho, accepts_mqtt  # noqa: E402
@@ -41,7 +41,7 @@ def running():
 @pytest.fixture
 def keep(running):
     """Starts all nodes, and closes the clients that it is given at the end of the test."""
-    run("Cluster/up")
+    ensure_up()
     await_all_nodes()
     with contextlib.ExitStack() as opened:
         yield lambda client: opened.enter_context(contextlib.closing(client))
