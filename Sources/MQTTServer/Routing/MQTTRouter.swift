@@ -22,6 +22,9 @@ package final class MQTTRouter: TopicBridge {
     let turns: Turns
     let queues: PooledPublisher
     var forwarded = ForwardedMessages()
+    /// Whether a node was unreachable at the last tick. It may still reach the stores and add subscriptions, which it
+    /// cannot announce to this gateway.
+    private(set) var missesNode = false
     /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
     package var planted = BugSwitch<MQTTBug>()
     private var hosts: [Bytes: VirtualHostRouter] = [:]
@@ -261,10 +264,16 @@ package final class MQTTRouter: TopicBridge {
         mesh.tick()
         guard !hosts.isEmpty else { return }
         queues.tick(now: now)
+        let missedNode = missesNode
+        missesNode =
+            mesh.peers.contains { !$0.isReachable }
+            || broker.node.members.contains {
+                $0 != broker.gateway.node && !(broker.node.isUp($0) && broker.node.isLinked($0))
+            }
         minoritySince = hasMajority ? nil : minoritySince ?? now
         let isCutOff = minoritySince.map { now - $0 >= MQTTRouter.minorityLimit } ?? false
         for host in hostsInOrder {
-            if isIsolated { host.store.doubtFilters() }
+            if isIsolated || (missedNode && !missesNode) { host.store.doubtFilters() }
             host.store.tick()
             for session in isCutOff ? host.sessionsInOrder : [] {
                 session.connection.fail(

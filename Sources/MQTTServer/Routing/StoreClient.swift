@@ -72,7 +72,8 @@ final class StoreClient {
 
     /// Whether the store may have subscriptions that this gateway does not know.
     var mayHaveOtherFilters: Bool {
-        !freshness.isCurrent(for: group) || (group != nil && (!isAttached || host.router.hasPaused))
+        !freshness.isCurrent(for: group)
+            || (group != nil && (!isAttached || host.router.missesNode || host.router.hasPaused))
     }
 
     /// Distrusts the filters until the leader has answered a read, which follows all earlier changes of them.
