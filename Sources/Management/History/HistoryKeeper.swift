@@ -14,7 +14,7 @@ actor HistoryKeeper {
     private static let partSize = 512 << 10
 
     /// How often the journal is checked for failovers. A new leader may fail before its next regular report.
-    private static let journalInterval = Duration.milliseconds(200)
+    private static let journalInterval = Duration.milliseconds(500)
     /// How often a message is sent at most while a reachable node does not answer it.
     private static let attempts = 3
     /// One report in this many repeats the failover log, for nodes that have missed it.

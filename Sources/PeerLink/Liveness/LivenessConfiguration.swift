@@ -17,6 +17,17 @@ package struct LivenessConfiguration: Hashable, Sendable {
     /// How long an observed gap or a false alarm raises the threshold.
     package var memory = Interval.seconds(60)
 
-    /// The defaults.
+    /// The default of `cluster.failure_timeout`.
+    package static let defaultTimeout = Interval.milliseconds(200)
+
+    /// Frequent heartbeats and a timeout of twelve intervals.
     package init() {}
+
+    /// Derives the times from the shortest silence that raises suspicion.
+    package init(timeout: Interval) {
+        minimumSilence = timeout
+        maximumSilence = max(maximumSilence, timeout)
+        // Longer timeouts keep the interval, because the peers may be configured with a shorter one.
+        interval = Interval(nanoseconds: min(timeout, Self.defaultTimeout).nanoseconds / 4)
+    }
 }

@@ -184,7 +184,13 @@ final class HeartbeatThread {
         polls.append(pollfd(fd: now < listenerMutedUntil ? -1 : listener, events: Int16(POLLIN), revents: 0))
         for peer in peers {
             if let connection = peer.outbound { poll(connection) }
-            if let connection = peer.inbound { poll(connection) }
+            guard let connection = peer.inbound else { continue }
+            // The heartbeats of a node that is up can wait for this thread's next beat, which saves most wake-ups.
+            if case .up = service.status(of: peer.node) {
+                poll(connection, for: Self.peerClosed)
+            } else {
+                poll(connection)
+            }
         }
         for connection in strangers { poll(connection) }
         let milliseconds = Int32(clamping: ((deadline - now).nanoseconds + 999_999) / 1_000_000)
@@ -192,8 +198,11 @@ final class HeartbeatThread {
         if count <= 0 { for index in polls.indices { polls[index].revents = 0 } }
     }
 
-    private func poll(_ connection: HeartbeatConnection) {
-        var events = Int16(POLLIN)
+    /// `POLLRDHUP`, which Glibc declares only as a GNU extension.
+    private static let peerClosed: Int16 = 0x2000
+
+    private func poll(_ connection: HeartbeatConnection, for wanted: Int16 = Int16(POLLIN)) {
+        var events = wanted
         if case .connecting = connection.phase { events = Int16(POLLOUT) }
         polls.append(pollfd(fd: connection.descriptor, events: events, revents: 0))
         polled.append(connection)
@@ -201,8 +210,8 @@ final class HeartbeatThread {
 
     private func serve() {
         if polls[0].revents != 0 { wakeUp.drain() }
-        for (index, connection) in polled.enumerated() where polls[index + 2].revents != 0 && !connection.isClosed {
-            ready(connection)
+        for (index, connection) in polled.enumerated() where !connection.isClosed {
+            if polls[index + 2].revents != 0 || polls[index + 2].events == Self.peerClosed { ready(connection) }
         }
         if polls[1].revents != 0 { acceptAll() }
         strangers.removeAll { $0.isClosed || $0.peer != nil }

@@ -6,7 +6,7 @@ import Synchronization
 ///
 /// A loop without work gets one empty turn per period.
 struct LoopWatch {
-    private static let period = Interval.milliseconds(100)
+    private static let period = Interval.milliseconds(200)
 
     /// The number of the last question answered, written by the loop.
     private final class Answer: Sendable {
