@@ -115,8 +115,11 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
 
     /// Queues records, from any thread; see `NodeLog.stage`. After a failure or `shutdown` they are dropped without a
     /// completion.
-    package func submit(_ records: [LogRecord], ticket: UInt64) {
-        let submission = Submission(ticket: ticket, records: records)
+    ///
+    /// - Parameter computesChecksums: the caller's thread does this work, which relieves a writer that serves many.
+    package func submit(_ records: [LogRecord], ticket: UInt64, computesChecksums: Bool = false) {
+        var submission = Submission(ticket: ticket, records: records)
+        if computesChecksums { submission.computeChecksums() }
         let isEnough = monitor.withLock {
             guard !isStopping && !hasEnded else { return false }
             if queue.isEmpty { oldestQueued = .now }

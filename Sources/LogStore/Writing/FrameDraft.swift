@@ -5,12 +5,18 @@ struct Submission: Sendable {
     var ticket: UInt64
     var records: [LogRecord]
     var byteCount: Int
+    /// The checksums of the entries among the records; empty if the writer has to compute them.
+    var entryChecksums: [UInt32] = []
 
     init(ticket: UInt64, records: [LogRecord]) {
         self.ticket = ticket
         self.records = records
         byteCount = records.reduce(0) { $0 + $1.payloadLength + DirectoryItem.singleSize }
         precondition(byteCount <= LogConfiguration.submissionLimit, "submission over the limit")
+    }
+
+    mutating func computeChecksums() {
+        for case .entry(let entry) in records { entryChecksums.append(CRC32C.checksum(entry.bytes)) }
     }
 }
 
@@ -47,7 +53,7 @@ struct FrameDraft: Sendable {
             var locations: [EntryLocation] = []
             locations.reserveCapacity(submission.records.count)
             for record in submission.records {
-                add(record, sequence: sequence, to: &encoder, locations: &locations)
+                add(record, of: submission, sequence: sequence, to: &encoder, locations: &locations)
                 sequence += 1
             }
             completions.append(LogCompletion(ticket: submission.ticket, locations: locations))
@@ -64,11 +70,14 @@ struct FrameDraft: Sendable {
     }
 
     private mutating func add(
-        _ record: LogRecord, sequence: UInt64, to encoder: inout DirectoryEncoder, locations: inout [EntryLocation]
+        _ record: LogRecord, of submission: Submission, sequence: UInt64, to encoder: inout DirectoryEncoder,
+        locations: inout [EntryLocation]
     ) {
         switch record {
         case .entry(let entry):
-            let checksum = CRC32C.checksum(entry.bytes)
+            let checksum =
+                submission.entryChecksums.isEmpty
+                ? CRC32C.checksum(entry.bytes) : submission.entryChecksums[locations.count]
             encoder.entry(entry, sequence: sequence, checksum: checksum)
             locations.append(
                 EntryLocation(
