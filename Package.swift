@@ -32,6 +32,7 @@ let offMessagePath: [SwiftSetting] =
 let logging: Target.Dependency = .product(name: "Logging", package: "swift-log")
 let nioCore: Target.Dependency = .product(name: "NIOCore", package: "swift-nio")
 let nioPosix: Target.Dependency = .product(name: "NIOPosix", package: "swift-nio")
+let nioLocks: Target.Dependency = .product(name: "NIOConcurrencyHelpers", package: "swift-nio")
 let nioEmbedded: Target.Dependency = .product(name: "NIOEmbedded", package: "swift-nio")
 let nioSSL: Target.Dependency = .product(name: "NIOSSL", package: "swift-nio-ssl")
 let nioHTTP1: Target.Dependency = .product(name: "NIOHTTP1", package: "swift-nio")
@@ -102,7 +103,7 @@ let package = Package(
         module(
             "Replication",
             [
-                "LogStore", "PeerLink", "Primitives", "Raft", "Topology", heap, nioCore, nioPosix, logging,
+                "LogStore", "PeerLink", "Primitives", "Raft", "Topology", heap, nioCore, nioLocks, nioPosix, logging,
             ]),
         module(
             "QueueHost",
@@ -164,8 +165,8 @@ let package = Package(
         module(
             "Settings",
             [
-                "Authentication", "Discovery", "Gateway", "PeerLink", "Primitives", "QuorumQueue", "Replication",
-                "Topology",
+                "Authentication", "Discovery", "Gateway", "LogStore", "PeerLink", "Primitives", "QuorumQueue",
+                "Replication", "Topology",
             ],
             offMessagePath),
         module("History", ["Primitives"]),
@@ -244,7 +245,7 @@ let package = Package(
                 "Replication", "STOMP", "STOMPServer",
                 "Topology", nioCore, nioEmbedded, nioPosix, logging,
             ]),
-        tests("SettingsTests", ["Settings", "Gateway", "Primitives", "Replication", "Topology"]),
+        tests("SettingsTests", ["Settings", "Gateway", "LogStore", "Primitives", "Replication", "Topology"]),
         tests("DiscoveryTests", ["Discovery", "PeerLink"]),
         tests("FuzzTests", ["FuzzTargets"], exclude: ["Corpus"]),
         tests("HistoryTests", ["History", "Primitives"]),

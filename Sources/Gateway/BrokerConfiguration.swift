@@ -89,4 +89,6 @@ package struct QueueDefaults: Sendable {
     package var type = QueueType.quorum
     /// The number of replicas of a quorum queue.
     package var groupSize = 3
+    /// `adaptive_batching`: whether a steady stream of publishes may wait longer, to form fewer batches.
+    package var batchesAdaptively = true
 }

@@ -4,10 +4,12 @@ import QueueClient
 /// A value for each kind of deferral.
 struct PerDeferral<Value> {
     private var publishes: Value
+    private var steadyPublishes: Value
     private var settlements: Value
 
     init(_ value: Value) {
         publishes = value
+        steadyPublishes = value
         settlements = value
     }
 
@@ -15,12 +17,14 @@ struct PerDeferral<Value> {
         get {
             switch deferral {
             case .publishes: publishes
+            case .steadyPublishes: steadyPublishes
             case .settlements: settlements
             }
         }
         set {
             switch deferral {
             case .publishes: publishes = newValue
+            case .steadyPublishes: steadyPublishes = newValue
             case .settlements: settlements = newValue
             }
         }
@@ -41,7 +45,7 @@ extension BrokerLoop {
     }
 
     /// Sends what has waited since the last time at least. What other commands took along meanwhile may have been
-    /// followed by newer ones: those wait once more.
+    /// followed by newer ones: those wait once more, unless that would double the longest wait of a publish.
     private func end(_ deferral: Deferral) {
         let handles = flushing.deferring[deferral]
         flushing.deferring[deferral] = []
@@ -49,7 +53,7 @@ extension BrokerLoop {
             let round = handle.deferredRounds[deferral]
             handle.deferredRounds[deferral] = nil
             guard handle.client.deferral == deferral else { continue }
-            if handle.client.openBatch == round {
+            if handle.client.openBatch == round || deferral == .steadyPublishes {
                 handle.isDeferralOver = true
                 handle.markDirty()
             } else {

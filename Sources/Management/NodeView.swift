@@ -3,6 +3,7 @@ import Hummingbird
 package import NIOCore
 import Primitives
 import QuorumQueue
+import Replication
 import Topology
 
 /// Looks into a node from outside of its event loops: a look is a visit to the main one that returns a value, and to
@@ -166,7 +167,9 @@ extension NodeView {
         var found: [Value] = []
         for start in stride(from: 0, to: things.count, by: NodeView.portion) {
             let portion = things[start..<min(start + NodeView.portion, things.count)]
-            found += try await self.look { broker in try portion.map { try look($0, broker) } }
+            found += try await self.look { broker in
+                try broker.replication.shard.workers.whileStopped { try portion.map { try look($0, broker) } }
+            }
         }
         return found
     }

@@ -219,8 +219,7 @@ struct TotalsQuestion: PeerQuestion {
 
     func answer(_ view: NodeView) async throws -> NodeTotals {
         let held = try await view.lookAtQueues { queue, broker -> HeldMessages? in
-            let shard = broker.replication.shard
-            return shard.queues.status(of: queue.group).flatMap { $0.leader == shard.node ? HeldMessages($0) : nil }
+            broker.status(of: queue.group).flatMap { $0.leader == broker.nodeID ? HeldMessages($0) : nil }
         }.reduce(HeldMessages(), +)
         return try await view.look(
             at: { [Part(clients: $0.clientsByProtocol, traffic: TrafficInterval($0))] }

@@ -49,7 +49,7 @@ struct TracesQuestion: PeerQuestion {
             let topology = broker.topology
             let node = Nodes.name(of: broker.nodeID, in: topology)
             let clock = WallClock()
-            let all = records + broker.replication.shard.tracer.journal.records
+            let all = records + broker.replication.shard.workers.fromAll(\.tracer.journal.records).joined()
             let seen = all.filter { record in
                 (trace == nil || record.trace == trace) && principal.sees(vhost: record.vhost, in: topology)
             }

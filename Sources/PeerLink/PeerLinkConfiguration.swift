@@ -45,6 +45,8 @@ package struct PeerLinkConfiguration: Sendable {
     package var secrets: [PeerSecret]
     /// Optional abilities of this version, announced to peers as bits.
     package var features: UInt64 = 0
+    /// The number of this node's workers. Those of two nodes with the same number connect to each other.
+    package var workers = 0
     /// For the data connections; nil for plain text.
     package var encryption: PeerEncryption?
     /// The detector's times.
@@ -76,6 +78,7 @@ package struct PeerLinkConfiguration: Sendable {
             identity: identity, cluster: cluster, kind: kind, secrets: secrets, listen: listen, nonce: nonce.take())
         parameters.features = features
         parameters.found = found
+        if kind == .data { parameters.lane = UInt16(workers) }
         parameters.attempt = attempt
         return parameters
     }

@@ -113,7 +113,7 @@ extension QueueClient {
         encodingSpans.removeAll()
         encodingSession = 0
         encodedPublishes = 0
-        deferredPublishes = 0
+        publishWait.count = 0
         settlingSessions.removeAll()
         notices = EpochNotices()
         statuses.removeAll()

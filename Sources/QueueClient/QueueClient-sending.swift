@@ -48,7 +48,7 @@ extension QueueClient {
     ) {
         guard let leader, !isGone else { return }
         if isPatient && deferral != nil {
-            if deferredPublishes == 0 { deferredPublishes = encodedPublishes }
+            if publishWait.count == 0 { publishWait.count = encodedPublishes }
             return
         }
         // Behind the commands: the counts are to show what they did.

@@ -50,8 +50,8 @@ public struct QueueClient: ~Copyable, Sendable {
     var encodingSpans: [BatchSpan] = []
     /// How many of them are publishes.
     var encodedPublishes = 0
-    /// How many there were when they began to wait for more; 0 when they do not wait.
-    var deferredPublishes = 0
+    /// The wait of the encoder's publishes for more.
+    public var publishWait = PublishWait()
     /// Sessions with entries in `settling`, in the order in which they got the first.
     var settlingSessions: [UInt64] = []
     /// Some of them cannot wait for other commands.

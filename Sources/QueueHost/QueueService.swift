@@ -57,10 +57,16 @@ package final class QueueService: MachineService {
         return output
     }
 
+    package func takeWorkerOutput() -> (output: any Sendable, bytes: Int)? {
+        let bytes = output.leaderMessages.reduce(0) { $0 + $1.message.sizeHint }
+        return output.isEmpty ? nil : (takeOutput(), bytes)
+    }
+
     // MARK: Clients
 
     /// Passes a message of this node's queue client to the leader, on this node or another.
     package func send(_ message: ClientMessage, group: GroupID, to leader: NodeID, now: @autoclosure () -> Instant) {
+        guard host.hosts(group) else { return sendOnWorker(message, group: group, to: leader) }
         guard leader == host.node else {
             return host.send(.client, group: group, to: leader, sizeHint: message.sizeHint) {
                 message.encode(into: &$0)
@@ -68,6 +74,12 @@ package final class QueueService: MachineService {
         }
         host.now = now()
         receive(message, group: group)
+    }
+
+    private func sendOnWorker(_ message: ClientMessage, group: GroupID, to leader: NodeID) {
+        host.workers.run(for: group, commands: (message.sizeHint, leader)) { worker in
+            worker.queues.send(message, group: group, to: leader, now: worker.now)
+        }
     }
 
     package func receive(
@@ -136,7 +148,9 @@ package final class QueueService: MachineService {
         switch change {
         // After a start, a queue may have a leader before the metadata has replayed its declaration.
         case .queueCreated(let record): queues[record.group]?.renewLease()
-        case .queueDeleted(let record): output.leaderMessages.append((record.group, host.node, nil, .groupGone))
+        // The main shard tells the gateways, so that they hear it together with the change of the metadata.
+        case .queueDeleted(let record) where host.hosts(.topology):
+            output.leaderMessages.append((record.group, host.node, nil, .groupGone))
         case .policySet(let policy), .policyCleared(let policy): policiesChanged(in: policy.vhost)
         case .featureLevelRaised, .replaced: policiesChanged()
         case .nodeIncarnation(host.node, let incarnation) where incarnation == host.incarnation(of: host.node):
@@ -200,6 +214,13 @@ package final class QueueService: MachineService {
             refreshRules(of: queue)
             queue.leaseTimerFired()
         }
+    }
+}
+
+extension ShardOutput {
+    /// What the queues of a worker have produced.
+    package var workerQueues: QueueOutput {
+        serviceOutputs.lazy.compactMap { $0 as? QueueOutput }.first ?? QueueOutput()
     }
 }
 

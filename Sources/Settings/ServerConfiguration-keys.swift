@@ -1,4 +1,5 @@
 import Gateway
+import LogStore
 import Primitives
 import QuorumQueue
 import Replication
@@ -37,7 +38,10 @@ extension ServerConfiguration {
 
     /// Whether RabbitMQ has no such key, so that its files cannot say what a value means.
     private static func isOwn(_ key: String) -> Bool {
-        ["node.name", "data_dir", "enabled_plugins", "event_loops", "log.level", "management.trusted_origins"].contains(
+        [
+            "node.name", "data_dir", "enabled_plugins", "event_loops", "log.level", "management.trusted_origins",
+            "shards", "adaptive_batching",
+        ].contains(
             key)
             || ["cluster.", "management.history_", "scrub_", "test."].contains { key.hasPrefix($0) }
     }
@@ -156,13 +160,15 @@ extension ServerConfiguration {
             return nil
         },
         "event_loops": number(\.broker.eventLoops, 1...GatewayID.limit),
+        "adaptive_batching": flag(\.broker.queueDefaults.batchesAdaptively),
+        "shards": number(\.shard.shards, 1...ShardLayout.limit),
         "consumer_disconnected_timeout": milliseconds(\.shard.sessionExpiry, from: 1),
-        "scrub_interval": milliseconds(\.scrubInterval, from: 0),
+        "scrub_interval": milliseconds(\.scrub.interval, from: 0),
         "scrub_rate": { configuration, value in
             guard case .absolute(let bytes) = ResourceLimit.absolute(value), 1 << 16...1 << 40 ~= bytes else {
                 return "bytes per second, at least 64KiB"
             }
-            configuration.scrubRate = Int(bytes)
+            configuration.scrub.rate = Int(bytes)
             return nil
         },
         "test.sabotage": { configuration, value in

@@ -1,5 +1,6 @@
 package import Gateway
 import PeerLink
+import Primitives
 
 /// What protects the way between the nodes.
 extension ServerConfiguration {
@@ -11,6 +12,13 @@ extension ServerConfiguration {
         "cluster.secret_file": { configuration, value in
             configuration.secretFile = value
             return value.isEmpty ? "a file" : nil
+        },
+        "cluster.failure_timeout": { configuration, value in
+            guard let milliseconds = UInt64(value), 40...60_000 ~= milliseconds else {
+                return "a number of milliseconds without a unit, from 40 to 60000"
+            }
+            configuration.failureTimeout = .milliseconds(milliseconds)
+            return nil
         },
         "cluster.allow_unencrypted": flag(\.allowsUnencryptedPeers),
     ]

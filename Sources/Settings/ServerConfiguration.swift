@@ -1,6 +1,8 @@
 package import Authentication
 package import Discovery
 package import Gateway
+package import LogStore
+import PeerLink
 package import Primitives
 package import Replication
 import Topology
@@ -49,10 +51,10 @@ package struct ServerConfiguration: Sendable {
     package var memoryWatermark = ResourceLimit.relative(0.6)
     /// `disk_free_limit`: free disk space at which publishers have to wait.
     package var diskFreeLimit = ResourceLimit.absolute(50_000_000)
-    /// `scrub_interval`: from one background pass over the store's cold segments to the next; zero for never.
-    package var scrubInterval = Interval.seconds(24 * 3_600)
-    /// `scrub_rate`: bytes that it reads a second.
-    package var scrubRate = 8 << 20
+    /// `scrub_interval` and `scrub_rate`: the background pass over the log's cold segments.
+    package var scrub = ScrubConfiguration()
+    /// `cluster.failure_timeout`: the shortest silence after which a node is suspected.
+    package var failureTimeout = LivenessConfiguration.defaultTimeout
     /// `load_definitions`: a file or directory of definitions to load at the start; empty for none.
     package var definitions = ""
     /// `definitions.skip_if_unchanged`: a start does not load again what was loaded before.
@@ -91,13 +93,29 @@ package struct ServerConfiguration: Sendable {
         self = configuration
     }
 
+    /// Chooses the numbers of shards and event loops that are not configured. It must precede `resolveLimits`.
+    ///
+    /// The shards have about half of a node's work, the event loops a third, and the log writer the rest. With fewer
+    /// than four processors, passing work between threads costs more than it gains. Each thread has buffers of its
+    /// own, so a processor counts only if there are 128 MiB of the memory limit for it.
+    package mutating func resolveThreads(processors: Int, memory: UInt64) {
+        let usable = min(processors, Int(clamping: memoryLimit(of: memory) >> 27))
+        if hasOrigins["shards"] == nil { shard.shards = usable < 4 ? 1 : min(usable / 2, 16) }
+        if hasOrigins["event_loops"] == nil { broker.eventLoops = min(max(usable / 3, 1), 8) }
+    }
+
+    private func memoryLimit(of available: UInt64) -> UInt64 {
+        let memory = memoryOverride ?? available
+        return min(memoryWatermark.bytes(memory: memory), memory)
+    }
+
     /// Turns the memory and disk limits into bytes, and fits the buffers of replication to the memory limit.
     ///
     /// - Parameter memory: bytes available to the process; a higher memory limit is lowered to them.
     package mutating func resolveLimits(memory: UInt64) {
         let memory = memoryOverride ?? memory
         let limits = ResourceLimits(
-            memory: min(memoryWatermark.bytes(memory: memory), memory),
+            memory: memoryLimit(of: memory),
             diskFree: diskFreeLimit.bytes(memory: memory))
         broker.resourceLimits = limits
         shard.fit(memoryLimit: limits.memory)

@@ -75,7 +75,7 @@ extension Simulation {
     var leaderlessGroup: String? {
         if checker.topologyApplied == .zero { return "the cluster was not bootstrapped" }
         for group in expectedGroups
-        where !processes.contains(where: { $0.shard.replicaState(of: group)?.isServing ?? false }) {
+        where !processes.contains(where: { $0.shard(of: group).replicaState(of: group)?.isServing ?? false }) {
             return "\(group) has no leader; " + states(of: group)
         }
         return nil
@@ -83,7 +83,8 @@ extension Simulation {
 
     private var unserved: String? {
         for queue in checker.topology.queues where queue.isTransient {
-            let isServed = process(queue.members[0])?.shard.replicaState(of: queue.group)?.isServing ?? false
+            let isServed =
+                process(queue.members[0])?.shard(of: queue.group).replicaState(of: queue.group)?.isServing ?? false
             if !isServed { return "\(queue.members) do not serve \(queue.group)" }
         }
         return nil
@@ -95,15 +96,15 @@ extension Simulation {
         for group in expectedGroups {
             let intended = members(of: group)
             for process in processes where !intended.contains(process.node) {
-                if process.shard.replicaState(of: group) != nil {
-                    let known = process.shard.inspector.configurations(of: group).last?.descriptor.members
+                if process.shard(of: group).replicaState(of: group) != nil {
+                    let known = process.shard(of: group).inspector.configurations(of: group).last?.descriptor.members
                     return "\(process.node) still has a replica of \(group), which should be on \(intended): "
                         + states(of: group) + "; its metadata places it on \(known ?? [])"
                 }
             }
             for process in processes where intended.contains(process.node) {
-                guard let state = process.shard.replicaState(of: group),
-                    let members = process.shard.inspector.configurations(of: group).last?.descriptor.members
+                guard let state = process.shard(of: group).replicaState(of: group),
+                    let members = process.shard(of: group).inspector.configurations(of: group).last?.descriptor.members
                 else { return "\(group) has no replica on \(process.node)" }
                 guard state.mayVote, group != .topology || !isHeldUp(process) else { continue }
                 guard state.isVoter else {
@@ -121,7 +122,8 @@ extension Simulation {
 
     private func isCounted(_ node: NodeID, in group: GroupID) -> Bool {
         guard let process = process(node) else { return true }
-        return process.shard.replicaState(of: group)?.mayVote ?? true && (group != .topology || !isHeldUp(process))
+        return process.shard(of: group).replicaState(of: group)?.mayVote ?? true
+            && (group != .topology || !isHeldUp(process))
     }
 
     /// Whether the metadata's group waits in vain for a node's copies of queues: they never vote on a disk that has
@@ -157,8 +159,8 @@ extension Simulation {
     }
 
     private var reading: String? {
-        processes.first { $0.shard.inspector.memoryUse.windows + $0.shard.inspector.memoryUse.reading > 0 }
-            .map { "\($0.node) has \($0.shard.inspector.memoryUse)" }
+        processes.flatMap(\.shards).first { $0.inspector.memoryUse.windows + $0.inspector.memoryUse.reading > 0 }
+            .map { "\($0.node) has \($0.inspector.memoryUse)" }
     }
 
     private var rotten: String? {
@@ -172,7 +174,7 @@ extension Simulation {
         for group in expectedGroups {
             let intended = members(of: group)
             let processes = processes.filter { intended.contains($0.node) }
-            let states = processes.map { $0.shard.replicaState(of: group) }
+            let states = processes.map { $0.shard(of: group).replicaState(of: group) }
             guard let first = states.first, let first else { return "\(group) has no replica" }
             for state in states {
                 guard let state else { return "\(group) lacks a replica" }
@@ -184,9 +186,9 @@ extension Simulation {
                 }
             }
             for process in processes {
-                guard let last = process.shard.replicaState(of: group)?.lastIndex,
-                    last > process.shard.inspector.base(of: group),
-                    process.shard.inspector.location(of: group, at: last) == nil
+                guard let last = process.shard(of: group).replicaState(of: group)?.lastIndex,
+                    last > process.shard(of: group).inspector.base(of: group),
+                    process.shard(of: group).inspector.location(of: group, at: last) == nil
                 else { continue }
                 return "\(process.node) has no disk location for \(last) of \(group)"
             }

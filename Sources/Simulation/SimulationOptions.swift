@@ -1,3 +1,4 @@
+import PeerLink
 package import Primitives
 
 /// What one simulation is to do. Equal options give equal simulations, on every machine.
@@ -21,6 +22,8 @@ package struct SimulationOptions: Sendable {
     /// If it is above 0, the only fault is that the first queue's leader is killed this many times. The run then lasts
     /// as long as that takes, and at least `duration`.
     package var leaderKills: Int
+    /// The number of shards of most processes. The others have fewer.
+    package var shards: Int
     /// Called with each line of the trace, when set.
     package var traceLine: (@Sendable (String) -> Void)?
 
@@ -28,7 +31,7 @@ package struct SimulationOptions: Sendable {
     package init(
         seed: UInt64, duration: Interval = .seconds(60), plant: PlantedBug? = nil, losesRecords: Bool = false,
         hasStreams: Bool = false, hasShovels: Bool = false, hasMQTT: Bool = false, hasAMQP10: Bool = false,
-        leaderKills: Int = 0, traceLine: (@Sendable (String) -> Void)? = nil
+        leaderKills: Int = 0, shards: Int = 1, traceLine: (@Sendable (String) -> Void)? = nil
     ) {
         self.seed = seed
         self.duration = duration
@@ -39,7 +42,13 @@ package struct SimulationOptions: Sendable {
         self.hasMQTT = hasMQTT || plant?.mqttBug != nil
         self.hasAMQP10 = hasAMQP10 || plant?.needsAMQP10 == true
         self.leaderKills = leaderKills
+        self.shards = shards
         self.traceLine = traceLine
+    }
+
+    /// Runs with one shard keep the times for which the seeds of the planted bugs are on record.
+    var liveness: LivenessConfiguration {
+        shards > 1 ? LivenessConfiguration(timeout: LivenessConfiguration.defaultTimeout) : LivenessConfiguration()
     }
 }
 

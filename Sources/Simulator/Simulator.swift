@@ -102,7 +102,7 @@ struct Simulator: ParsableCommand {
             SimulationOptions(
                 seed: seed, duration: arguments.time.interval, plant: plant, losesRecords: arguments.loseRecords,
                 hasStreams: arguments.streams, hasShovels: arguments.shovels, hasMQTT: arguments.mqtt,
-                hasAMQP10: arguments.amqp10, leaderKills: arguments.killLeader,
+                hasAMQP10: arguments.amqp10, leaderKills: arguments.killLeader, shards: arguments.shards,
                 traceLine: arguments.trace ? printed : listener)
         ).run()
     }
@@ -132,6 +132,7 @@ struct Simulator: ParsableCommand {
                 + (arguments.loseRecords ? " --lose-records" : "") + (arguments.streams ? " --streams" : "")
                 + (arguments.shovels ? " --shovels" : "") + (arguments.mqtt ? " --mqtt" : "")
                 + (arguments.amqp10 ? " --amqp10" : "")
+                + (arguments.shards > 1 ? " --shards \(arguments.shards)" : "")
                 + (arguments.killLeader > 0 ? " --kill-leader \(arguments.killLeader)" : ""))
         throw ExitCode.failure
     }

@@ -56,6 +56,9 @@ package struct SimulatorArguments: ParsableArguments {
     @Option(help: ArgumentHelp("Kill a queue's leader this many times, and inject no other fault.", valueName: "count"))
     package var killLeader = 0
 
+    @Option(help: ArgumentHelp("Give most nodes this many shards, and the others fewer.", valueName: "count"))
+    package var shards = 1
+
     @Flag(help: "List the bugs that can be planted.")
     package var listBugs = false
 
@@ -69,6 +72,7 @@ package struct SimulatorArguments: ParsableArguments {
         if census != nil && plant == nil { throw ValidationError("--census needs --plant.") }
         if let census, !(1...1_000).contains(census) { throw ValidationError("--census must be between 1 and 1000.") }
         if !(0...1_000).contains(killLeader) { throw ValidationError("--kill-leader must be between 0 and 1000.") }
+        if !(1...16).contains(shards) { throw ValidationError("--shards must be between 1 and 16.") }
         if replay && seed == nil { throw ValidationError("Give the --seed to replay.") }
     }
 }

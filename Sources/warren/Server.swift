@@ -3,7 +3,6 @@ import CPlatform
 import Discovery
 import Foundation
 import Gateway
-import Glibc
 import Links
 import LogStore
 import Logging
@@ -30,7 +29,10 @@ struct Server: Service {
 
     init(_ configuration: ServerConfiguration, logger: Logger) {
         var configuration = configuration
-        configuration.resolveLimits(memory: SystemMemory.available(readText) ?? Server.unknownMemory)
+        let memory = SystemMemory.available(readText) ?? Server.unknownMemory
+        let processors = ControlGroup.processors(online: System.coreCount, readText)
+        configuration.resolveThreads(processors: processors, memory: memory)
+        configuration.resolveLimits(memory: memory)
         configuration.broker.build = .current
         configuration.broker.serverName += "/\(NodeBroker.version)"
         managementLimit = configuration.fitDescriptors(logger: logger)
@@ -66,14 +68,27 @@ struct Server: Service {
         logger.info(
             "memory and disk alarm thresholds",
             metadata: ["memory": "\(limits.memory)", "disk_free": "\(limits.diskFree)"])
+        logger.info(
+            "threads and failure detection",
+            metadata: [
+                "shards": "\(configuration.shard.shards)", "event_loops": "\(configuration.broker.eventLoops)",
+                "failure_timeout_ms": "\(configuration.failureTimeout.nanoseconds / 1_000_000)",
+            ])
+        let workers = ShardLayout(shards: configuration.shard.shards).workers
         let group = MultiThreadedEventLoopGroup(numberOfThreads: configuration.broker.eventLoops)
+        let workerGroup = workers == 0 ? nil : MultiThreadedEventLoopGroup(numberOfThreads: workers)
+        let workerLoops = workerGroup.map { Array($0.makeIterator()) } ?? []
+        for (place, worker) in workerLoops.enumerated() {
+            worker.execute { warren_set_thread_name("shard \(place + 1)") }
+        }
         let loop = group.next()
         let (ends, end) = AsyncStream.makeStream(of: NodeEnd.self)
         let node = try await loop.submit {
             NIOLoopBound(
                 try RunningNode(
                     configuration: configuration, own: own, store: store, certificates: certificates,
-                    definitions: definitions, loops: group, main: loop, logger: logger, onEnd: { end.yield($0) }
+                    definitions: definitions, loops: group, main: loop, workerLoops: workerLoops, logger: logger,
+                    onEnd: { end.yield($0) }
                 ), eventLoop: loop)
         }.get()
         let historyMemory = configuration.managementOptions.historyMemory
@@ -86,6 +101,10 @@ struct Server: Service {
             connectionLimit: managementLimit, logger: logger)
         // Before the node can start anew: a handler that came later would undo that the signal is ignored then.
         let hangups = await UnixSignalsSequence(trapping: .sighup)
+        let resources = ResourceWatch(
+            directory: configuration.dataDirectory, memoryLimit: limits.memory,
+            loops: Array(group.makeIterator()) + workerLoops
+        ) { reading in loop.execute { node.value.broker.loop?.observe(reading) } }
         try await withThrowingTaskGroup(of: Void.self) { tasks in
             tasks.addTask {
                 do {
@@ -98,7 +117,6 @@ struct Server: Service {
             tasks.addTask {
                 for await end in ends { end.perform(logger) }
             }
-            tasks.addTask { await measure(node, on: loop, beside: group) }
             if let definitions {
                 tasks.addTask {
                     await load(
@@ -112,10 +130,12 @@ struct Server: Service {
             }
             try await gracefulShutdown()
             logger.info("stopping")
+            try await resources.stop()
             try await stop(node, on: loop)
             end.finish()
             tasks.cancelAll()
         }
+        try await workerGroup?.shutdownGracefully()
         try await group.shutdownGracefully()
         logger.info("stopped")
     }
@@ -132,27 +152,6 @@ struct Server: Service {
         } catch {
             guard !Task.isCancelled && !Task.isShuttingDownGracefully else { return }
             onFailure("\(error)")
-        }
-    }
-
-    /// Measures memory and disk four times a second, off the event loop, until the node stops.
-    private func measure(
-        _ node: NIOLoopBound<RunningNode>, on loop: any EventLoop, beside group: any EventLoopGroup
-    ) async {
-        let loops = Array(group.makeIterator()) + Array(MultiThreadedEventLoopGroup.singleton.makeIterator())
-        var memory = MemoryReturn(limit: configuration.broker.resourceLimits.memory, loops: loops)
-        var turn = 0
-        while !Task.isCancelled && !Task.isShuttingDownGracefully {
-            var reading = ResourceReading(measuring: configuration.dataDirectory)
-            if turn % 4 == 0, let used = reading.memoryUsed {
-                memory.giveBack(resident: used) {
-                    reading = ResourceReading(measuring: configuration.dataDirectory)
-                    return reading.memoryUsed ?? used
-                }
-            }
-            turn += 1
-            loop.execute { [reading] in node.value.broker.loop?.observe(reading) }
-            try? await Task.sleep(for: .milliseconds(250))
         }
     }
 
@@ -177,8 +176,8 @@ struct Server: Service {
             secrets: try configuration.peerSecrets())
         result.mayHaveJoiners = endpoints.isEmpty && configuration.hasPeerSecret
         result.shard = configuration.shard
-        result.scrub.interval = configuration.scrubInterval
-        result.scrub.rate = configuration.scrubRate
+        result.scrub = configuration.scrub
+        result.liveness = LivenessConfiguration(timeout: configuration.failureTimeout)
         return result
     }
 }
@@ -191,13 +190,14 @@ final class RunningNode {
     /// Called on the main event loop.
     init(
         configuration: ServerConfiguration, own: ConfiguredNode, store: OpenedStore, certificates: ServerCertificates,
-        definitions: BootDefinitions?, loops: any EventLoopGroup, main: any EventLoop, logger: Logger,
+        definitions: BootDefinitions?, loops: any EventLoopGroup, main: any EventLoop, workerLoops: [any EventLoop],
+        logger: Logger,
         onEnd: @escaping @Sendable (NodeEnd) -> Void
     ) throws {
         let others = loops.makeIterator().filter { $0 !== main }
         replication = ReplicationNode(
             store: store, services: [QueueService.self, MQTTStoreService.self], eventLoop: main, otherLoops: others,
-            logger: logger)
+            workerLoops: workerLoops, logger: logger)
         let record = NodeRecord(
             id: own.id, name: "\(own.name)@\(own.address.host)", store: replication.shard.store,
             peerAddress: "\(own.address)",
@@ -250,22 +250,6 @@ extension ConfiguredNode {
         guard var listener else { return "" }
         if ["0.0.0.0", "::"].contains(listener.host) { listener.host = address.host }
         return "\(listener)"
-    }
-}
-
-/// The text of a small file; nil when it cannot be read.
-private func readText(_ path: String) -> String? { try? String(contentsOfFile: path, encoding: .utf8) }
-
-extension ResourceReading {
-    /// This process's memory and the free space of a directory's file system, now.
-    fileprivate init(measuring directory: String) {
-        let pageSize = UInt64(clamping: sysconf(Int32(_SC_PAGESIZE)))
-        let memory = readText("/proc/self/statm").flatMap { SystemMemory.resident(statm: $0, pageSize: pageSize) }
-        var space = statvfs()
-        // What an unprivileged process may still write, as `df` shows it. Some file systems do not count their blocks.
-        let isKnown = statvfs(directory, &space) == 0 && space.f_blocks > 0
-        let free = isKnown ? UInt64(space.f_bavail) * UInt64(space.f_frsize) : nil
-        self.init(memoryUsed: memory, diskFree: free)
     }
 }
 

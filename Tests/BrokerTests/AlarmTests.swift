@@ -107,6 +107,31 @@ import Topology
         #expect(SystemMemory.available { files[$0] } == bytes)
     }
 
+    @Test(
+        arguments: [
+            (["/proc/self/cgroup": "0::/\n", "/sys/fs/cgroup/cpu.max": "max 100000\n"], 16),
+            (["/proc/self/cgroup": "0::/\n", "/sys/fs/cgroup/cpu.max": "250000 100000\n"], 3),
+            (["/proc/self/cgroup": "0::/\n", "/sys/fs/cgroup/cpu.max": "6400000 100000\n"], 16),
+            (
+                [
+                    "/proc/self/cgroup": "0::/a/b\n", "/sys/fs/cgroup/a/cpu.max": "400000 100000\n",
+                    "/sys/fs/cgroup/a/b/cpu.max": "800000 100000\n",
+                ], 4
+            ),
+            (
+                [
+                    "/proc/self/cgroup": "3:cpu,cpuacct:/a\n", "/sys/fs/cgroup/cpu/a/cpu.cfs_quota_us": "50000\n",
+                    "/sys/fs/cgroup/cpu/a/cpu.cfs_period_us": "100000\n", "/sys/fs/cgroup/cpu/cpu.cfs_quota_us": "-1\n",
+                    "/sys/fs/cgroup/cpu/cpu.cfs_period_us": "100000\n",
+                ], 1
+            ),
+            (["/proc/self/cgroup": "0::/\n", "/sys/fs/cgroup/cpu.max": "1 0"], 16), ([:], 16),
+            (["/proc/self/status": "Name:\twarren\nCpus_allowed:\t01,000000f3\nCpus_allowed_list:\t0-1,4-7,32\n"], 7),
+        ] as [([String: String], Int)])
+    func findsTheProcessorsOfTheProcess(files: [String: String], processors: Int) {
+        #expect(ControlGroup.processors(online: 16) { files[$0] } == processors)
+    }
+
     @Test func readsTheResidentSet() {
         #expect(SystemMemory.resident(statm: "900 25 3 1 0 7 0\n", pageSize: 4_096) == 102_400)
         #expect(SystemMemory.resident(statm: "900", pageSize: 4_096) == nil)

@@ -78,8 +78,8 @@ def test_a_failover_includes_detection_and_survives_deletion_and_a_rolling_resta
     wait_for(lambda: recorded(1) == recorded(2) == recorded(3), what="the same record at all nodes")
     failover = recorded(1)
     assert (failover["node"], failover["reason"], failover["queues"]) == ("warren-3@127.0.0.3", "silence", 1)
-    # A silent node is suspected after 300 ms at the earliest.
-    assert failover["detection_microseconds"] >= 250_000
+    # A silent node is suspected after 200 ms at the earliest.
+    assert failover["detection_microseconds"] >= 150_000
     stages = [failover[stage + "_microseconds"] for stage in ("detection", "election", "recovery")]
     assert failover["unavailable_microseconds"] == sum(stages)
 

@@ -158,9 +158,9 @@ def test_a_secret_is_changed_step_by_step(pair):
 def test_a_replayed_handshake_is_refused_with_a_reason(pair):
     first, second, wire = pair(["cluster.secret=a"], ["cluster.secret=a"])
     publish(first, b"in plain text")
-    # The data connection, which opens with these bytes.
+    assert any(b"in plain text" in record for record in wire.recorded)
+    # The main data connection, which opens with these bytes.
     recorded = max((bytes(record) for record in wire.recorded if record.startswith(b"WARRENP\x01")), key=len)
-    assert b"in plain text" in recorded
     with socket.create_connection(wire.target) as replay:
         replay.sendall(recorded[:1000])
         second.wait_for_log("a peer connection from .* failed: .*does not share a secret")

@@ -34,7 +34,7 @@ import Testing
             #expect(CRC32C.checksum(messages[1_000]) == CRC32C.checksum(large))
 
             let status = try await second.run { $0.snapshot() }
-            #expect(status.count == 1 && status[0].linked == first.identity && status[0].bytesReceived > 9 << 20)
+            #expect(status.count == 1 && status[0].linked == first.identity && status[0].traffic.received > 9 << 20)
 
             try await first.stop()
             let end = await second.recorder.wait { $0 == .verdict(.suspected(NodeID(1), .stopping)) }

@@ -132,6 +132,27 @@ import Testing
         #expect(dialogue.deferral == .publishes)
     }
 
+    /// Has `count` publishes share one batch that waits, and answers it.
+    private func publishBatch(of count: Int, _ dialogue: Dialogue, _ session: SessionID) -> Deferral? {
+        var last = dialogue.publish(session, "b")
+        let deferral = dialogue.deferral
+        if deferral != nil { #expect(dialogue.patientFlush() == []) }
+        for _ in 1..<count { last = dialogue.publish(session, "b") }
+        #expect(dialogue.flush().count == 1)
+        dialogue.say(.applied(session: 5, through: last))
+        return deferral
+    }
+
+    @Test func theWaitIsLongerWhileItBringsEnough() {
+        let (dialogue, session) = publishing(ahead: 7)
+        dialogue.client.publishWait.isAdaptive = true
+        let waits = [2, 6, 3, 2, 2, 1, 1].map { publishBatch(of: $0, dialogue, session) }
+        #expect(
+            waits == [
+                .publishes, .steadyPublishes, .steadyPublishes, .steadyPublishes, .publishes, .steadyPublishes, nil,
+            ])
+    }
+
     @Test func otherCommandsTakeWaitingPublishesAlong() {
         let (dialogue, session) = publishing(ahead: 3)
         dialogue.publish(session, "b")

@@ -1,4 +1,5 @@
 import Gateway
+import LogStore
 import Primitives
 import Replication
 import Settings
@@ -64,6 +65,18 @@ import Testing
     // MARK: Clients
 
     private func everywhere(_ port: Int) -> ListenAddress { ListenAddress(host: "::", port: port) }
+
+    @Test(arguments: [(1, 1, 1), (3, 1, 1), (4, 2, 1), (8, 4, 2), (16, 8, 5), (192, 16, 8)])
+    func threadsFollowTheProcessors(processors: Int, shards: Int, loops: Int) throws {
+        var chosen = try load("heartbeat = 5")
+        chosen.resolveThreads(processors: processors, memory: 64 << 30)
+        #expect(chosen.shard.shards == shards && chosen.broker.eventLoops == loops)
+        var configured = try load("shards = 1", "event_loops = 3")
+        configured.resolveThreads(processors: processors, memory: 64 << 30)
+        #expect(configured.shard.shards == 1 && configured.broker.eventLoops == 3)
+        chosen.resolveThreads(processors: processors, memory: 512 << 20)
+        #expect(chosen.shard.shards == 1 && chosen.broker.eventLoops == 1)
+    }
 
     @Test func listensInSeveralPlaces() throws {
         let configuration = try load(
@@ -278,8 +291,8 @@ import Testing
 
     @Test func takesTheScrubsPace() throws {
         let configuration = try load("scrub_interval = 1500", "scrub_rate = 2MiB")
-        #expect(configuration.scrubInterval == .milliseconds(1_500) && configuration.scrubRate == 2 << 20)
-        #expect(try load("scrub_interval = 0").scrubInterval == .zero)
+        #expect(configuration.scrub.interval == .milliseconds(1_500) && configuration.scrub.rate == 2 << 20)
+        #expect(try load("scrub_interval = 0").scrub.interval == .zero)
     }
 
     @Test func fitsTheBuffersOfReplicationToTheMemoryLimit() throws {
@@ -340,6 +353,12 @@ import Testing
             "w.conf:1: disk_free_limit.relative = -1: expected a number from 0 to 1000, as a multiple "
                 + "of the total memory"
         ),
+        (
+            "cluster.failure_timeout = 200ms",
+            "w.conf:1: cluster.failure_timeout = 200ms: "
+                + "expected a number of milliseconds without a unit, from 40 to 60000"
+        ),
+        ("shards = 65", "w.conf:1: shards = 65: expected a number from 1 to 64"),
         ("event_loops = 0", "w.conf:1: event_loops = 0: expected a number from 1 to 256"),
         ("listeners.tcp.default = h:x", "w.conf:1: listeners.tcp.default = h:x: expected a port, or host:port"),
         ("listeners.tcp.default = 70000", "w.conf:1: listeners.tcp.default = 70000: expected a port, or host:port"),

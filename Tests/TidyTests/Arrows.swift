@@ -77,7 +77,9 @@ enum Arrows {
     static let shellLibraries: [String: Set<String>] = [
         "LogStore": ["Glibc", "Musl", "Synchronization"],
         "PeerLink": ["Glibc", "Musl", "Logging", "NIOCore", "NIOPosix", "Synchronization"],
-        "Replication": ["Glibc", "Musl", "Logging", "NIOCore", "NIOPosix", "Synchronization"],
+        "Replication": [
+            "Dispatch", "Glibc", "Musl", "Logging", "NIOConcurrencyHelpers", "NIOCore", "NIOPosix", "Synchronization",
+        ],
         "Authentication": ["Glibc", "Musl", "NIOCore", "NIOHTTP1", "NIOPosix", "NIOSSL", "Synchronization"],
         "Discovery": ["Foundation", "Glibc", "Logging", "Synchronization"],
         "Links": ["Glibc", "Musl", "NIOCore", "NIOPosix", "NIOSSL"],

@@ -9,7 +9,6 @@ extension Rules {
         "NodeStatus": 38,
         "QueueClient": 33,
         "RaftCore": 34,
-        "ReplicationNode": 33,
         "ServerConfiguration": 34,
         "SimulatedProcess": 49,
         "Simulation": 32,

@@ -56,6 +56,7 @@ final class QueueHandle {
         initialOffset = record?.type == .stream ? record?.initialOffset : nil
         client = QueueClient(
             group: group, gateway: broker.gateway, incarnation: broker.node.incarnation, generation: generation)
+        client.publishWait.isAdaptive = broker.configuration.queueDefaults.batchesAdaptively
     }
 
     // MARK: Sessions

@@ -5,15 +5,15 @@ import Replication
 extension NodeBroker {
     /// Takes an image of a queue's messages, if this node leads it; see `QueueService.openImage`.
     package func openImage(of group: GroupID, _ answer: @escaping (QueueImageAnswer) -> Void) {
-        imageRequests[queues.openImage(of: group, now: .now)] = answer
-        setNeedsFlush()
+        imageRequests[withShard(of: group) { $0.queues.openImage(of: group, now: .now) }] = answer
+        setNeedsFlush(of: group)
     }
 
     /// Reads a part of an image; see `QueueService.readImage`.
     package func readImage(
         _ id: UInt64, of group: GroupID, from place: Int, _ answer: @escaping (QueueImageAnswer) -> Void
     ) {
-        imageRequests[queues.readImage(id, of: group, from: place, now: .now)] = answer
-        setNeedsFlush()
+        imageRequests[withShard(of: group) { $0.queues.readImage(id, of: group, from: place, now: .now) }] = answer
+        setNeedsFlush(of: group)
     }
 }

@@ -88,6 +88,17 @@ package final class NodeBroker {
         places = zip([main] + others, brokers.accessors).map { LoopPlace(eventLoop: $0, broker: $1) }
     }
 
+    /// Runs `body` with the shard that hosts a group. See `WorkerShards.withShard(of:_:)`.
+    package func withShard<Value>(of group: GroupID, _ body: (Shard) throws -> Value) rethrows -> Value {
+        try replication.shard.workers.withShard(of: group, body)
+    }
+
+    /// Has the shard of a group flushed, because `withShard` has left it work.
+    package func setNeedsFlush(of group: GroupID) {
+        replication.shard.workers.run(for: group) { _ in }
+        setNeedsFlush()
+    }
+
     /// Ends the work on the files of streams, before the node's store is closed.
     package func closeStreamFiles() -> EventLoopFuture<Void> { streamFiles.stop() }
 
@@ -177,7 +188,10 @@ extension NodeBroker: BrokerNode {
 
     package func setNeedsFlush() { replication.setNeedsFlush() }
 
-    package func trace(_ trace: String, in group: GroupID) { replication.shard.tracer.trace(trace, in: group) }
+    package func trace(_ trace: String, in group: GroupID) {
+        replication.shard.tracer.trace(trace, in: group)
+        setNeedsFlush()
+    }
 
     package func alarmChanged(_ alarm: NodeAlarm, isRaised: Bool) {
         replication.shard.note(alarm, isRaised: isRaised)
@@ -205,11 +219,13 @@ extension NodeBroker: ReplicationNodeDelegate {
     package func flushed() { brokers?.flushed() }
 
     package func deliver(_ output: ShardOutput) {
-        let queueOutput = queues.takeOutput()
+        let queueOutput = output.shard == 0 ? queues.takeOutput() : output.workerQueues
         for (id, answer) in queueOutput.images { imageRequests.removeValue(forKey: id)?(answer) }
         if !queueOutput.streamJobs.isEmpty {
-            streamFiles.run(queueOutput.streamJobs) { [weak self] id, result in
-                self?.queues.streams.finished(id, result, now: .now)
+            streamFiles.run(queueOutput.streamJobs) { [weak self, number = output.shard] id, result in
+                self?.replication.shard.workers.run(on: number, now: .now) {
+                    $0.queues.streams.finished(id, result, now: $0.now)
+                }
                 self?.setNeedsFlush()
             }
         }

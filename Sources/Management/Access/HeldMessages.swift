@@ -78,10 +78,7 @@ extension NodeView {
         _ isMeant: @escaping @Sendable (NodeID, NodeID?) -> Bool
     ) async throws -> [HeldMessagesQuestion.Part] {
         let queues = try await lookAtQueues { queue, broker -> HeldMessagesQuestion.Part? in
-            let shard = broker.replication.shard
-            guard let status = shard.queues.status(of: queue.group), isMeant(shard.node, status.leader) else {
-                return nil
-            }
+            guard let status = broker.status(of: queue.group), isMeant(broker.nodeID, status.leader) else { return nil }
             return HeldMessagesQuestion.Part(vhost: queue.vhost, held: HeldMessages(status))
         }
         return sum(queues).map { HeldMessagesQuestion.Part(vhost: String(decoding: $0.key), held: $0.value) }

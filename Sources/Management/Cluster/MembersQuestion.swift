@@ -34,17 +34,17 @@ struct MembersQuestion: PeerQuestion {
 
     func answer(_ view: NodeView) async throws -> MemberView? {
         try await view.look { [group] broker in
-            let shard = broker.replication.shard
             let group = GroupID(group)
-            guard let own = shard.replicaState(of: group) else { return nil }
+            let found = broker.withShard(of: group) { ($0.replicaState(of: group), $0.inspector.base(of: group)) }
+            guard case (let own?, let base) = found else { return nil }
             var member = MemberView(
-                node: Nodes.name(of: shard.node, in: broker.topology), state: own.roleName,
+                node: Nodes.name(of: broker.nodeID, in: broker.topology), state: own.roleName,
                 membership: own.isVoter ? "voter" : "promotable")
             member.last = own.lastIndex.rawValue
             member.written = own.durable.rawValue
             member.applied = own.applied.rawValue
             member.commit = own.commit.rawValue
-            member.snapshot = shard.inspector.base(of: group).rawValue
+            member.snapshot = base.rawValue
             member.term = own.term.rawValue
             return member
         }

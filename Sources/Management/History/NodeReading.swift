@@ -57,16 +57,19 @@ extension NodeView {
                 events: shard.journal.records(after: sequence),
                 resources: broker.loop?.resources(of: broker.nodeID)?.reading,
                 bytesWritten: broker.replication.logTotals.bytes, commitTimes: shard.times.commits, loops: loops)
-            return (reading, shard.replicaGroups)
+            return (reading, shard.workers.fromAll(\.replicaGroups).flatMap(\.self))
         }
         reading.descriptors = DescriptorCount().open ?? 0
         for start in stride(from: 0, to: groups.count, by: NodeView.activityPortion) {
             let portion = groups[start...].prefix(NodeView.activityPortion)
             reading.queues += try await look { broker in
-                let shard = broker.replication.shard
-                return portion.compactMap { group in
-                    let isDue = (group.rawValue &+ round) % NodeView.restingRounds == 0
-                    return shard.queues.activity(of: group, since: moment, isWantedAtRest: isDue)
+                broker.replication.shard.workers.whileStopped {
+                    portion.compactMap { group in
+                        let isDue = (group.rawValue &+ round) % NodeView.restingRounds == 0
+                        return broker.withShard(of: group) {
+                            $0.queues.activity(of: group, since: moment, isWantedAtRest: isDue)
+                        }
+                    }
                 }
             }
         }

@@ -10,12 +10,13 @@ struct MQTTMetrics: Sendable {
 
     init(_ view: NodeView) async throws {
         stores = try await view.look { broker in
-            let shard = broker.replication.shard
-            return broker.topology.virtualHosts.compactMap { host in
+            broker.topology.virtualHosts.compactMap { host in
                 guard let group = broker.topology.mqttStore(vhost: host.name)?.group,
-                    shard.leader(of: group).node == shard.node, let machine = shard.mqttStores?.machine(of: group)
+                    broker.leader(of: group).node == broker.nodeID
                 else { return nil }
-                return (host.name, StoreSummary(machine, listsShared: false))
+                return broker.withShard(of: group) { shard in
+                    shard.mqttStores?.machine(of: group).map { (host.name, StoreSummary($0, listsShared: false)) }
+                }
             }
         }
     }

@@ -30,6 +30,7 @@ struct NodeFigures: Sendable {
     /// Milliseconds that its clock is ahead of most nodes' clocks.
     var clockError: Int64
     var leaderlessGroups: Int
+    let shards: Int
     var peers: [(name: String, status: PeerStatus)]
 
     /// What an event loop's broker has.
@@ -71,11 +72,17 @@ struct NodeFigures: Sendable {
         syncs = log.syncs
         writtenBytes = log.bytes
         directory = replication.configuration.directory
-        repairs = shard.repair.totals
+        repairs = shard.repair.nodeTotals
+        var (quorum, classic) = (QueueEndings(), QueueEndings())
+        for departures in shard.workers.fromAll(\.queues.departures) {
+            quorum.add(departures.quorum, since: QueueEndings())
+            classic.add(departures.classic, since: QueueEndings())
+        }
         endings = [
-            (QueueType.quorum.metricLabel, shard.queues.departures.quorum),
-            (QueueType.classic.metricLabel, shard.queues.departures.classic),
+            (QueueType.quorum.metricLabel, quorum),
+            (QueueType.classic.metricLabel, classic),
         ]
+        shards = replication.configuration.shard.shards
         clockError = shard.clock.error
         leaderlessGroups = shard.campaigns.leaderlessGroups
         peers = replication.peerStatus.map { (Nodes.name(of: $0.endpoint.node, in: topology), $0) }

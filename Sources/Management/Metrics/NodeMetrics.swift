@@ -209,6 +209,7 @@ extension Exposition {
         family(
             .gauge, "warren_queues_without_leader", "Replicas on this node that have no known leader",
             Double(node.leaderlessGroups))
+        family(.gauge, "warren_shards", "Threads that run this node's queues", Double(node.shards))
         family(
             .counter, "warren_log_damaged_entries_total", "Log entries found damaged", Double(node.repairs.found))
         family(
@@ -229,6 +230,6 @@ extension Exposition {
         family(.gauge, "warren_peer_connected", "Is 1 if this node is connected to the peer", linked)
         family(
             .gauge, "warren_peer_pending_bytes", "Bytes waiting to be sent to the peer",
-            node.peers.map { ([("peer", $0.name)], Double($0.status.bufferedBytes)) })
+            node.peers.map { ([("peer", $0.name)], Double($0.status.traffic.buffered)) })
     }
 }

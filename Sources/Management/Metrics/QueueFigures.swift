@@ -30,16 +30,18 @@ extension NodeView {
     /// Of the queues with a replica here.
     func queueFigures(_ sizes: QueueFigures.MessageSizes = .summed) async throws -> [QueueFigures] {
         try await lookAtQueues { queue, broker in
-            let shard = broker.replication.shard
-            guard let status = shard.queues.status(of: queue.group) else { return nil }
-            let isLeader = status.leader == shard.node
-            return QueueFigures(
-                name: queue.name, vhost: queue.vhost, isTransient: queue.isTransient,
-                isLeader: isLeader, status: status,
-                details: isLeader && sizes == .summed ? shard.queues.details(of: queue.group, readsHead: false) : nil,
-                stream: shard.queues.streamSummary(of: queue.group),
-                isCritical: status.members.count > 1
-                    && status.members.count(where: broker.isUp) <= status.members.count / 2 + 1)
+            broker.withShard(of: queue.group) { shard in
+                guard let status = shard.queues.status(of: queue.group) else { return nil }
+                let isLeader = status.leader == shard.node
+                return QueueFigures(
+                    name: queue.name, vhost: queue.vhost, isTransient: queue.isTransient,
+                    isLeader: isLeader, status: status,
+                    details: isLeader && sizes == .summed
+                        ? shard.queues.details(of: queue.group, readsHead: false) : nil,
+                    stream: shard.queues.streamSummary(of: queue.group),
+                    isCritical: status.members.count > 1
+                        && status.members.count(where: broker.isUp) <= status.members.count / 2 + 1)
+            }
         }
     }
 }

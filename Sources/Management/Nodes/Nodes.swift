@@ -60,8 +60,8 @@ struct Nodes {
     fileprivate static func links(_ broker: NodeBroker) -> [NodeLink] {
         broker.replication.peerStatus.filter { $0.linked != nil }.map { peer in
             NodeLink(
-                name: name(of: peer.endpoint.node, in: broker.topology), recv_bytes: peer.bytesReceived,
-                send_bytes: peer.bytesSent, pending_bytes: peer.bufferedBytes,
+                name: name(of: peer.endpoint.node, in: broker.topology), recv_bytes: peer.traffic.received,
+                send_bytes: peer.traffic.sent, pending_bytes: peer.traffic.buffered,
                 silence_microseconds: peer.silence.nanoseconds / 1_000)
         }
     }

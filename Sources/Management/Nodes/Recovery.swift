@@ -40,16 +40,17 @@ package struct NodeRecovery: ResponseEncodable {
 
     init(_ broker: NodeBroker, name: String) {
         let replication = broker.replication
-        let ledger = replication.shard.lifecycle.recovery
+        let ledgers = replication.shard.workers.fromAll(\.lifecycle.recovery)
         let topology = broker.topology
         func row(_ name: String, _ vhost: String, _ group: GroupID) -> QueueRecovery? {
-            ledger[group].map { found in
+            ledgers[replication.shard.layout.shard(of: group)][group].map { found in
                 QueueRecovery(
                     name: name, vhost: vhost, found, leader: found.leader.map { Nodes.name(of: $0, in: topology) })
             }
         }
         self.init(
-            node: name, replication.opening, scrub: ScrubView(replication.scrubTotals, replication.shard.repair.totals),
+            node: name, replication.opening,
+            scrub: ScrubView(replication.scrubTotals, replication.shard.repair.nodeTotals),
             metadata: row("", "", .topology),
             queues: topology.queues.compactMap { queue in
                 row(queue.name, queue.vhost, queue.group)

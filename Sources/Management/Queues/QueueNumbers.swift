@@ -40,11 +40,9 @@ struct QueueNumbers: Codable, Sendable {
 
     /// Nil without a replica here.
     init?(of group: GroupID, _ broker: NodeBroker) {
-        let shard = broker.replication.shard
-        guard let status = shard.queues.status(of: group), let details = shard.queues.details(of: group) else {
-            return nil
-        }
-        if details.isReading { broker.replication.setNeedsFlush() }
+        let found = broker.withShard(of: group) { ($0.queues.status(of: group), $0.queues.details(of: group)) }
+        guard case (let status?, let details?) = found else { return nil }
+        if details.isReading { broker.setNeedsFlush(of: group) }
         self.group = group.rawValue
         messages_ready = status.messagesReady
         messages_unacknowledged = status.messagesUnacknowledged
@@ -84,6 +82,11 @@ struct QueueNumbers: Codable, Sendable {
     }
 }
 
+extension NodeBroker {
+    /// Nil if the queue has no replica on this node.
+    func status(of group: GroupID) -> GroupStatus? { withShard(of: group) { $0.queues.status(of: group) } }
+}
+
 extension ConsumerID {
     /// The same text on all nodes.
     var text: String { "\(session)/\(number)" }
@@ -113,9 +116,7 @@ struct QueuesQuestion: PeerQuestion {
 
     func answer(_ view: NodeView) async throws -> [QueueNumbers] {
         try await view.inPortions(groups) { group, broker -> QueueNumbers? in
-            let shard = broker.replication.shard
-            return shard.queues.status(of: GroupID(group))?.leader == shard.node
-                ? QueueNumbers(of: GroupID(group), broker) : nil
+            broker.status(of: GroupID(group))?.leader == broker.nodeID ? QueueNumbers(of: GroupID(group), broker) : nil
         }.compactMap(\.self)
     }
 }

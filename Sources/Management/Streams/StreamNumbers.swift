@@ -68,7 +68,7 @@ struct StreamsQuestion: PeerQuestion {
     func answer(_ view: NodeView) async throws -> [Part] {
         let consumers = try await view.streamConsumers()
         return try await view.inPortions(groups) { group, broker -> Part? in
-            let summary = broker.replication.shard.queues.streamSummary(of: GroupID(group))
+            let summary = broker.withShard(of: GroupID(group)) { $0.queues.streamSummary(of: GroupID(group)) }
             let own = consumers[GroupID(group)] ?? []
             guard summary != nil || !own.isEmpty else { return nil }
             return Part(

@@ -12,7 +12,7 @@ package struct AuthenticatedPeer: Hashable, Sendable {
     package var features: UInt64
     /// Counts the attempts of the dialling process, so that the newer of two connections wins.
     package var attempt: UInt64
-    /// The event loop that the connection belongs to.
+    /// See `PeerHello.lane`.
     package var lane: UInt16
     /// Where the node says that it listens for its peers; nil when it is of an older version.
     package var listen: PeerAddress?
@@ -91,7 +91,7 @@ package struct PeerHandshake: Sendable {
         package var cluster: ClusterID?
         /// What the connection is for.
         package var kind: PeerConnectionKind
-        /// The event loop that the connection belongs to.
+        /// See `PeerHello.lane`.
         package var lane: UInt16 = 0
         /// Optional abilities, as bits.
         package var features: UInt64 = 0

@@ -1,9 +1,11 @@
 internal import Primitives
 
-/// What a connection is for; also the last byte of the preamble.
+/// What a connection is for.
 package enum PeerConnectionKind: UInt8, Sendable {
     case data = 1
     case heartbeat = 2
+    /// A worker's own data connection; see `WorkerConnections`.
+    case worker = 3
 }
 
 /// The eight bytes that open a connection, from the dialling side: they tell peers from strangers, and say which thread
@@ -13,13 +15,23 @@ package enum PeerPreamble {
     package static let size = 8
     private static let prefix: [UInt8] = Array("WARRENP".utf8)
 
-    /// What a connection of this kind begins with.
+    /// In the last byte, which otherwise is the connection's kind, this bit is added to the number of a worker.
+    private static let workerBit: UInt8 = 0x80
+
+    /// What a connection for a worker begins with.
+    package static func bytes(worker: Int) -> [UInt8] { prefix + [workerBit | UInt8(worker)] }
+
+    /// Returns the number of the worker that a preamble of the kind `worker` names.
+    static func worker(in bytes: [UInt8]) -> Int { Int(bytes[size - 1] & ~workerBit) }
+
+    /// What a main data connection or a heartbeat connection begins with.
     package static func bytes(_ kind: PeerConnectionKind) -> [UInt8] { prefix + [kind.rawValue] }
 
     /// The kind that `bytes`, exactly `size` of them, open; nil when they are no preamble.
     package static func parse(_ bytes: UnsafeRawBufferPointer) -> PeerConnectionKind? {
         guard bytes.count == size, bytes[0..<7].elementsEqual(prefix) else { return nil }
-        return PeerConnectionKind(rawValue: bytes[7])
+        if bytes[7] > workerBit { return .worker }
+        return PeerConnectionKind(rawValue: bytes[7]).flatMap { $0 == .worker ? nil : $0 }
     }
 }
 
@@ -33,7 +45,7 @@ struct PeerHello: Hashable, Sendable {
     /// The protocol versions that the sender speaks.
     var protocols: ClosedRange<UInt16>
     var kind: PeerConnectionKind
-    /// Which of several data connections between two nodes; 0 as long as there is one.
+    /// On a main data connection, the number of the sender's workers. On a worker's connection, that worker's number.
     var lane: UInt16
     var cluster: ClusterID?
     var identity: PeerIdentity

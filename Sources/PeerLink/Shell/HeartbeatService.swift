@@ -96,6 +96,9 @@ package final class HeartbeatService: Sendable {
         package var notify: @Sendable () -> Void
         /// A data connection, its preamble read; the receiver owns the descriptor.
         package var dataConnection: @Sendable (CInt) -> Void
+        /// The same for a worker's connection, with the worker's number.
+        package var workerConnection: @Sendable (CInt, Int) -> Void = { descriptor, _ in SystemSocket.close(descriptor)
+        }
 
         /// Collects the parts.
         package init(

@@ -135,6 +135,11 @@ extension HeartbeatThread {
         case .data:
             connection.phase = .closed
             handlers.dataConnection(connection.descriptor)
+        case .worker:
+            let worker = PeerPreamble.worker(in: all)
+            guard worker <= configuration.workers else { return connection.close() }
+            connection.phase = .closed
+            handlers.workerConnection(connection.descriptor, worker)
         case .heartbeat:
             var handshake = PeerHandshake(accepting: beginHandshake(connection))
             _ = handshake.start()
@@ -158,7 +163,7 @@ extension HeartbeatThread {
                 return lost(connection, now: MonotonicClock.now())
             case .bytes(let count):
                 process(connection, UnsafeRawBufferPointer(rebasing: buffer[0..<count]))
-                if connection.isClosed { return }
+                if connection.isClosed || count < buffer.count { return }
             }
         }
     }

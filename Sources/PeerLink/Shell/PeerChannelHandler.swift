@@ -17,7 +17,8 @@ final class PeerChannelHandler: ChannelInboundHandler {
     /// Chunks encoded and not taken by the socket: what a large message costs beside itself.
     private static let chunkWindow = 4
 
-    private unowned let owner: PeerLinks
+    private unowned let owner: any PeerConnectionOwner
+    private let limits: PeerLinkLimits
     /// Its number in the owner's ``ConnectionOrder``.
     let number: UInt64
     /// Whom we dialled; nil for an accepted connection.
@@ -44,16 +45,18 @@ final class PeerChannelHandler: ChannelInboundHandler {
     private var chunksOut = 0
     /// The backlog was above the high-water mark, and has not fallen to half of it.
     private var isHeldUp = false
-    private(set) var bytesSent: UInt64 = 0
-    private(set) var bytesReceived: UInt64 = 0
+    private var bytesSent: UInt64 = 0
+    private var bytesReceived: UInt64 = 0
 
-    init(owner: PeerLinks, number: UInt64, target: NodeID?, handshake: PeerHandshake, remoteHost: String?) {
+    init(owner: any PeerConnectionOwner, number: UInt64, target: NodeID?, handshake: PeerHandshake, remoteHost: String?)
+    {
         self.owner = owner
+        limits = owner.configuration.limits
         self.number = number
         self.target = target
         self.remoteHost = remoteHost
         phase = .handshake(handshake)
-        assembler = PeerMessageAssembler(limit: owner.configuration.limits.messageBytes)
+        assembler = PeerMessageAssembler(limit: limits.messageBytes)
     }
 
     /// The authenticated far side of an open connection.
@@ -61,6 +64,8 @@ final class PeerChannelHandler: ChannelInboundHandler {
         if case .open(let peer) = phase { return peer }
         return nil
     }
+
+    var traffic: PeerTraffic { PeerTraffic(buffered: bufferedBytes, sent: bytesSent, received: bytesReceived) }
 
     // MARK: - Sending
 
@@ -75,7 +80,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
     var isBackedUp: Bool {
         guard let context else { return false }
         return !context.channel.isWritable || isHeldUp
-            || pending.readableBytes > owner.configuration.limits.backedUpBytes
+            || pending.readableBytes > limits.backedUpBytes
     }
 
     /// Gathers one message: `payload` and then `parts`, `count` bytes together. What is large leaves in chunks, as the
@@ -87,7 +92,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
             return
         }
         backlog.append(payload, parts, count: count)
-        if backlog.byteCount > owner.configuration.limits.backedUpBytes { isHeldUp = true }
+        if backlog.byteCount > limits.backedUpBytes { isHeldUp = true }
         feed()
     }
 
@@ -114,9 +119,9 @@ final class PeerChannelHandler: ChannelInboundHandler {
         guard case .open(let peer) = phase, let context else { return }
         feed()
         flush()
-        guard isHeldUp, backlog.byteCount <= owner.configuration.limits.backedUpBytes / 2 else { return }
+        guard isHeldUp, backlog.byteCount <= limits.backedUpBytes / 2 else { return }
         isHeldUp = false
-        if context.channel.isWritable { owner.delegate?.linkDrained(peer.identity.node) }
+        if context.channel.isWritable { owner.linkDrained(peer.identity.node) }
     }
 
     private func encode(_ parts: [Bytes], count: Int, isContinued: Bool, total: Int?) {
@@ -209,14 +214,18 @@ final class PeerChannelHandler: ChannelInboundHandler {
         }
     }
 
+    /// The channel could not be made.
+    func connectFailed(_ reason: String) { fail(.closed, text: reason) }
+
     // MARK: - Channel events
 
     func handlerAdded(context: ChannelHandlerContext) {
         self.context = context
-        let limit = owner.configuration.limits.handshakeTimeout
+        let limit = limits.handshakeTimeout
         timeout = context.eventLoop.assumeIsolated().scheduleTask(in: .nanoseconds(Int64(limit.nanoseconds))) {
             if case .handshake = self.phase { self.fail(.closed, text: "the handshake timed out") }
         }
+        if case .closed = phase { return context.close(promise: nil) }
         if context.channel.isActive { begin() }
     }
 
@@ -252,11 +261,10 @@ final class PeerChannelHandler: ChannelInboundHandler {
     }
 
     private func process(_ input: UnsafeRawBufferPointer) throws(PeerFrameFailure) {
-        let delegate = owner.delegate
         var offset = 0
         while let frame = try reader.next(input, at: &offset) {
             switch phase {
-            case .open(let peer): try receive(frame, from: peer, delegate)
+            case .open(let peer): try receive(frame, from: peer)
             case .handshake(var handshake):
                 do {
                     if let read = certificates.take() { handshake.certificates = try read() }
@@ -271,12 +279,10 @@ final class PeerChannelHandler: ChannelInboundHandler {
         }
     }
 
-    private func receive(
-        _ frame: consuming PeerFrame, from peer: AuthenticatedPeer, _ delegate: (any PeerLinksDelegate)?
-    ) throws(PeerFrameFailure) {
+    private func receive(_ frame: consuming PeerFrame, from peer: AuthenticatedPeer) throws(PeerFrameFailure) {
         switch frame.kind {
         case .message:
-            if let message = try assembler.add(frame) { delegate?.received(message, from: peer.identity.node) }
+            if let message = try assembler.add(frame) { owner.received(message, from: peer.identity.node) }
         case .farewell:
             do throws(DecodingFailure) {
                 farewell = try PeerFarewell(decoding: frame.payload)
@@ -289,14 +295,14 @@ final class PeerChannelHandler: ChannelInboundHandler {
     }
 
     func channelReadComplete(context: ChannelHandlerContext) {
-        if case .open(let peer) = phase { owner.delegate?.receivedAll(from: peer.identity.node) }
+        if case .open(let peer) = phase { owner.receivedAll(from: peer.identity.node) }
     }
 
     func channelWritabilityChanged(context: ChannelHandlerContext) {
         // It may come from inside a flush; the delegate hears of it afterwards.
         guard case .open = phase, context.channel.isWritable, !isHeldUp else { return }
         context.eventLoop.assumeIsolated().execute {
-            if case .open(let peer) = self.phase { self.owner.delegate?.linkDrained(peer.identity.node) }
+            if case .open(let peer) = self.phase { self.owner.linkDrained(peer.identity.node) }
         }
     }
 

@@ -24,28 +24,3 @@ package struct PeerEncryption: Sendable {
         self.makeSession = makeSession
     }
 }
-
-extension PeerLinks {
-    /// Puts a connection together. The preamble is never encrypted: it says who is to read the rest.
-    func addHandlers(to channel: any Channel, for handler: PeerChannelHandler) throws {
-        let pipeline = channel.pipeline.syncOperations
-        let role: PeerHandshake.Role = handler.target == nil ? .acceptor : .dialler
-        if role == .dialler { try pipeline.addHandler(PreambleHandler()) }
-        if let session = try configuration.encryption?.makeSession(role) {
-            try pipeline.addHandler(session.handler)
-            handler.certificates = session.certificates
-        }
-        try pipeline.addHandler(handler)
-    }
-}
-
-/// Writes the preamble before all others write; it leaves with what they flush.
-private final class PreambleHandler: ChannelInboundHandler {
-    typealias InboundIn = ByteBuffer
-    typealias OutboundOut = ByteBuffer
-
-    func channelActive(context: ChannelHandlerContext) {
-        context.write(wrapOutboundOut(ByteBuffer(bytes: PeerPreamble.bytes(.data))), promise: nil)
-        context.fireChannelActive()
-    }
-}

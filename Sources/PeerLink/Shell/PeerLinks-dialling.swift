@@ -1,7 +1,5 @@
-import Glibc
 import Logging
 import NIOCore
-import NIOPosix
 import Primitives
 
 extension PeerLinks {
@@ -18,36 +16,9 @@ extension PeerLinks {
         }
         let handler = makeHandler(target: node, remoteHost: place.host)
         peers[index].attempt = handler
-        guard let target = SocketAddressBytes(resolving: place, numericOnly: true), let address = target.socketAddress
-        else { return dialFailed(handler, "\(place.host) is not an IP address") }
-        let bound = NIOLoopBound((self, handler), eventLoop: eventLoop)
-        let limits = configuration.limits
-        var bootstrap = ClientBootstrap(group: eventLoop)
-            .channelOption(.tcpOption(.tcp_nodelay), value: 1)
-            .channelOption(.tcpOption(PeerLinks.userTimeout), value: Int(SystemSocket.answerTimeout))
-            .channelOption(.writeBufferWaterMark, value: PeerLinks.waterMark(limits))
-            .connectTimeout(.nanoseconds(Int64(limits.connectTimeout.nanoseconds)))
-            .channelInitializer { channel in
-                channel.eventLoop.makeCompletedFuture {
-                    try bound.value.0.addHandlers(to: channel, for: bound.value.1)
-                }
-            }
-        if let own = SocketAddressBytes(sourceOf: configuration.listen), own.family == target.family,
-            let source = own.socketAddress
-        {
-            bootstrap = bootstrap.bind(to: source)
-        }
-        bootstrap.connect(to: address).whenFailure { error in
-            let (links, handler) = bound.value
-            let refusal = (error as? IOError).map { SocketFailure(operation: "connect", errno: $0.errnoCode) }
-            links.dialFailed(handler, refusal?.description ?? "\(error)")
-        }
-    }
-
-    private static let userTimeout = NIOBSDSocket.Option(rawValue: TCP_USER_TIMEOUT)
-
-    private static func waterMark(_ limits: PeerLinkLimits) -> ChannelOptions.Types.WriteBufferWaterMark {
-        ChannelOptions.Types.WriteBufferWaterMark(low: limits.backedUpBytes / 2, high: limits.backedUpBytes)
+        peers[index].dialled = place
+        PeerConnector(configuration: configuration, eventLoop: eventLoop)
+            .dial(place, preamble: PeerPreamble.bytes(.data), for: handler)
     }
 
     /// Creates the handler of a new connection, which was dialled to `target` or, if that is nil, accepted.
@@ -66,19 +37,7 @@ extension PeerLinks {
         }
         let handler = makeHandler(target: nil, remoteHost: SocketAddressBytes(connectedTo: descriptor)?.host)
         strangers.append(handler)
-        let bound = NIOLoopBound((self, handler), eventLoop: eventLoop)
-        ClientBootstrap(group: eventLoop)
-            .channelOption(.writeBufferWaterMark, value: PeerLinks.waterMark(configuration.limits))
-            .channelInitializer { channel in
-                channel.eventLoop.makeCompletedFuture {
-                    try bound.value.0.addHandlers(to: channel, for: bound.value.1)
-                }
-            }
-            .withConnectedSocket(descriptor)
-            .whenFailure { error in
-                let (links, handler) = bound.value
-                links.handshakeFailed(handler, "\(error)")
-            }
+        PeerConnector(configuration: configuration, eventLoop: eventLoop).adopt(descriptor, for: handler)
     }
 
     /// Dials the next place, or when all were tried later.

@@ -2,7 +2,11 @@ import Logging
 import NIOCore
 package import Primitives
 
-extension PeerLinks {
+extension PeerLinks: PeerConnectionOwner {
+    func received(_ payload: Bytes, from node: NodeID) { delegate?.received(payload, from: node) }
+    func receivedAll(from node: NodeID) { delegate?.receivedAll(from: node) }
+    func linkDrained(_ node: NodeID) { delegate?.linkDrained(node) }
+
     func handshakeFailed(_ handler: PeerChannelHandler, _ reason: String) {
         if handler.target != nil { return dialFailed(handler, reason) }
         strangers.removeAll { $0 === handler }
@@ -73,6 +77,11 @@ extension PeerLinks {
         peers[index].link = handler
         peers[index].linkedAt = MonotonicClock.now()
         logger.info("connected to \(name(of: node)) (\(peer.identity))")
+        if peer.lane != configuration.workers {
+            logger.info(
+                "\(name(of: node)) has another number of shards, so one thread relays all traffic to it",
+                metadata: ["own": "\(max(configuration.workers, 1))", "peer": "\(max(peer.lane, 1))"])
+        }
         // The verdict on the new process precedes its link.
         heartbeats.connected(peer, handler.target == nil ? .accepted(from: handler.remoteHost) : .dialled)
         deliverVerdicts()

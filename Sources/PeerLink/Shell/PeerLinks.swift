@@ -2,6 +2,20 @@ package import Logging
 package import NIOCore
 package import Primitives
 
+/// The bytes of the connections to one peer.
+package struct PeerTraffic: Hashable, Sendable {
+    /// Waiting for the sockets.
+    package var buffered = 0
+    package var sent: UInt64 = 0
+    package var received: UInt64 = 0
+
+    package static func += (sum: inout PeerTraffic, other: PeerTraffic) {
+        sum.buffered += other.buffered
+        sum.sent += other.sent
+        sum.received += other.received
+    }
+}
+
 /// The state of one peer, for display.
 package struct PeerStatus: Hashable, Sendable {
     /// Where the peer is configured to be.
@@ -12,12 +26,8 @@ package struct PeerStatus: Hashable, Sendable {
     package var silence: Interval
     /// The peer at the other end of the open link; nil without one.
     package var linked: PeerIdentity?
-    /// Bytes waiting for the peer's socket.
-    package var bufferedBytes: Int
-    /// Bytes sent and received on the open link.
-    package var bytesSent: UInt64
-    /// Bytes received on the open link.
-    package var bytesReceived: UInt64
+    /// Of the open link.
+    package var traffic: PeerTraffic
     /// Why the last attempt to connect failed, while there is no link.
     package var trouble: String?
 }
@@ -37,6 +47,8 @@ package final class PeerLinks {
         var linkedAt = Instant.zero
         /// The dial under way.
         var attempt: PeerChannelHandler?
+        /// Where the last dial went.
+        var dialled: PeerAddress?
         var backoff: Backoff
         var redial: Scheduled<Void>?
         /// Looks from time to time, while the node is suspected, whether it has become silent.
@@ -95,17 +107,19 @@ package final class PeerLinks {
 
     /// Listens, and begins to dial.
     ///
+    /// - Parameter workerConnection: is given each accepted connection of a worker, on another thread.
     /// - Returns: the port listened on.
     /// - Throws: `SocketFailure` when the address cannot be resolved or bound.
     @discardableResult
-    package func start() throws(SocketFailure) -> UInt16 {
+    package func start(workerConnection: (@Sendable (CInt, Int) -> Void)? = nil) throws(SocketFailure) -> UInt16 {
         eventLoop.preconditionInEventLoop()
         let bound = NIOLoopBound(self, eventLoop: eventLoop)
         let eventLoop = eventLoop
-        let port = try heartbeats.start(
-            HeartbeatService.Handlers(
-                notify: { eventLoop.execute { bound.value.deliverVerdicts() } },
-                dataConnection: { descriptor in eventLoop.execute { bound.value.adopt(descriptor) } }))
+        var handlers = HeartbeatService.Handlers(
+            notify: { eventLoop.execute { bound.value.deliverVerdicts() } },
+            dataConnection: { descriptor in eventLoop.execute { bound.value.adopt(descriptor) } })
+        if let workerConnection { handlers.workerConnection = workerConnection }
+        let port = try heartbeats.start(handlers)
         configuration.listen.port = port
         for index in peers.indices { dial(index) }
         return port
@@ -195,6 +209,15 @@ package final class PeerLinks {
         index(of: node).flatMap { peers[$0].link?.peer?.identity }
     }
 
+    /// Returns the route for the workers' connections of the open link; nil unless both nodes have the same number.
+    package func route(to node: NodeID) -> PeerRoute? {
+        guard let index = index(of: node), let link = peers[index].link, let peer = link.peer,
+            configuration.workers > 0, peer.lane == configuration.workers
+        else { return nil }
+        guard link.target != nil else { return PeerRoute(peer: peer.identity, attempt: peer.attempt) }
+        return PeerRoute(peer: peer.identity, attempt: link.number, address: peers[index].dialled)
+    }
+
     /// The features that both ends of the open link to `node` announced; nil without a link.
     package func features(of node: NodeID) -> UInt64? { index(of: node).flatMap { peers[$0].link?.peer?.features } }
 
@@ -219,9 +242,7 @@ package final class PeerLinks {
             PeerStatus(
                 endpoint: peer.endpoint, liveness: heartbeats.status(of: peer.endpoint.node),
                 silence: heartbeats.silence(of: peer.endpoint.node),
-                linked: peer.link?.peer?.identity, bufferedBytes: peer.link?.bufferedBytes ?? 0,
-                bytesSent: peer.link?.bytesSent ?? 0, bytesReceived: peer.link?.bytesReceived ?? 0,
-                trouble: peer.trouble)
+                linked: peer.link?.peer?.identity, traffic: peer.link?.traffic ?? PeerTraffic(), trouble: peer.trouble)
         }
     }
 

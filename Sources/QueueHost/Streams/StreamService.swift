@@ -49,7 +49,7 @@ package final class StreamService {
     /// Deletes the files of streams whose replicas were removed just before a crash.
     func removeOrphans() {
         submit(.list, for: .topology) { [unowned self] result in
-            for group in result.groups where !host.hasReplica(of: group) {
+            for group in result.groups where host.hosts(group) && !host.hasReplica(of: group) {
                 let hasMoved = host.topology.queue(group: group).map { !$0.members.contains(host.node) } ?? false
                 if hasMoved || host.topology.isDeleted(group) { submit(.remove, for: group) { _ in } }
             }

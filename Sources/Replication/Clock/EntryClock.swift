@@ -24,6 +24,7 @@ package final class EntryClock {
     package func receive(_ wall: WallTime?, sequence: UInt64, from node: NodeID, now: Instant) {
         shard.now = now
         guard shard.peers[node] != nil else { return }
+        shard.workers.tell(.clock(node, wall, sequence: sequence))
         let wasKnown = cluster.isKnown
         cluster.note(wall, of: node, sequence: sequence, at: now)
         if !wasKnown && cluster.isKnown { proposeWaiting() }

@@ -39,7 +39,7 @@ package struct DurabilityBarriers {
     }
 
     /// Ticket of the tick that is being collected.
-    private var current = Barrier(ticket: 1)
+    private var current: Barrier
     private var waiting = Ring<Barrier>()
     /// Bytes of entries that are not durable yet.
     package private(set) var entryBytes = 0
@@ -51,7 +51,7 @@ package struct DurabilityBarriers {
     /// were lost on their way: whoever needs an answer asks again.
     package static let messageLimit = 1 << 17
 
-    package init() {}
+    package init(firstTicket: UInt64 = 1) { current = Barrier(ticket: firstTicket) }
 
     package mutating func add(_ fact: Fact) { current.facts.append(fact) }
 

@@ -4,7 +4,7 @@ package import Primitives
 import Raft
 package import Topology
 
-/// Hosts all replicas of a node on one event loop. This is the pure core of replication.
+/// Hosts the replicas of a node, or its share of them, on one event loop. This is the pure core of replication.
 ///
 /// Inputs are methods; they change state and collect what is to be done. `flush` ends a tick: it turns the commands of
 /// the tick into entries, applies what is committed and returns the work as a value. The shard has no clock, no
@@ -15,8 +15,11 @@ package import Topology
 package final class Shard {
     let identity: PeerIdentity
     let configuration: ShardConfiguration
+    package let layout: ShardLayout
+    /// Zero for the main shard.
+    package let number: Int
     /// The time of the current input.
-    var now = Instant.zero
+    package internal(set) var now = Instant.zero
     var random: SeededRandom
 
     /// The local copy of the cluster's metadata.
@@ -31,9 +34,13 @@ package final class Shard {
     var ready = RaftReady()
     var output = ShardOutput()
 
+    // On a worker: what the main shard has decided, and what it is to be asked at the end of the tick.
+    var standing = NodeStanding()
+    var requests: [WorkerRequest] = []
+
     // Entries and snapshots, in memory and on the disk.
     var cache: EntryCacheBudget
-    var barriers = DurabilityBarriers()
+    var barriers: DurabilityBarriers
     var heldRecords = HeldRecords()
 
     /// Set once, by the initializer, because the components refer to the shard.
@@ -41,7 +48,7 @@ package final class Shard {
     /// The members of the metadata group have changed since `followMembers` last ran.
     var areMembersNew = false
     /// See `nextQuestion`.
-    private var lastQuestion: UInt64 = 0
+    private var lastQuestion: UInt64
     /// The registered kinds of state machines. Set once, by the initializer.
     private(set) var services: [(kind: GroupKind, service: any MachineService)] = []
     var reports = Reports()
@@ -56,19 +63,50 @@ package final class Shard {
     /// The identity of this node's data directory.
     package var store: StoreID { identity.store }
     /// Index of the last topology entry applied here.
-    package var topologyApplied: LogIndex { replicas[.topology]?.applied ?? .zero }
+    package var topologyApplied: LogIndex { isMain ? replicas[.topology]?.applied ?? .zero : topology.lastApplied }
+    var isMain: Bool { number == 0 }
 
+    /// Creates the main shard. If the configuration asks for workers, `WorkerShards.start` has to follow.
+    ///
     /// - Parameters:
     ///   - peers: all other configured nodes.
     ///   - recovered: what the node log held.
     ///   - services: one for each kind of group, other than the metadata, that this node can host.
     ///   - seed: the source of all jitter.
-    package init(
+    package convenience init(
         node: NodeID, peers: [NodeID], recovered: RecoveredStore, configuration: ShardConfiguration,
+        services: [any MachineService.Type], seed: UInt64, now: Instant
+    ) {
+        self.init(0, node: node, recovered, configuration, services: services, seed: seed, now: now)
+        for peer in peers { addPeer(peer) }
+        histories.restore(recovered)
+        for group in recovered.groups where hosts(group.group) { lifecycle.restore(group) }
+        histories.write()
+        followMembers()
+        finishRestoring()
+    }
+
+    /// Creates a worker. `finishRestoring` has to follow.
+    convenience init(worker number: Int, of main: Shard, recovered: RecoveredStore) {
+        self.init(
+            number, node: main.node, recovered, main.configuration, services: main.services.map { type(of: $1) },
+            seed: main.random.next(), now: main.now)
+        topology = main.topology
+        standing = NodeStanding(of: main)
+        for peer in main.peerNodes { addPeer(peer) }
+        for group in recovered.groups where hosts(group.group) { lifecycle.restore(group) }
+    }
+
+    private init(
+        _ number: Int, node: NodeID, _ recovered: RecoveredStore, _ configuration: ShardConfiguration,
         services: [any MachineService.Type], seed: UInt64, now: Instant
     ) {
         self.identity = PeerIdentity(node: node, store: recovered.storeID, incarnation: recovered.incarnation)
         self.configuration = configuration
+        self.layout = ShardLayout(shards: configuration.shards)
+        self.number = number
+        self.lastQuestion = UInt64(number)
+        self.barriers = DurabilityBarriers(firstTicket: ShardLayout.firstTicket(of: number))
         self.random = SeededRandom(seed: seed)
         self.cache = EntryCacheBudget(limit: configuration.cacheLimit)
         self.now = now
@@ -76,28 +114,34 @@ package final class Shard {
         let host = MachineHost(self)
         self.services = services.map { ($0.kind, $0.init(host: host)) }
         precondition(Set(self.services.map(\.kind) + [.metadata]).count == services.count + 1, "one service per kind")
-        for peer in peers { addPeer(peer) }
-        histories.restore(recovered)
-        for group in recovered.groups { lifecycle.restore(group) }
-        histories.write()
-        followMembers()
-        lifecycle.removeDeleted(at: topologyApplied)
-        stores.metadataRestored()
+    }
+
+    func finishRestoring() {
         // The queues that the metadata's snapshot covers already exist, unless their creation record is damaged.
-        lifecycle.hostAllQueues()
+        hostQueuesOfMetadata()
+        stores.metadataRestored()
         readiness.replicasRestored()
     }
+
+    /// Removes and creates replicas so that they agree with the metadata.
+    func hostQueuesOfMetadata() {
+        lifecycle.removeDeleted(at: topologyApplied)
+        lifecycle.hostAllQueues()
+    }
+
+    /// Whether this shard hosts a group, if the node has a replica of it.
+    func hosts(_ group: GroupID) -> Bool { layout.shard(of: group) == number }
 
     /// Whether the local metadata has caught up with this start of the node. Until then it is being replayed, and may
     /// show what was revoked long ago.
     package var isMetadataCurrent: Bool { topology.incarnation(of: node) == incarnation }
 
     /// The members that founded the cluster; empty before that.
-    package var founders: [GroupDescriptor.Member] { replicas[.topology]?.founding.members ?? [] }
+    package var founders: [GroupDescriptor.Member] { replicas[.topology]?.founding.members ?? standing.founders }
 
-    /// Returns a number that no other request of this shard has, whether to the disk, to followers or to a machine.
+    /// Returns a number that no other request of this process has, whether to the disk, to followers or to a machine.
     func nextQuestion() -> UInt64 {
-        lastQuestion += 1
+        lastQuestion += UInt64(layout.workers + 1)
         return lastQuestion
     }
 
@@ -121,6 +165,7 @@ package final class Shard {
     /// without an announced leader, returns a member that is up and can redirect, with term 0.
     package func leader(of group: GroupID) -> (node: NodeID?, term: Term) {
         if let replica = replicas[group] { return (replica.knownLeader, replica.raft.term) }
+        if let known = workers.leaders.leader(of: group, isUp: isUp) { return known }
         if let distant = leaders.announcedLeader(of: group), isUp(distant.node) { return (distant.node, distant.term) }
         let members = topology.queue(group: group)?.members ?? []
         return (members.first { isUp($0) }, .zero)
@@ -134,8 +179,7 @@ package final class Shard {
         guard replicas[.topology] == nil, let first = members.map(\.node).min() else { return }
         lifecycle.create(.topology, GroupDescriptor(members: members, preferredLeader: first))
         // The metadata may already be here, if only its creation record was damaged.
-        lifecycle.removeDeleted(at: topologyApplied)
-        lifecycle.hostAllQueues()
+        hostQueuesOfMetadata()
     }
 
     /// Removes a replica because a committed command deleted its group.
@@ -209,6 +253,7 @@ package final class Shard {
         for free in barriers.takeUnblocked(hasRecords: !output.records.isEmpty) {
             send(free.message, to: free.to, group: free.group)
         }
+        if !workers.isEmpty { workers.writeMarks() }
         for peer in peerNodes {
             guard let box = peers.outboxes[peer] else { continue }
             for payload in box.outbox.take() { output.payloads.append((peer, payload)) }
@@ -240,7 +285,8 @@ package final class Shard {
 
     /// Work is left for another tick although no input may come: call `flush` again soon.
     package var hasPostponedWork: Bool {
-        !agenda.queued.isEmpty || agenda.postponedAppends.contains { !(peers[$0.to]?.isBackedUp ?? false) }
+        !agenda.queued.isEmpty || workers.hasUnposted
+            || agenda.postponedAppends.contains { !(peers[$0.to]?.isBackedUp ?? false) }
     }
 
     /// The next moment at which `tick` has something to do.

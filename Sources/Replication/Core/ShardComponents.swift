@@ -27,6 +27,7 @@ final class ShardComponents {
     let catchUps: CatchUpScheduler
     let clock: EntryClock
     let tracer: MessageTracer
+    let workers: WorkerShards
 
     init(_ shard: Shard, recovered: RecoveredStore) {
         membership = MembershipReconciler(shard)
@@ -53,6 +54,7 @@ final class ShardComponents {
         catchUps = CatchUpScheduler(shard)
         clock = EntryClock(shard)
         tracer = MessageTracer(shard)
+        workers = WorkerShards(shard)
     }
 
     /// The earliest time at which a component's `runTimers` has work to do.
@@ -91,6 +93,7 @@ extension Shard {
     var catchUps: CatchUpScheduler { components.catchUps }
     package var clock: EntryClock { components.clock }
     package var tracer: MessageTracer { components.tracer }
+    package var workers: WorkerShards { components.workers }
     package var inspector: ShardInspector { ShardInspector(self) }
 }
 

@@ -2,6 +2,8 @@ package import Primitives
 
 /// The timing and the bounds of a shard.
 package struct ShardConfiguration: Sendable {
+    /// The number of shards that host the node's queues; see `ShardLayout`. The other limits apply to each of them.
+    package var shards = 1
     /// Bytes of recent entries kept in memory for all groups together.
     package var cacheLimit = 32 << 20
     /// Bytes of entries that may wait for this node's disk. A follower whose disk is further behind takes no more; the
@@ -73,12 +75,17 @@ package struct ShardConfiguration: Sendable {
 
     /// Bytes of stored data in flight to one peer that is catching up. The peer may catch up from several leaders at
     /// once, and its disk backlog also needs room for new entries.
-    package var catchUpLimit: Int { backlogLimit / 4 }
+    package var catchUpLimit: Int { shardShare(of: backlogLimit / 4) }
+
+    /// Divides a bound on the traffic to one peer among the shards, as long as each can still fill a fast network.
+    private func shardShare(of bytes: Int) -> Int { max(bytes / shards, min(bytes, 2 << 20)) }
 
     /// Lowers the bounds to their shares of a node's memory limit. Entries that wait for the disk are part of the
     /// cache, so the two shares overlap.
     package mutating func fit(memoryLimit: UInt64) {
-        func share(_ divisor: UInt64) -> Int { max(EntryHeader.sizeLimit, Int(clamping: memoryLimit / divisor)) }
+        let memory = memoryLimit / UInt64(shards)
+        func share(_ divisor: UInt64) -> Int { max(EntryHeader.sizeLimit, Int(clamping: memory / divisor)) }
+        tickBytesLimit = shardShare(of: tickBytesLimit)
         cacheLimit = min(cacheLimit, share(4))
         backlogLimit = min(backlogLimit, share(4))
         readBackLimit = min(readBackLimit, share(8))

@@ -17,7 +17,12 @@ protocol ShardContext: AnyObject {
     var peers: Peers { get set }
     var peerNodes: [NodeID] { get }
     var output: ShardOutput { get set }
+    var isMain: Bool { get }
+    var workers: WorkerShards { get }
+    /// What a worker asks of the main shard at the end of the tick.
+    var requests: [WorkerRequest] { get set }
 
+    func hosts(_ group: GroupID) -> Bool
     func isUp(_ other: NodeID) -> Bool
     func isLinked(_ other: NodeID) -> Bool
     /// Has the replica propose and apply at the end of the tick.

@@ -41,6 +41,10 @@ package struct ShardOutput: Sendable {
     package var releases: [SegmentRelease] = []
     /// Events worth a line in the log.
     package var events: [ShardEvent] = []
+    /// In a worker's report, the worker's number.
+    package var shard = 0
+    /// In a worker's report, the results of `MachineService.takeWorkerOutput`.
+    package var serviceOutputs: [any Sendable] = []
 
     /// No work.
     package init() {}
@@ -50,7 +54,7 @@ package struct ShardOutput: Sendable {
         records.isEmpty && payloads.isEmpty && leaderChanges.isEmpty
             && topologyApplied.isEmpty && topologyExpired.isEmpty && gatewayMessages.isEmpty && reads.isEmpty
             && snapshotWork.isEmpty && releases.isEmpty && events.isEmpty
-            && metadataAnswers.isEmpty && metadataInquiries.isEmpty
+            && metadataAnswers.isEmpty && metadataInquiries.isEmpty && serviceOutputs.isEmpty
     }
 }
 

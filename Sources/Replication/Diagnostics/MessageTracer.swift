@@ -27,6 +27,7 @@ package final class MessageTracer {
     /// Marks the group's latest commands as holding a traced message. Does nothing if this node does not lead the
     /// group.
     package func trace(_ trace: String, in group: GroupID) {
+        guard shard.hosts(group) else { return shard.workers.run(for: group) { $0.tracer.trace(trace, in: group) } }
         guard let replica = shard.replicas[group], let leadership = replica.leadership else { return }
         if leadership.traced.count == Self.tracedLimit { leadership.traced.removeFirst() }
         leadership.traced.append(TracedEntry(trace: trace, waiting: leadership.pending.batchCount))

@@ -13,13 +13,21 @@ extension Shard {
         get { reports.journal }
         _modify { yield &reports.journal }
     }
-    /// How long commits and elections took.
-    package var times: ShardTimes { reports.times }
+    /// How long commits and elections took, on all shards.
+    package var times: ShardTimes {
+        workers.fromAll(\.reports.times).reduce(into: ShardTimes()) { sum, times in
+            sum.commits = sum.commits + times.commits
+            sum.elections = sum.elections + times.elections
+            sum.failovers = sum.failovers + times.failovers
+        }
+    }
 }
 
 // What the journal is told.
 extension Shard {
-    func note(_ event: JournalEvent) { reports.journal.note(event, at: now) }
+    func note(_ event: JournalEvent) {
+        if isMain { reports.journal.note(event, at: now) } else { requests.append(.note(event, at: now)) }
+    }
 
     /// An alarm of this node.
     package func note(_ alarm: NodeAlarm, isRaised: Bool) {

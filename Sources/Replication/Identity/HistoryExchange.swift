@@ -13,14 +13,18 @@ protocol HistoryExchangeHost: ShardContext {
     var planted: BugSwitch<ShardBug> { get }
     var rollbacks: RollbackDetector { get }
     var campaigns: CampaignScheduler { get }
+    var standing: NodeStanding { get }
 
     func linkedPeer(_ peer: NodeID, knows feature: ClusterFeature) -> Bool
     func linkDown(_ node: NodeID, now: Instant)
+    func overrule(_ node: NodeID)
     func writeNote(_ replica: Replica)
 }
 
 /// Compares the histories of the data directories on every link, so that two branches of a restored directory never
 /// merge. See the page "Lost disks".
+///
+/// Only the main shard has the histories. A worker collects what its output needs of them in `HistoryNeeds`.
 package final class HistoryExchange {
     /// Peers are told of new frames at this interval.
     private static let messageInterval = Interval.seconds(1)
@@ -44,12 +48,16 @@ package final class HistoryExchange {
     private var verifiers: Set<NodeID>?
     /// A peer knows that this directory was rolled back.
     private var isContradicted = false
+    private var hasNewStarts = false
+    private var needs = HistoryNeeds()
 
     init(_ shard: any HistoryExchangeHost) { self.shard = shard }
 
     var nextDeadline: Instant { nextMessage }
     /// Whether this node must stay out of every group that has other members.
-    var isIsolated: Bool { verifiers != nil || isContradicted }
+    var isIsolated: Bool { verifiers != nil || isContradicted || shard.standing.isIsolated }
+    /// Whether the next entry has to wait for a record of the histories, however recent the last one is.
+    var hasUnrecordedStarts: Bool { needsRecord && (hasNewStarts || known.hasPending || !offered.isEmpty) }
 
     /// Why the history of this node's directory keeps it from serving; nil if it does not.
     package var obstacle: ServiceObstacle? {
@@ -157,12 +165,32 @@ package final class HistoryExchange {
     ///
     /// - Parameter isNewTerm: the entry depends on votes, whose frames must be recorded at once.
     func recordBeforeEntries(isNewTerm: Bool) {
+        guard shard.isMain else { return askForRecord(isNewTerm: isNewTerm) }
         guard isNewTerm || shard.now >= nextRecord, !isIsolated else { return }
         let hasPending = known.hasPending || !offered.isEmpty
         if hasPending { followPendingStarts() }
-        needsRecord = false
+        (needsRecord, hasNewStarts) = (false, false)
         nextRecord = shard.now + Self.recordInterval
         write()
+    }
+
+    private func askForRecord(isNewTerm: Bool) {
+        guard isNewTerm || shard.now >= nextRecord || shard.standing.hasUnrecordedStarts else { return }
+        nextRecord = shard.now + Self.recordInterval
+        needs.hasEntries = true
+        needs.isNewTerm = needs.isNewTerm || isNewTerm
+    }
+
+    /// On a worker, returns what the output of the tick needs; nil if it can leave at once.
+    func takeNeeds() -> HistoryNeeds? {
+        defer { needs = HistoryNeeds() }
+        return needs == HistoryNeeds() ? nil : needs
+    }
+
+    /// Writes and sends the histories for a worker.
+    func meet(_ needs: HistoryNeeds) {
+        if needs.hasEntries && needsRecord { recordBeforeEntries(isNewTerm: needs.isNewTerm || hasUnrecordedStarts) }
+        for peer in needs.voters { send(beforeVoteTo: peer) }
     }
 
     private func followPendingStarts() {
@@ -214,6 +242,7 @@ package final class HistoryExchange {
 
     /// Precedes a vote by the frame that holds it, so that the winner can later prove that it was given.
     func send(beforeVoteTo peer: NodeID) {
+        guard shard.isMain else { return needs.voters.contains(peer) ? () : needs.voters.append(peer) }
         guard shard.peers[peer]?.history == .compatible, shard.peers[peer]?.toldFrame != ownFrame else { return }
         send(to: peer)
     }
@@ -274,7 +303,9 @@ package final class HistoryExchange {
             nextMessage = min(nextMessage, shard.now + Self.messageInterval)
         }
         // New starts are passed on and written without delay; only frames can wait.
-        if !merged.hasSameStarts(as: previous) { (nextMessage, nextRecord) = (shard.now, shard.now) }
+        if !merged.hasSameStarts(as: previous) {
+            (nextMessage, nextRecord, hasNewStarts) = (shard.now, shard.now, true)
+        }
         if !offered.isEmpty {
             (needsRecord, nextRecord) = (true, shard.now)
         }
@@ -290,8 +321,7 @@ package final class HistoryExchange {
         // The peer must learn the reason before the link is reset, or it could go on with other nodes.
         send(to: peer)
         offered[peer] = nil
-        shard.peers[peer]?.isOverruled = true
-        for replica in shard.allReplicas where replica.isLeader { replica.raft.peerRestarted(peer) }
+        shard.overrule(peer)
         shard.rollbacks.forgotAcknowledged(peer)
     }
 

@@ -40,6 +40,9 @@ package final class LossRecovery {
         }
     }
 
+    /// Takes the losses that another shard of this node has found at the start.
+    func addLosses(of other: LossRecovery) { lostStores.merge(other.lostStores) { own, _ in own } }
+
     func isLost(_ store: StoreID) -> Bool { lostStores[store] != nil }
 
     func isLost(_ store: StoreID, of node: NodeID) -> Bool { lostStores[store] == node }
@@ -73,7 +76,7 @@ package final class LossRecovery {
 
     /// Proposes to record the losses once the local metadata is current. Its leader may not have been told of them.
     func reportLosses() {
-        guard !lostStores.isEmpty, shard.isMetadataCurrent else { return }
+        guard shard.isMain, !lostStores.isEmpty, shard.isMetadataCurrent else { return }
         for node in unreportedLosses {
             guard let store = shard.clusterStore(of: node) else { continue }
             _ = shard.propose(.replaceStore(node, store, by: store.awaited), now: shard.now)
@@ -83,6 +86,7 @@ package final class LossRecovery {
     /// An operator has accepted an older copy of this node's directory. Nodes with newer data are to lead.
     package func startsOnAcceptedCopy() {
         isOnAcceptedCopy = true
+        shard.workers.tell(.acceptedCopy)
         shard.histories.acceptOwnStart()
         shard.readiness.markAllLate()
     }
@@ -145,14 +149,20 @@ package final class LossRecovery {
 
     /// Sends for each group: u64 group, u64 term, u64 index, and a u8 that is 1 if this node could lead.
     func sendLogEnds(to peer: NodeID) {
-        let known = shard.allReplicas.filter { !$0.isVolatile }
+        let known = shard.workers.fromAll(\.lossRecovery.ownLogEnds).flatMap(\.self)
         shard.peers.outboxes[peer]?.outbox.append(.logEnds, group: .topology, sizeHint: 25 * known.count) { writer in
-            for replica in known {
-                writer.write(replica.group.rawValue)
-                writer.write(replica.raft.lastTerm.rawValue)
-                writer.write(replica.raft.lastIndex.rawValue)
-                writer.write(UInt8(replica.raft.canCampaign ? 1 : 0))
+            for (group, end) in known {
+                writer.write(group.rawValue)
+                writer.write(end.term.rawValue)
+                writer.write(end.index.rawValue)
+                writer.write(UInt8(end.mayLead ? 1 : 0))
             }
+        }
+    }
+
+    private var ownLogEnds: [(GroupID, LogEnd)] {
+        shard.allReplicas.filter { !$0.isVolatile }.map {
+            ($0.group, LogEnd(term: $0.raft.lastTerm, index: $0.raft.lastIndex, mayLead: $0.raft.canCampaign))
         }
     }
 

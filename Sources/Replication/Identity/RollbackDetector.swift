@@ -11,6 +11,7 @@ protocol RollbackDetectorHost: ShardContext {
 
     func reachableVoters(of replica: Replica) -> [NodeID]
     func reaches(_ other: NodeID) -> Bool
+    func overrule(_ node: NodeID)
     func step(_ replica: Replica, _ body: (inout RaftCore, inout RaftReady) -> Void)
     func propose(_ command: TopologyCommand, now: Instant) -> TopologyRequestID
 }
@@ -119,9 +120,7 @@ package final class RollbackDetector {
         guard memory.hasGoneBack(identity, found: found) || isBehindRecord(identity, found) else {
             return .welcome
         }
-        // Its earlier acknowledgements no longer count, including those that are still in flight.
-        shard.peers[identity.node]?.isOverruled = true
-        for replica in shard.allReplicas where replica.isLeader { replica.raft.peerRestarted(identity.node) }
+        shard.overrule(identity.node)
         if level >= ClusterFeature.storeHistories.level && !memory.isKnownToHaveForgotten(identity) {
             shard.histories.suspect(identity)
             return .awaitsHistory
@@ -146,8 +145,13 @@ package final class RollbackDetector {
     /// A peer lacks entries that an earlier process on its directory acknowledged to this leader.
     func forgotAcknowledged(_ peer: NodeID) {
         guard let store = shard.peers[peer]?.store, let process = shard.peers[peer]?.process else { return }
-        memory.forgot(PeerIdentity(node: peer, store: store, incarnation: process))
-        shard.output.events.append(.wentBack(node: peer, store: store))
+        forgot(PeerIdentity(node: peer, store: store, incarnation: process))
+    }
+
+    func forgot(_ process: PeerIdentity) {
+        guard shard.isMain else { return shard.requests.append(.forgot(process)) }
+        memory.forgot(process)
+        shard.output.events.append(.wentBack(node: process.node, store: process.store))
     }
 
     /// A process has less than it had itself, because its machine was restored together with its memory.
@@ -170,12 +174,14 @@ package final class RollbackDetector {
     /// second node could be emptied while the first is still being refilled. Queues with one or two voters never have
     /// such a majority, and do not count.
     func canReplace(_ peer: NodeID) -> Bool {
-        hasMetadataMajority(without: peer)
-            && shard.allReplicas.allSatisfy { replica in
-                let voters = replica.raft.configuration.voters
-                return !voters.contains(peer) || voters.count <= replica.quorum
-                    || hasMajority(in: replica, without: peer)
-            }
+        hasMetadataMajority(without: peer) && shard.workers.sum { $0.rollbacks.groupsThatNeed(peer) } == 0
+    }
+
+    private func groupsThatNeed(_ peer: NodeID) -> Int {
+        shard.allReplicas.count { replica in
+            let voters = replica.raft.configuration.voters
+            return voters.contains(peer) && voters.count > replica.quorum && !hasMajority(in: replica, without: peer)
+        }
     }
 
     private func hasMajority(in replica: Replica, without peer: NodeID) -> Bool {
@@ -194,6 +200,7 @@ package final class RollbackDetector {
     package func holdBack(now: Instant) {
         shard.now = now
         isHeldBack = true
+        shard.workers.tell(.holdBack)
         for replica in shard.allReplicas { holdBack(replica) }
     }
 

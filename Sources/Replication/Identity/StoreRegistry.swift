@@ -73,7 +73,7 @@ package final class StoreRegistry {
 
     /// Marks a linked peer as foreign if its data directory is retired.
     func checkForeign(_ peer: NodeID) {
-        guard let state = shard.peers[peer], state.isLinked, let store = state.store else { return }
+        guard shard.isMain, let state = shard.peers[peer], state.isLinked, let store = state.store else { return }
         let isForeign = isRetired(store, of: peer)
         if isForeign && !state.isForeign { shard.output.events.append(.foreignStore(node: peer, store: store)) }
         shard.peers[peer]?.isForeign = isForeign
@@ -101,7 +101,7 @@ package final class StoreRegistry {
     /// The metadata has recorded another data directory for a node.
     func storeReplaced(of peer: NodeID, by store: StoreID) {
         // A change that is replayed at the start is not reported.
-        if !(shard.replicas[.topology]?.isCatchingUp ?? false) {
+        if shard.isMain && !(shard.replicas[.topology]?.isCatchingUp ?? false) {
             shard.output.events.append(.storeReplaced(node: peer, by: store))
         }
         checkForeign(peer)

@@ -145,14 +145,21 @@ package final class CampaignScheduler {
     func noteLeaderless(_ replica: Replica) {
         guard !replica.election.isLeaderless else { return }
         replica.election.isLeaderless = true
-        leaderless.add(at: shard.now)
+        countGroup(isLeaderless: true)
     }
 
     /// The group knows its leader, or was removed.
     func noteLed(_ replica: Replica) {
         guard replica.election.isLeaderless else { return }
         replica.election.isLeaderless = false
-        guard let event = leaderless.remove(at: shard.now) else { return }
+        countGroup(isLeaderless: false)
+    }
+
+    /// Counts a group that has lost or found its leader. The main shard counts those of its workers too.
+    func countGroup(isLeaderless: Bool) {
+        if !shard.isMain { shard.requests.append(.leaderless(isLeaderless)) }
+        if isLeaderless { return leaderless.add(at: shard.now) }
+        guard let event = leaderless.remove(at: shard.now), shard.isMain else { return }
         shard.note(event)
         if case .allLed(_, let time) = event { shard.reports.times.failovers.note(time) }
     }

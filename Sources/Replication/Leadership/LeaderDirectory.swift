@@ -23,6 +23,8 @@ package final class LeaderDirectory {
     /// The announced leaders of queues.
     private var announced: [GroupID: (node: NodeID, term: Term)] = [:]
     private var haveDigestsChanged = true
+    /// By peer, the digests that each worker has reported.
+    private var workerDigests: [NodeID: [Int: LeadershipDigests]] = [:]
 
     init(_ shard: any LeaderDirectoryHost) { self.shard = shard }
 
@@ -56,7 +58,8 @@ package final class LeaderDirectory {
     func receive(news content: Bytes, from node: NodeID) throws(DecodingFailure) {
         // An empty announcement asks for the sender's preferred leaderships.
         if content.isEmpty { shard.balancer.scheduleReturn(of: node) }
-        for (group, term) in try Self.decodeLeaderships(content) where !shard.topology.isDeleted(group) {
+        for (group, term) in try Self.decodeLeaderships(content)
+        where shard.hosts(group) && !shard.topology.isDeleted(group) {
             if let known = announced[group], known.term >= term { continue }
             announced[group] = (node, term)
             if shard.replicas[group] == nil { shard.output.leaderChanges.append((group, node, term)) }
@@ -72,7 +75,20 @@ package final class LeaderDirectory {
     }
 
     /// Returns the digest for heartbeats to a peer. It covers the groups that this node leads and the peer follows.
-    package func digest(for peer: NodeID) -> UInt64 { shard.peers[peer]?.ledDigest ?? 0 }
+    package func digest(for peer: NodeID) -> UInt64 { nodeDigests(for: peer).led }
+
+    func ownDigests(for peer: NodeID) -> LeadershipDigests { shard.peers[peer]?.digests ?? LeadershipDigests() }
+
+    func setDigests(_ digests: LeadershipDigests, of worker: Int, for peer: NodeID) {
+        workerDigests[peer, default: [:]][worker] = digests
+        haveDigestsChanged = true
+    }
+
+    private func nodeDigests(for peer: NodeID) -> LeadershipDigests {
+        (workerDigests[peer] ?? [:]).values.reduce(ownDigests(for: peer)) {
+            LeadershipDigests(led: $0.led ^ $1.led, believed: $0.believed ^ $1.believed)
+        }
+    }
 
     /// Compares the digest in a peer's heartbeat with the groups that the peer is believed to lead. After a lasting
     /// difference, the groups are compared one by one.
@@ -80,9 +96,15 @@ package final class LeaderDirectory {
         shard.now = now
         guard let peer = shard.peers[node], !peer.isForeign else { return }
         let timeout = peer.isLinked ? Self.mismatchTimeout : Self.mismatchTimeout * 8
-        let isLasting = shard.peers[node]?.mismatch.lasts(digest ^ peer.believedDigest, patience: timeout, now: now)
-        guard isLasting ?? false else { return }
-        if peer.isLinked { return inquire(of: node) }
+        let difference = digest ^ nodeDigests(for: node).believed
+        if shard.peers[node]?.mismatch.lasts(difference, patience: timeout, now: now) ?? false {
+            compareGroups(with: node)
+        }
+    }
+
+    func compareGroups(with node: NodeID) {
+        shard.workers.tell(.digestsDiffer(node))
+        if shard.isLinked(node) { return inquire(of: node) }
         // The peer is up but cannot be asked. Without the link, it may have stepped down unnoticed.
         for replica in shard.allReplicas where replica.knownLeader == node { shard.leaderSuspected(replica) }
     }
@@ -104,22 +126,23 @@ package final class LeaderDirectory {
         let value = Self.digest(replica.group, term)
         haveDigestsChanged = true
         if leader == shard.node {
-            for peer in replica.peers { shard.peers[peer]?.ledDigest ^= value }
+            for peer in replica.peers { shard.peers[peer]?.digests.led ^= value }
         } else {
-            shard.peers[leader]?.believedDigest ^= value
+            shard.peers[leader]?.digests.believed ^= value
         }
     }
 
     /// Adds or removes a follower of a group that this node leads.
     func toggleFollower(_ replica: Replica, _ peer: NodeID) {
         haveDigestsChanged = true
-        shard.peers[peer]?.ledDigest ^= Self.digest(replica.group, replica.election.term)
+        shard.peers[peer]?.digests.led ^= Self.digest(replica.group, replica.election.term)
     }
 
     /// Adds a group to the digests of a new peer, which leads or follows it.
     func toggleDigest(of replica: Replica, for peer: NodeID) {
         guard replica.knownLeader == peer else { return toggleFollower(replica, peer) }
-        shard.peers[peer]?.believedDigest ^= Self.digest(replica.group, replica.election.term)
+        haveDigestsChanged = true
+        shard.peers[peer]?.digests.believed ^= Self.digest(replica.group, replica.election.term)
     }
 
     private func inquire(of node: NodeID) {
@@ -133,7 +156,7 @@ package final class LeaderDirectory {
         let believed = try Self.decodeLeaderships(content)
         var named: Set<GroupID> = []
         var denied: [(GroupID, Term)] = []
-        for (group, term) in believed {
+        for (group, term) in believed where shard.hosts(group) {
             if let replica = shard.replicas[group], replica.isLeader, replica.raft.term == term {
                 named.insert(group)
             } else {

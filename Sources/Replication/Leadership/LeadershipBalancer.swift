@@ -111,6 +111,7 @@ package final class LeadershipBalancer {
     package func handOver(now: Instant) {
         shard.now = now
         isDraining = true
+        shard.workers.tell(.handOver)
         for replica in shard.allReplicas where replica.isLeader { handOver(replica) }
     }
 
@@ -127,11 +128,12 @@ package final class LeadershipBalancer {
         shard.now = now
         guard isDraining else { return }
         isDraining = false
+        shard.workers.tell(.revive)
         for replica in shard.allReplicas where replica.knownLeader == nil { shard.campaigns.scheduleFirst(replica) }
     }
 
     /// The number of groups with other members that this node leads.
-    package var ledGroups: Int { shard.allReplicas.count { $0.isLeader && !$0.isAlone } }
+    package var ledGroups: Int { shard.workers.sum { $0.allReplicas.count { $0.isLeader && !$0.isAlone } } }
 
     // MARK: Preferred leaders
 
@@ -183,6 +185,7 @@ package final class LeadershipBalancer {
         let nodes = shard.peerNodes.filter(shard.reaches)
         let hasChanged = Set(nodes) != connectivity.own
         for peer in connectivity.update(own: Set(nodes), now: shard.now) { scheduleReturn(of: peer) }
+        guard shard.isMain else { return }
         for peer in shard.peerNodes
         where (hasChanged || peer == newLink) && shard.linkedPeer(peer, knows: .partialPartitions) {
             shard.peers.outboxes[peer]?.outbox.append(.reachableNodes, group: .topology) { writer in
@@ -220,8 +223,8 @@ package final class LeadershipBalancer {
         return better.contains(voter) ? voter : nil
     }
 
-    /// The number of queues that this node cannot serve because their leader is probably on a node that only others can
-    /// reach.
+    /// The number of this shard's queues that the node cannot serve, because their leader is probably on a node that
+    /// only others can reach.
     var partitionedQueues: Int {
         guard shard.campaigns.leaderlessGroups > 0,
             !connectivity.betterPeers(for: Self.partitionTimeout, now: shard.now).isEmpty

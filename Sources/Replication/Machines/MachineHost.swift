@@ -19,8 +19,10 @@ package final class MachineHost {
         set { shard.now = newValue }
     }
 
-    /// Returns a number that no other request of this shard has.
+    /// Returns a number that no other request of this process has.
     package func nextRequestID() -> UInt64 { shard.nextQuestion() }
+
+    package var workers: WorkerShards { shard.workers }
 
     // MARK: Metadata
 
@@ -38,6 +40,9 @@ package final class MachineHost {
         let place = shard.place(of: group)
         return place < shard.groups.count ? shard.groups[place] : nil
     }
+
+    /// Whether this shard is the one that would host a group's replica.
+    package func hosts(_ group: GroupID) -> Bool { shard.hosts(group) }
 
     package func hasReplica(of group: GroupID) -> Bool { shard.replicas[group] != nil }
 

@@ -26,6 +26,9 @@ package protocol MachineService: AnyObject {
     /// The local metadata has applied a change, and the shard has created or removed replicas accordingly.
     func metadataChanged(_ change: TopologyChange)
 
+    /// On a worker, returns what the tick has produced for the shard's owner, and its size; nil if there is nothing.
+    func takeWorkerOutput() -> (output: any Sendable, bytes: Int)?
+
     /// The next time at which the service has work to do.
     var nextDeadline: Instant { get }
     /// Runs the timers that have to precede the machines' own timeouts.
@@ -47,6 +50,7 @@ extension MachineService {
 
     package func replicaRemoved(_ group: GroupID) {}
     package func metadataChanged(_ change: TopologyChange) {}
+    package func takeWorkerOutput() -> (output: any Sendable, bytes: Int)? { nil }
     package var nextDeadline: Instant { .distantFuture }
     package func runTimers() {}
     package func runLateTimers() {}

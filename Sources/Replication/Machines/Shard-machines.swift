@@ -44,7 +44,14 @@ extension Shard {
         fromGateway content: Bytes, on sender: NodeID, for kind: GroupKind, group: GroupID, now: Instant
     ) throws(DecodingFailure) {
         self.now = now
-        try service(for: kind)?.receive(.gateway, content, group: group, from: sender)
+        if hosts(group) { return try service(for: kind)?.receive(.gateway, content, group: group, from: sender) ?? () }
+        workers.run(for: group, commands: (content.count, node)) { worker in
+            do throws(DecodingFailure) {
+                try worker.receive(fromGateway: content, on: sender, for: kind, group: group, now: worker.now)
+            } catch {
+                worker.output.events.append(.malformedMessage(from: sender, "\(error)"))
+            }
+        }
     }
 
     /// The shortest time between two timeouts of a machine, so that deadlines in quick succession share one entry.

@@ -6,7 +6,6 @@ import Topology
 protocol ReplicaReadinessHost: ShardContext {
     var store: StoreID { get }
     var groups: [GroupID] { get }
-    var isMetadataCurrent: Bool { get }
     var histories: HistoryExchange { get }
     var balancer: LeadershipBalancer { get }
     var lifecycle: ReplicaLifecycle { get }
@@ -18,7 +17,7 @@ protocol ReplicaReadinessHost: ShardContext {
 }
 
 /// Tracks the local replicas that cannot be relied on yet, and derives from them whether the node is ready for clients
-/// and whether it can be stopped.
+/// and whether it can be stopped. The answers of the main shard include its workers.
 package final class ReplicaReadiness {
     private unowned let shard: any ReplicaReadinessHost
     /// Replicas that may not vote because their logs are in doubt.
@@ -68,20 +67,19 @@ package final class ReplicaReadiness {
     /// Ends the rejoin once the node is a voter wherever it should be.
     func checkRejoined() {
         guard let since = rejoiningSince, outsiders.isEmpty, shard.topology.store(of: shard.node) == shard.store,
-            let replica = shard.replicas[.topology], replica.applied == replica.raft.commit
+            let replica = shard.replicas[.topology], replica.applied == replica.raft.commit,
+            shard.workers.sum(\.readiness.outsiders.count) == 0
         else { return }
         rejoiningSince = nil
-        shard.output.events.append(.rejoined(queues: shard.groups.count - 1, after: shard.now - since))
+        shard.output.events.append(.rejoined(queues: shard.workers.sum(\.groups.count) - 1, after: shard.now - since))
     }
 
     /// Nil unless replicas that were in an earlier data directory are still missing.
     private var rejoinProgress: RejoinProgress? {
-        guard !outsiders.isEmpty else { return nil }
+        let outsiders = shard.workers.fromAll(\.readiness.outsiders).joined()
         let missing = outsiders.compactMap { shard.topology.queue(group: $0) }.filter { wasLost($0) }
         guard !missing.isEmpty else { return nil }
-        let whole = shard.groups.count { group in
-            group != .topology && shard.replicas[group].map { $0.isVoter && !$0.isVolatile } ?? false
-        }
+        let whole = shard.workers.sum { $0.allReplicas.count { $0.group != .topology && $0.isVoter && !$0.isVolatile } }
         let orphans = missing.filter { queue in queue.copies.allSatisfy { $0.node == shard.node } }
         return RejoinProgress(queues: whole + missing.count, whole: whole, orphans: orphans.map(\.group).sorted())
     }
@@ -123,14 +121,16 @@ package final class ReplicaReadiness {
 
     /// The number of replicas that are late or far behind. Groups without a majority are left out, because nobody could
     /// send them what they lack.
-    package var lateReplicas: Int {
+    package var lateReplicas: Int { shard.workers.sum(\.readiness.ownLateReplicas) }
+
+    private var ownLateReplicas: Int {
         shard.groups.count { group in
             guard let replica = shard.replicas[group], late.contains(group) || isBehind(replica) else { return false }
             return replica.isVoter && !replica.isVolatile && shard.hearsMajority(replica)
         }
     }
 
-    /// The number of replicas that have been late since the start.
+    /// The number of this shard's replicas that have been late since the start.
     private var lateSinceStart: Int {
         late.groups.count { group in shard.replicas[group].map { $0.isVoter && shard.hearsMajority($0) } ?? false }
     }
@@ -147,24 +147,27 @@ package final class ReplicaReadiness {
     package var serviceObstacle: ServiceObstacle? {
         if let reason = shard.histories.obstacle { return reason }
         // A start replays old metadata first. Once that is current, every earlier queue has its replica here.
-        guard let metadata = shard.replicas[.topology], shard.isMetadataCurrent else { return .metadataBehind }
+        guard let metadata = shard.replicas[.topology], !shard.workers.fromAll(\.isMetadataCurrent).contains(false)
+        else { return .metadataBehind }
         guard let leader = metadata.knownLeader, shard.reaches(leader) else { return .noMetadataLeader }
         guard shard.clusterStore(of: shard.node) == shard.store else { return .notTakenIn }
         guard metadata.raft.configuration.voters.count(where: { shard.reaches($0) }) >= metadata.quorum else {
             return .cutOff
         }
-        if case let queues = shard.balancer.partitionedQueues, queues > 0 { return .partitioned(queues) }
+        if case let queues = shard.workers.sum(\.balancer.partitionedQueues), queues > 0 { return .partitioned(queues) }
         guard shard.lifecycle.mayVote else { return .recordsLost }
         // These replicas make no progress that could be reported.
-        if votelessReplicas > 0 { return .voteless(votelessReplicas) }
+        if case let count = votelessReplicas, count > 0 { return .voteless(count) }
         if let progress = rejoinProgress { return .refilling(progress) }
-        if case let count = lateSinceStart, count > 0 { return .late(count) }
+        if case let count = shard.workers.sum(\.readiness.lateSinceStart), count > 0 { return .late(count) }
         // The node joins the metadata group last, after the queues.
         return metadata.isVoter ? nil : .notTakenIn
     }
 
     /// The number of replicas that should vote but may not, because their logs are in doubt.
-    package var votelessReplicas: Int {
+    package var votelessReplicas: Int { shard.workers.sum(\.readiness.ownVotelessReplicas) }
+
+    private var ownVotelessReplicas: Int {
         voteless.count { group in
             shard.replicas[group]?.isVoter ?? false
                 || shard.topology.queue(group: group)?.copy(on: shard.node).map { !$0.isLeaving } ?? false
@@ -181,6 +184,10 @@ package final class ReplicaReadiness {
     /// - Parameter apart: the nodes that each node has no link to, in both directions. The next leader has to reach a
     ///   majority.
     package func groupsThatNeedThisNode(apart: [NodeID: Set<NodeID>]) -> [GroupID] {
+        shard.workers.fromAll { $0.readiness.ownGroupsThatNeedThisNode(apart: apart) }.joined().sorted()
+    }
+
+    private func ownGroupsThatNeedThisNode(apart: [NodeID: Set<NodeID>]) -> [GroupID] {
         shard.groups.filter { group in
             guard let replica = shard.replicas[group], !replica.isVolatile else { return false }
             // The other members may still use the previous configuration.

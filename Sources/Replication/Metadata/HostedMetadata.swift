@@ -2,7 +2,7 @@ import Primitives
 import Raft
 import Topology
 
-/// The machine of the metadata group. It applies the metadata and tells the shard's components what has changed.
+/// The machine of the metadata group.
 ///
 /// The shard holds the state, because it needs it before the group exists.
 final class HostedMetadata: HostedMachine {
@@ -30,104 +30,10 @@ final class HostedMetadata: HostedMachine {
         for peer in shard.peerNodes where !shard.isUp(peer) { shard.absences.watch(peer) }
     }
 
-    func apply(_ entry: Entry, now: Instant) {
-        var results: [TopologyApplied] = []
-        shard.topology.apply(entry, into: &results)
-        if !results.isEmpty { shard.output.topologySteps.append(.entry(entry)) }
-        for applied in results {
-            if applied.request.node == shard.node && applied.request.incarnation == shard.incarnation {
-                shard.metadataProposer.requestApplied(applied.request.counter)
-                if applied.outcome == .stale, let known = shard.topology.newestProcess(of: shard.node),
-                    known > shard.incarnation
-                {
-                    shard.output.events.append(.outrun(by: known))
-                }
-            }
-            for change in applied.changes { perform(change, at: entry.index) }
-            shard.output.topologyApplied.append(applied)
-        }
-        shard.metadataProposer.forwardDue()
-    }
-
-    private func perform(_ change: TopologyChange, at index: LogIndex) {
-        switch change {
-        case .queueCreated(let record):
-            shard.lifecycle.host(record)
-            // During a start, a group may elect its leader before the metadata names its members.
-            if let replica = shard.replicas[record.group] { shard.membership.review(replica) }
-        case .queueMembersChanged(let record):
-            shard.lifecycle.host(record)
-            if let replica = shard.replicas[record.group] { shard.membership.review(replica) }
-        case .queueLeft(let record, let nodes):
-            if nodes.contains(shard.node) { shard.lifecycle.leave(record, at: index) }
-            // The group's leader has completed the change.
-            if let replica = shard.replicas[record.group], replica.isReconciling { shard.enqueue(replica) }
-        case .nodeRegistered(let record):
-            if shard.topologyLeader == shard.node && !shard.peerNodes.contains(record.id) && record.id != shard.node {
-                shard.note(.nodeJoined(record.id))
-            }
-            shard.followMembers()
-        case .nodeForgotten(let forgotten):
-            if shard.topologyLeader == shard.node { shard.note(.nodeLeft(forgotten)) }
-            shard.followMembers()
-        case .featureLevelRaised(let level):
-            shard.output.events.append(.featureLevelRaised(level))
-            if !shard.histories.isRecorded { shard.histories.write() }
-            for peer in shard.peerNodes { shard.leaders.announceAll(to: peer) }
-            shard.peers.haveChanged = true
-        case .queueDeleted(let record):
-            shard.leaders.groupDeleted(record.group)
-            shard.removeReplica(record.group, at: index)
-        case .storeReplaced(let peer, let store): shard.stores.storeReplaced(of: peer, by: store)
-        case .storeRetired(let peer, _):
-            shard.stores.checkForeign(peer)
-            if let metadata = shard.replicas[.topology] { shard.membership.review(metadata) }
-        case .nodeIncarnation(shard.node, shard.incarnation):
-            if shard.lifecycle.hasUndescribed { shard.lifecycle.hostAllQueues() }
-        case .replaced:
-            shard.followMembers()
-        default:
-            break
-        }
-        for (_, service) in shard.services { service.metadataChanged(change) }
-        switch change {
-        case .nodeIncarnation(shard.node, shard.incarnation), .replaced: shard.lossRecovery.reportLosses()
-        default: break
-        }
-    }
+    func apply(_ entry: Entry, now: Instant) { MetadataEffects(shard).apply(entry) }
 
     func restore(_ state: any GroupState, at index: LogIndex) {
         guard let topology = state as? Topology else { preconditionFailure("not the state of the metadata") }
-        replace(by: topology, at: index)
-    }
-
-    /// Replaces the local metadata by the snapshot at `index`.
-    private func replace(by newer: Topology, at index: LogIndex) {
-        let changes = shard.topology.changes(to: newer)
-        let older = shard.topology
-        let known = shard.isMetadataCurrent ? nil : Set(shard.groups)
-        shard.topology = newer
-        for change in changes { perform(change, at: index) }
-        // Logs without a creation record may have waited for this metadata.
-        if shard.lifecycle.hasUndescribed { shard.lifecycle.hostAllQueues() }
-        if let known {
-            for group in shard.groups where !known.contains(group) {
-                shard.replicas[group].map(shard.readiness.noteMissed)
-            }
-        }
-        shard.lifecycle.removeDeleted(at: index)
-        for replica in shard.allReplicas { shard.membership.review(replica) }
-        for peer in [shard.node] + shard.peerNodes {
-            let before = older.store(of: peer) ?? shard.founders.first { $0.node == peer }?.store
-            if let before, let store = newer.store(of: peer), store != before {
-                shard.stores.storeReplaced(of: peer, by: store)
-            }
-        }
-        shard.stores.metadataRestored()
-        shard.metadataProposer.metadataReplaced(by: newer)
-        // The event loops' copies must remember the same requests, even if nothing else has changed.
-        if newer.lastApplied != older.lastApplied { shard.output.topologySteps.append(.replaced(by: newer)) }
-        guard !changes.isEmpty else { return }
-        shard.output.topologyApplied.append(TopologyApplied(request: .none, outcome: .done, changes: changes))
+        MetadataEffects(shard).replace(by: topology, at: index)
     }
 }

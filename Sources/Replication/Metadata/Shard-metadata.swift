@@ -7,10 +7,12 @@ extension Shard {
     package var topologyLeader: NodeID? { replicas[.topology]?.knownLeader }
 
     /// Proposes a change of the metadata. The outcome arrives as a `TopologyApplied` with the returned id once the
-    /// local replica has applied it, or in `ShardOutput.topologyExpired`.
+    /// local replica has applied it, or in `ShardOutput.topologyExpired`. A worker learns no outcome.
     package func propose(_ command: TopologyCommand, now: Instant) -> TopologyRequestID {
         self.now = now
-        return metadataProposer.propose(command)
+        if isMain { return metadataProposer.propose(command) }
+        requests.append(.propose(command))
+        return .none
     }
 
     /// Returns why the cluster cannot use a feature yet: a node runs an older release, or may do so. Nil means that no

@@ -4,6 +4,7 @@ import Topology
 /// What `AbsenceDetector` needs of its shard.
 protocol AbsenceDetectorHost: ShardContext {
     func propose(_ command: TopologyCommand, now: Instant) -> TopologyRequestID
+    func nodeEnded(_ node: NodeID)
 }
 
 /// Decides when an unreachable node counts as gone, so that its node-local queues are deleted and what its clients hold
@@ -67,10 +68,7 @@ package final class AbsenceDetector {
             if inquiry.isHeard || !inquiry.hasWitnesses && shard.now - state.lostAt < silence {
                 return watch(peer)
             }
-            if state.end == .alleged && inquiry.hasWitnesses {
-                shard.peers[peer]?.end = .certain
-                for replica in shard.allReplicas where replica.isLeader { replica.machine?.peerChanged(peer, .ended) }
-            }
+            if state.end == .alleged && inquiry.hasWitnesses { shard.nodeEnded(peer) }
         }
         guard let incarnation = queueOwner(peer) else { return }
         _ = shard.propose(.nodeLost(peer, incarnation), now: shard.now)

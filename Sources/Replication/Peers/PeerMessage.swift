@@ -52,6 +52,9 @@ package enum PeerMessageKind: UInt8, Sendable {
     case reachableNodes = 20
     /// A `HistoryMessage`. Sent only to a node that knows `ClusterFeature.storeHistories`.
     case storeHistories = 21
+    /// A u64 that orders the workers' connections behind the main one; see `LinkMarks`. Sent only to a node that has
+    /// announced the same number of workers.
+    case mark = 22
 
     /// The kind of the `MachineService` that receives the message; nil if the shard handles it.
     var groupKind: GroupKind? { self == .client || self == .leader || self == .leaderToLoop ? .queue : nil }
@@ -63,6 +66,8 @@ package struct PeerOutbox: ~Copyable {
     private var closed: [Bytes] = []
     /// Bytes of `closed`.
     private var closedBytes = 0
+    /// Whether it holds more than messages between gateways.
+    private(set) var hasShardMessages = false
 
     /// Size at which a payload is closed, so that one link frame stays small.
     private static let payloadLimit = 1 << 20
@@ -78,6 +83,7 @@ package struct PeerOutbox: ~Copyable {
         _ kind: PeerMessageKind, group: GroupID, sizeHint: Int = 64, _ content: (inout ByteWriter) -> Void
     ) {
         if writer.isEmpty { writer = ByteWriter(capacity: max(4_096, sizeHint + 64)) }
+        if kind != .gateway && kind != .gatewayToLoop { hasShardMessages = true }
         writer.write(kind.rawValue)
         writer.write(group.rawValue)
         writer.write(UInt32(0))
@@ -95,6 +101,7 @@ package struct PeerOutbox: ~Copyable {
         defer {
             closed = []
             closedBytes = 0
+            hasShardMessages = false
         }
         return closed
     }

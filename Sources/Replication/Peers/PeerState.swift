@@ -56,10 +56,15 @@ struct PeerState {
     var isForeign = false
     /// A later process of the node lacks what the connection's process had: nothing that still comes by it counts.
     var isOverruled = false
-    /// Between its digest and `believedDigest`.
+    /// Between its digest and the one that this node believes in.
     var mismatch = DigestMismatch()
+    var digests = LeadershipDigests()
+}
+
+/// The leaderships that a shard shares with one peer.
+struct LeadershipDigests: Sendable {
     /// XOR over the groups that this node leads and the peer follows.
-    var ledDigest: UInt64 = 0
+    var led: UInt64 = 0
     /// XOR over the groups that this node believes the peer to lead.
-    var believedDigest: UInt64 = 0
+    var believed: UInt64 = 0
 }

@@ -21,18 +21,21 @@ extension Shard {
         self.now = now
         let node = identity.node
         guard peers[node] != nil else { return }
+        workers.tell(.linkUp(identity, level))
         let isSameStore = peers[node]?.store == identity.store
         let isNewProcess = peers[node]?.process != identity.incarnation || !isSameStore
         peers[node]?.store = identity.store
         peers[node]?.process = identity.incarnation
         peers[node]?.featureLevel = level
-        peers[node]?.isForeign = false
-        peers[node]?.isOverruled = false
+        if isMain {
+            peers[node]?.isForeign = false
+            peers[node]?.isOverruled = false
+        }
         peers[node]?.isLinked = true
         peers[node]?.storeDoubtedUntil = .zero
         stores.checkForeign(node)
         guard !(peers[node]?.isForeign ?? true) else { return }
-        histories.linkUp(node)
+        if isMain { histories.linkUp(node) }
         balancer.updateConnectivity(newLink: node)
         stores.linkUp(node, on: identity.store)
         // The backlog of the previous connection is gone.
@@ -54,7 +57,7 @@ extension Shard {
         }
         stores.checkStore(of: node)
         metadataProposer.raiseFeatureLevelIfPossible()
-        lossRecovery.linkUp(node)
+        if isMain { lossRecovery.linkUp(node) }
         leaders.announceAll(to: node)
         metadataProposer.linkUp(node)
     }
@@ -63,10 +66,11 @@ extension Shard {
     package func linkDown(_ node: NodeID, now: Instant) {
         self.now = now
         guard peers[node] != nil else { return }
+        workers.tell(.linkDown(node))
         peers[node]?.isLinked = false
         lossRecovery.linkDown(node)
         catchUps.linkDown(node)
-        histories.linkDown(node)
+        if isMain { histories.linkDown(node) }
         balancer.linkDown(node)
         for replica in allReplicas {
             replica.leadership?.transmission.linkLost(to: node)
@@ -82,6 +86,7 @@ extension Shard {
     package func nodeUp(_ node: NodeID, _ incarnation: Incarnation, now: Instant) {
         self.now = now
         guard peers[node] != nil else { return }
+        workers.tell(.nodeUp(node, incarnation))
         let isNewProcess = peers[node]?.incarnation.map { $0 < incarnation } ?? false
         peers[node]?.isUp = true
         peers[node]?.isSuspected = false
@@ -107,13 +112,14 @@ extension Shard {
     package func nodeSuspected(_ node: NodeID, hasEnded: Bool = false, now: Instant) {
         self.now = now
         guard peers[node] != nil else { return }
+        workers.tell(.nodeSuspected(node, hasEnded: hasEnded))
         if hasEnded { peers[node]?.end = .alleged }
         if isUp(node) { peers[node]?.lostAt = now }
         peers[node]?.isUp = false
         peers[node]?.isSuspected = true
         clock.forget(node)
         balancer.updateConnectivity()
-        absences.watch(node)
+        if isMain { absences.watch(node) }
         let affected = allReplicas.sorted {
             ($1.election.lastActivity, $0.group) < ($0.election.lastActivity, $1.group)
         }
@@ -124,11 +130,27 @@ extension Shard {
         }
     }
 
+    /// The process of a node has certainly ended; see `AbsenceDetector`.
+    func nodeEnded(_ node: NodeID) {
+        workers.tell(.nodeEnded(node))
+        peers[node]?.end = .certain
+        for replica in allReplicas where replica.isLeader { replica.machine?.peerChanged(node, .ended) }
+    }
+
+    /// A peer's data directory was rolled back. Its earlier acknowledgements no longer count, including those that are
+    /// still in flight.
+    func overrule(_ node: NodeID) {
+        workers.tell(.peerOverruled(node))
+        if isMain { peers[node]?.isOverruled = true }
+        for replica in allReplicas where replica.isLeader { replica.raft.peerRestarted(node) }
+    }
+
     /// The link to a peer has more data than it can take, or has drained. Appends and deliveries wait meanwhile.
     package func setBackedUp(_ peer: NodeID, _ isBackedUp: Bool, now: Instant) {
         self.now = now
         guard peers[peer]?.isBackedUp ?? isBackedUp != isBackedUp else { return }
         peers[peer]?.isBackedUp = isBackedUp
+        workers.mainConnectionBackedUp(peer, isBackedUp)
         for replica in allReplicas where replica.isLeader {
             if replica.peers.contains(peer) { step(replica) { $0.setPaused(peer, isBackedUp, into: &$1) } }
             if !isBackedUp { enqueue(replica) }
@@ -138,6 +160,7 @@ extension Shard {
     /// This node was paused for so long that it may have been replaced, so it steps down wherever it has other voters.
     package func nodeStalled(now: Instant) {
         self.now = now
+        workers.tell(.nodeStalled)
         for replica in allReplicas where replica.isLeader && !replica.isAlone {
             step(replica) { $0.quorumLost(into: &$1) }
         }

@@ -23,10 +23,13 @@ extension Shard {
         }
     }
 
-    private func receive(
+    /// Handles one message of a peer that is admitted.
+    func receive(
         _ kind: PeerMessageKind, _ content: Bytes, group: GroupID, from node: NodeID
     ) throws(DecodingFailure) {
+        if !workers.isEmpty, try workers.forward(kind, content, group: group, from: node) { return }
         switch kind {
+        case .mark: throw .invalid("peer message kind")
         case .raft where histories.isIsolated, .snapshot where histories.isIsolated,
             .repair where histories.isIsolated, .repairRequest where histories.isIsolated:
             break

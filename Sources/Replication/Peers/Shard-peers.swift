@@ -14,7 +14,8 @@ extension Shard {
     package func commandRoom(to leader: NodeID) -> Int? {
         guard let peer = peers[leader], let box = peers.outboxes[leader] else { return Int.max }
         if peer.isBackedUp { return nil }
-        return peer.isAppendsTurn ? 0 : max(0, configuration.tickBytesLimit - box.outbox.byteCount)
+        let room = peer.isAppendsTurn ? 0 : max(0, configuration.tickBytesLimit - box.outbox.byteCount)
+        return workers.isEmpty ? room : workers.commandRoom(to: leader).map { min($0, room) }
     }
 
     /// The data directory that the cluster knows a node with, as far as this node knows.
@@ -47,7 +48,7 @@ extension Shard {
     /// Whether a node is a member of the metadata's group.
     func votesOnMetadata(_ peer: NodeID) -> Bool { replicas[.topology]?.descriptor.member(peer) != nil }
 
-    private func removePeer(_ peer: NodeID) {
+    func removePeer(_ peer: NodeID) {
         linkDown(peer, now: now)
         nodeSuspected(peer, now: now)
         peers.remove(peer)
@@ -56,9 +57,10 @@ extension Shard {
     }
 
     /// Updates the peers from the metadata. A node that the metadata does not know may be joining, and stays. A
-    /// forgotten node stays until it has left the metadata group.
+    /// forgotten node stays until it has left the metadata group. Workers get their peers from the main shard.
     func followMembers() {
         areMembersNew = false
+        guard isMain else { return }
         let forgotten = peerNodes.filter { topology.isForgotten($0) && !votesOnMetadata($0) }
         for peer in forgotten { removePeer(peer) }
         for peer in clusterMembers { addPeer(peer) }

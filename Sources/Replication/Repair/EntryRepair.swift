@@ -53,6 +53,14 @@ package final class EntryRepair {
     private unowned let shard: any EntryRepairHost
     private var scrub = Scrub()
     package private(set) var totals = RepairTotals()
+    /// The totals of this shard and its workers.
+    package var nodeTotals: RepairTotals {
+        shard.workers.fromAll(\.repair.totals).reduce(into: RepairTotals()) { sum, totals in
+            sum.found += totals.found
+            sum.repaired += totals.repaired
+            sum.rewritten += totals.rewritten
+        }
+    }
 
     init(_ shard: any EntryRepairHost) { self.shard = shard }
 
@@ -94,6 +102,7 @@ package final class EntryRepair {
     /// completions.
     package func scrubbed(_ report: ScrubReport, now: Instant) {
         shard.now = now
+        shard.workers.tell(.scrubbed(report))
         for location in report.entries { noteDamage(at: location) }
         for record in report.records {
             if let replica = shard.replicas[record.group] { rewrite(record, replica) }

@@ -48,7 +48,7 @@ package final class ReplicaLifecycle {
         self.shard = shard
         mayVote = recovered.mayVote
         removedGroups = Set(recovered.removedGroups)
-        recovery = RecoveryLedger(recovered.groups.filter { !$0.isVolatile }, start: shard.now)
+        recovery = RecoveryLedger(recovered.groups.filter { shard.hosts($0.group) && !$0.isVolatile }, start: shard.now)
     }
 
     var hasUndescribed: Bool { !undescribed.isEmpty }
@@ -210,6 +210,7 @@ package final class ReplicaLifecycle {
 
     /// Creates the replica of a queue, if this node should have one and does not.
     func host(_ record: QueueRecord) {
+        guard shard.hosts(record.group) else { return }
         leave(record, at: shard.topology.lastApplied)
         guard let copy = record.copy(on: shard.node), shard.replicas[record.group] == nil,
             // Only current metadata can tell which replica a log without a creation record belonged to.
@@ -217,7 +218,7 @@ package final class ReplicaLifecycle {
             // A start replays old metadata, which names replicas that were deleted since.
             copy.since > 0 || !removedGroups.contains(record.group),
             // During a start, the replicas on disk are restored first.
-            shard.replicas[.topology] != nil, let founding = founding(of: record)
+            !shard.founders.isEmpty, let founding = founding(of: record)
         else { return }
         create(record.group, founding)
     }
@@ -290,7 +291,8 @@ package final class ReplicaLifecycle {
     /// Copies of entries have become durable, so the originals are released.
     package func relocated(_ relocations: [Relocation], now: Instant) {
         shard.now = now
-        for relocation in relocations {
+        shard.workers.tell(.relocated(relocations))
+        for relocation in relocations where shard.hosts(relocation.from.group) {
             let (from, to) = (relocation.from, relocation.to)
             let isTaken =
                 shard.replicas[from.group]?.move(from, to: to) ?? undescribed[from.group]?.move(from, to: to) ?? false

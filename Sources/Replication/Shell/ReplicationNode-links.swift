@@ -17,6 +17,8 @@ extension ReplicationNode: PeerLinksDelegate {
                 "node \(node.rawValue) runs an older release than the rest of the cluster: start it with the "
                     + "newer release")
         }
+        // The workers have to hear of a peer that is overruled.
+        setNeedsFlush()
         hearFrames(of: peer.identity)
         let level = FeatureLevel(bits: peer.features)
         if peer.found == nil && level >= ClusterFeature.returningStores.level {
@@ -221,6 +223,7 @@ extension ReplicationNode: PeerLinksDelegate {
             }
         }
         let level = FeatureLevel(bits: links?.features(of: peer.node) ?? 0)
+        shard.workers.linkOpened(to: peer.node, route: links?.route(to: peer.node))
         shard.linkUp(peer, knowing: level, now: .now)
         setNeedsFlush()
     }
@@ -230,6 +233,7 @@ extension ReplicationNode: PeerLinksDelegate {
         formation?.forget(node)
         if let process = shard.histories.process(on: node) { hearFrames(of: process) }
         shard.linkDown(node, now: .now)
+        shard.workers.linkClosed(to: node)
         delegate?.observe(.linkReset(node))
         setNeedsFlush()
     }

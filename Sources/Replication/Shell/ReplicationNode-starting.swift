@@ -162,9 +162,10 @@ extension ReplicationNode {
     /// - Parameters:
     ///   - services: the kinds of state machines that the node can host.
     ///   - otherLoops: the node's other event loops, which are watched for stalls.
+    ///   - workerLoops: one for each worker of the configured `ShardLayout`.
     package convenience init(
         store: OpenedStore, services: [any MachineService.Type], eventLoop: any EventLoop,
-        otherLoops: [any EventLoop] = [], logger: Logger
+        otherLoops: [any EventLoop] = [], workerLoops: [any EventLoop] = [], logger: Logger
     ) {
         eventLoop.preconditionInEventLoop()
         let inbox = LogInbox(eventLoop: eventLoop)
@@ -176,9 +177,10 @@ extension ReplicationNode {
             scrub: store.configuration.scrub, onScrub: { inbox.scrubbed($0) })
         self.init(
             configuration: store.configuration, opening: store.opening, found: store.found,
-            knownStores: store.knownStores, recovered: store.recovered, disk: store.log.disk, writer: writer,
-            reader: reader, services: services,
-            eventLoop: eventLoop, otherLoops: otherLoops, logger: logger, seed: .random(in: .min ... .max))
+            knownStores: store.knownStores, recovered: store.recovered, disk: store.log.disk,
+            io: ShardIO(writer: writer, reader: reader), services: services, eventLoop: eventLoop,
+            otherLoops: otherLoops, workerLoops: workerLoops, logger: logger)
+        inbox.workers.withLock { [workers] in $0 = workers }
         inbox.node.withLock { $0 = UncheckedReference(self) }
         if store.isCopy { shard.histories.startsOnUnverifiedCopy() }
     }
@@ -192,7 +194,7 @@ extension ReplicationNode {
         if let owner = shard.stores.ownerOfLocalStore, owner != configuration.node {
             throw .otherNode(directory: configuration.directory, owner: owner, configured: configuration.node)
         }
-        if let unknown = shard.lifecycle.unknownGroups.first {
+        if let unknown = shard.workers.fromAll(\.lifecycle.unknownGroups).joined().first {
             throw .unknownKind(directory: configuration.directory, unknown)
         }
         reportDamage()
@@ -204,7 +206,8 @@ extension ReplicationNode {
         link.found = found
         link.liveness = configuration.liveness
         link.encryption = configuration.encryption
-        let writer = self.writer
+        link.workers = workers.count
+        let writer = io.writer
         let digests = self.digests
         let links = PeerLinks(
             configuration: link, eventLoop: eventLoop, otherLoops: otherLoops,
@@ -215,8 +218,14 @@ extension ReplicationNode {
         links.bootstrap = StoreReport(members: shard.founders).encoded()
         links.delegate = self
         self.links = links
-        do throws(SocketFailure) { try links.start() } catch { throw .peers("\(error)") }
-        snapshotThread.start()
+        link.limits.backedUpBytes = min(link.limits.backedUpBytes, configuration.shard.tickBytesLimit)
+        for (place, worker) in workers.enumerated() { worker.start(number: place + 1, links: link) }
+        do throws(SocketFailure) {
+            try links.start { [workers] descriptor, number in workers[number - 1].adopt(descriptor) }
+        } catch {
+            throw .peers("\(error)")
+        }
+        io.snapshotThread.start()
         if let decision = formation?.decision { act(on: decision) }
         startTicking()
         flush()
@@ -308,75 +317,5 @@ extension ReplicationNode {
         let unsafe = UncheckedReference(self)
         eventLoop.execute { for peer in waiting { unsafe.value.links?.reset(peer, .closed) } }
         setNeedsFlush()
-    }
-}
-
-/// Where the log writer's thread puts its news, for the loop to pick up in one piece.
-final class LogInbox: Sendable {
-    private let eventLoop: any EventLoop
-    private let waiting = Mutex<[LogCompletion]>([])
-    let node = Mutex<UncheckedReference<ReplicationNode>?>(nil)
-
-    init(eventLoop: any EventLoop) { self.eventLoop = eventLoop }
-
-    func completed(_ completions: [LogCompletion]) {
-        let isFirst = waiting.withLock { list in
-            defer { list += completions }
-            return list.isEmpty
-        }
-        guard isFirst else { return }
-        eventLoop.execute { [self] in
-            let completions = waiting.withLock { list in
-                defer { list = [] }
-                return list
-            }
-            node.withLock { $0 }?.value.logCompleted(completions)
-        }
-    }
-
-    func asked(_ locations: [EntryLocation], answer: @escaping @Sendable ([Bool]) -> Void) {
-        onNode { node in
-            // The records that made an entry dead go ahead of the answer.
-            node.flush()
-            answer(node.shard.lifecycle.isLive(locations))
-        }
-    }
-
-    func relocated(_ relocations: [Relocation]) {
-        onNode { node in
-            node.shard.lifecycle.relocated(relocations, now: .now)
-            node.setNeedsFlush()
-        }
-    }
-
-    func spaceChanged(_ space: LogSpace) { onNode { $0.logSpaceChanged(space) } }
-
-    func scrubbed(_ report: ScrubReport) {
-        onNode { node in
-            for problem in report.problems {
-                node.logger.error(
-                    "a sealed log segment is damaged; moving its live entries to another segment",
-                    metadata: [
-                        "segment": "\(report.segment)", "offset": "\(problem.offset ?? 0)",
-                        "problem": "\(problem.what)",
-                    ])
-            }
-            node.shard.repair.scrubbed(report, now: .now)
-            node.setNeedsFlush()
-        }
-    }
-
-    private func onNode(_ body: @escaping @Sendable (ReplicationNode) -> Void) {
-        eventLoop.execute { [self] in
-            if let node = node.withLock({ $0 })?.value { body(node) }
-        }
-    }
-
-    func failed(_ reason: String) {
-        onNode { node in
-            node.delegate?.failed(
-                "cannot write the log in \(node.configuration.directory): \(reason). Recent writes may not "
-                    + "have reached the disk: check the disk, then start the node again")
-        }
     }
 }

@@ -60,18 +60,16 @@ extension ReplicationNode {
         for line in leaderships.takeAll() { line.log(to: logger, of: shard, at: .now) }
         // The next start may be the only witness of how far another node had come.
         let noted = noteKnownStores().recover { _ in }
-        return (links?.shutdown() ?? eventLoop.makeSucceededVoidFuture()).flatMap { noted }
+        let closed = links?.shutdown() ?? eventLoop.makeSucceededVoidFuture()
+        return .andAllSucceed([closed, noted] + workers.map { $0.stop() }, on: eventLoop)
     }
 
     /// What closes the store with the mark of an orderly stop. Blocks; to be run off the loop, after `stop`.
     package var storeCloser: @Sendable () -> Void {
-        let writer = self.writer
-        let reader = self.reader
-        let snapshotThread = self.snapshotThread
-        return {
-            snapshotThread.shutdownGracefully { _ in }
-            reader.shutdown()
-            writer.shutdown()
+        { [io] in
+            io.snapshotThread.shutdownGracefully { _ in }
+            io.reader.shutdown()
+            io.writer.shutdown()
         }
     }
 }

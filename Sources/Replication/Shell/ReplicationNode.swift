@@ -13,7 +13,7 @@ import Topology
 package final class ReplicationNode {
     /// What the node was told at start.
     package let configuration: NodeConfiguration
-    /// All replicas of the node.
+    /// The main shard. `Shard.workers` leads to the others.
     package let shard: Shard
     /// What opening the store found, and how long it took.
     package let opening: StoreOpening
@@ -26,11 +26,10 @@ package final class ReplicationNode {
     let found: StoreMark?
     /// The data directory.
     package let disk: FileDisk
-    let writer: LogWriter
-    let reader: LogReader
+    let io: ShardIO
+    /// The worker with the number N is at N - 1.
+    private(set) var workers: [WorkerLoop] = []
     let digests: DigestBoard
-    /// Encodes and decodes snapshots.
-    let snapshotThread = NIOThreadPool(numberOfThreads: 1)
     var links: PeerLinks?
     var formation: Formation?
     /// The store once held something, and no longer knows the cluster that it belongs to.
@@ -58,15 +57,14 @@ package final class ReplicationNode {
     private var isFlushScheduled = false
     private var isFlushing = false
     private var needsFlush = false
-    private var timer: Scheduled<Void>?
-    private var timerDeadline = Instant.distantFuture
+    private let timer: ShardTimer
     private var ticker: RepeatedTask?
 
     init(
         configuration: NodeConfiguration, opening: StoreOpening, found: StoreMark?,
         knownStores: [StoreID: ProcessFrame], recovered: RecoveredStore,
-        disk: FileDisk, writer: LogWriter, reader: LogReader, services: [any MachineService.Type],
-        eventLoop: any EventLoop, otherLoops: [any EventLoop], logger: Logger, seed: UInt64
+        disk: FileDisk, io: ShardIO, services: [any MachineService.Type],
+        eventLoop: any EventLoop, otherLoops: [any EventLoop], workerLoops: [any EventLoop], logger: Logger
     ) {
         self.configuration = configuration
         self.opening = opening
@@ -74,17 +72,26 @@ package final class ReplicationNode {
         self.knownStores = knownStores
         self.disk = disk
         self.eventLoop = eventLoop
-        self.otherLoops = otherLoops
+        self.otherLoops = otherLoops + workerLoops
         self.logger = logger
-        self.writer = writer
-        self.reader = reader
+        self.io = io
+        self.timer = ShardTimer(on: eventLoop)
         self.digests = DigestBoard()
         self.shard = Shard(
             node: configuration.node, peers: configuration.peers.map(\.node), recovered: recovered,
-            configuration: configuration.shard, services: services, seed: seed, now: .now)
+            configuration: configuration.shard, services: services, seed: .random(in: .min ... .max), now: .now)
+        isLost = shard.founders.isEmpty && !recovered.isFresh
+        precondition(workerLoops.count == shard.layout.workers)
+        let unsafe = UncheckedReference(self)
+        shard.workers.start(recovered) { worker in
+            let thread = WorkerLoop(worker, on: workerLoops[workers.count], io: io) { report in
+                eventLoop.execute { unsafe.value.take(report) }
+            }
+            workers.append(thread)
+            return thread
+        }
         shard.rollbacks.remember(knownStores)
         if found == nil { shard.lossRecovery.startsOnAcceptedCopy() }
-        isLost = shard.founders.isEmpty && !recovered.isFresh
         if shard.founders.isEmpty {
             formation = Formation(
                 node: configuration.node, store: recovered.storeID,
@@ -118,7 +125,11 @@ package final class ReplicationNode {
             delegate?.flush(now: .now)
             // First, so that an interruption between the two readings cannot put the groups' times ahead for good.
             let wall = WallTime.now
-            perform(shard.flush(now: .now, wall: wall))
+            let output = shard.flush(now: .now, wall: wall)
+            io.perform(output, answer: answerShard)
+            for (peer, payload) in output.payloads { links?.send(payload, to: peer) }
+            shard.workers.post(after: output)
+            deliver(output)
             if !needsFlush { break }
         }
         followPeers()
@@ -128,59 +139,44 @@ package final class ReplicationNode {
         isFlushing = false
         publishDigests()
         if needsFlush || shard.hasPostponedWork { setNeedsFlush() }
-        setTimer()
+        timer.fire(by: shard.nextDeadline) { [self] in
+            shard.tick(now: .now)
+            flush()
+        }
     }
 
-    private func perform(_ output: ShardOutput) {
-        if !output.records.isEmpty { writer.submit(output.records, ticket: output.ticket) }
-        if !output.releases.isEmpty { writer.release(output.releases) }
-        for (peer, payload) in output.payloads { links?.send(payload, to: peer) }
-        for request in output.reads { read(request) }
-        for work in output.snapshotWork { perform(work) }
+    /// Passes the result of a read or of snapshot work to the main shard; from any thread.
+    private lazy var answerShard: @Sendable (@escaping @Sendable (Shard) -> Void) -> Void = {
+        [eventLoop, unsafe = UncheckedReference(self)] input in
+        eventLoop.execute {
+            input(unsafe.value.shard)
+            unsafe.value.setNeedsFlush()
+        }
+    }
+
+    private func take(_ report: WorkerReport) {
+        let news = shard.workers.take(report, frame: io.writer.lastFrame, now: .now)
+        for (peer, payload) in news.output.payloads { links?.send(payload, to: peer) }
+        // Before the worker is told that it may relay more.
+        if !news.output.payloads.isEmpty { noteBackedUpLinks() }
+        deliver(news.output)
+        for peer in news.drained { delegate?.observe(.linkDrained(peer)) }
+        for (peer, reason) in news.resets { links?.reset(peer, reason) }
+        setNeedsFlush()
+        guard report.byteCount > 0 else { return }
+        // Behind the flush.
+        eventLoop.execute { [window = workers[report.shard - 1].reports, bytes = report.byteCount] in
+            window.handled(bytes)
+        }
+    }
+
+    private func deliver(_ output: ShardOutput) {
         for event in output.events { report(event) }
         delegate?.deliver(output)
     }
 
-    private func read(_ request: ReadRequest) {
-        let unsafe = UncheckedReference(self)
-        let loop = eventLoop
-        reader.submit(request.locations) { results in
-            loop.execute { unsafe.value.readCompleted(request.id, results) }
-        }
-    }
-
-    private func perform(_ work: SnapshotWork) {
-        let unsafe = UncheckedReference(self)
-        let loop = eventLoop
-        snapshotThread.submit { _ in
-            let result = work.run()
-            loop.execute {
-                unsafe.value.shard.snapshotJobs.finished(work.id, result, now: .now)
-                unsafe.value.setNeedsFlush()
-            }
-        }
-    }
-
-    private func readCompleted(_ id: UInt64, _ results: [Result<Entry, EntryReadFailure>]) {
-        var entries: [Entry] = []
-        var failure: EntryReadFailure?
-        for result in results {
-            switch result {
-            case .success(let entry) where failure == nil: entries.append(entry)
-            case .success: break
-            case .failure(let reason): failure = failure ?? reason
-            }
-        }
-        if entries.isEmpty, let failure {
-            shard.entryLoader.readCompleted(id, .failure(failure), now: .now)
-        } else {
-            shard.entryLoader.readCompleted(id, .success(entries), now: .now)
-        }
-        setNeedsFlush()
-    }
-
     func logCompleted(_ completions: [LogCompletion]) {
-        shard.histories.noteDurable(frame: writer.lastFrame)
+        shard.histories.noteDurable(frame: io.writer.lastFrame)
         shard.logCompleted(completions, now: .now)
         if isFlushScheduled { return }
         flush()
@@ -209,24 +205,6 @@ package final class ReplicationNode {
     /// How long a first start may wait for the others before the operator is told.
     private static let formationPatience = Interval.seconds(5)
 
-    private func setTimer() {
-        let deadline = shard.nextDeadline
-        guard deadline < timerDeadline else { return }
-        timer?.cancel()
-        timerDeadline = deadline
-        let unsafe = UncheckedReference(self)
-        let delay = deadline - .now
-        timer = eventLoop.scheduleTask(in: .nanoseconds(Int64(clamping: delay.nanoseconds))) {
-            unsafe.value.timerFired()
-        }
-    }
-
-    private func timerFired() {
-        timerDeadline = .distantFuture
-        shard.tick(now: .now)
-        flush()
-    }
-
     /// Starts the regular tick of the delegate.
     func startTicking() {
         let unsafe = UncheckedReference(self)
@@ -238,11 +216,12 @@ package final class ReplicationNode {
 
     func stopTimers() {
         ticker?.cancel()
-        timer?.cancel()
+        timer.cancel()
     }
 
     private func ticked() {
         delegate?.observe(.tick(.now))
+        if !workers.isEmpty { shard.histories.noteDurable(frame: io.writer.lastFrame) }
         if configuration.mayHaveJoiners { watchJoiners() }
         if !isTold.waiting, let formation, Instant.now - startedAt >= ReplicationNode.formationPatience {
             isTold.waiting = true
@@ -275,7 +254,7 @@ package final class ReplicationNode {
         guard isAccepted, shard.isMetadataCurrent else { return }
         isAccepted = false
         let (disk, logger) = (disk, logger)
-        snapshotThread.submit { _ in
+        io.snapshotThread.submit { _ in
             do throws(DiskFailure) {
                 var order = try NextStart(on: disk)
                 order.acceptsOlderCopy = false
@@ -289,7 +268,7 @@ package final class ReplicationNode {
     /// Marks the data directory as an original. If that fails, the next start verifies it again.
     func renewStamp() {
         let (disk, logger) = (disk, logger)
-        snapshotThread.submit { _ in
+        io.snapshotThread.submit { _ in
             do throws(DiskFailure) {
                 try DirectoryStamp.renew(on: disk)
             } catch {
@@ -310,7 +289,7 @@ package final class ReplicationNode {
         // A backup that is written over the existing files is detected only if the stamp has changed since.
         if !shard.histories.isOnUnverifiedCopy { renewStamp() }
         let (disk, logger) = (disk, logger)
-        return snapshotThread.runIfActive(eventLoop: eventLoop) {
+        return io.snapshotThread.runIfActive(eventLoop: eventLoop) {
             do throws(DiskFailure) {
                 try KnownStores.write(known, to: disk)
             } catch {
@@ -366,16 +345,23 @@ package final class ReplicationNode {
     package func leader(of group: GroupID) -> (node: NodeID?, term: Term) { shard.leader(of: group) }
 
     /// How long writes of the node log with their syncs took, and the bytes written.
-    package var logTotals: (syncs: BucketHistogram, bytes: UInt64) { writer.totals }
+    package var logTotals: (syncs: BucketHistogram, bytes: UInt64) { io.writer.totals }
 
     /// What the scrub of the node log has done so far.
-    package var scrubTotals: ScrubTotals { writer.scrubTotals }
+    package var scrubTotals: ScrubTotals { io.writer.scrubTotals }
 
     /// Whether a node is heard; true for this one.
     package func isUp(_ node: NodeID) -> Bool { shard.isUp(node) }
 
     /// The links to the other nodes, ascending by node.
-    package var peerStatus: [PeerStatus] { links?.snapshot() ?? [] }
+    package var peerStatus: [PeerStatus] {
+        let workers = workers.flatMap(\.traffic)
+        return (links?.snapshot() ?? []).map { status in
+            var status = status
+            for (peer, traffic) in workers where peer == status.endpoint.node { status.traffic += traffic }
+            return status
+        }
+    }
 }
 
 /// A loop-confined reference that a closure carries back to its loop.

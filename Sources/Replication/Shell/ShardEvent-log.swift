@@ -73,10 +73,12 @@ extension ShardEvent {
             logger.notice("all nodes now support these features: \(names)")
         case .membersChanged(let group, let index):
             let (leader, term) = shard.leader(of: group)
+            let level: Logger.Level = leader == shard.node ? .info : .debug
+            guard level >= logger.logLevel else { return }
             var metadata = shard.topology.logMetadata(of: group, in: term)
             metadata["index"] = "\(index)"
-            metadata["members"] = "\(shard.progress(of: group)?.members ?? [])"
-            logger.log(level: leader == shard.node ? .info : .debug, "members changed", metadata: metadata)
+            metadata["members"] = "\(shard.workers.withShard(of: group) { $0.progress(of: group)?.members } ?? [])"
+            logger.log(level: level, "members changed", metadata: metadata)
         case .replicaCreated(let group): logger.debug("replica created", metadata: ["group": "\(group)"])
         case .replicaRemoved(let group): logger.debug("replica removed", metadata: ["group": "\(group)"])
         case .readFailed(let group, let reason):

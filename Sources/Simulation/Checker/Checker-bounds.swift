@@ -40,14 +40,14 @@ extension Checker {
         fail("work", "\(process.node) applies \(bounds.appliedInTick) entries in one tick, up to \(index) of \(group)")
     }
 
-    func checkMemory(of process: SimulatedProcess, _ output: ShardOutput) {
+    func checkMemory(of process: SimulatedProcess, _ shard: Shard, _ output: ShardOutput) {
         for read in output.reads {
             bounds.largestRead = max(bounds.largestRead, read.locations.reduce(0) { $0 + Int($1.length) })
         }
         bounds.ticks += 1
         guard bounds.ticks % BoundsCheck.tickInterval == 0 else { return }
         let limits = simulation.plan.shard
-        let use = process.shard.inspector.memoryUse
+        let use = shard.inspector.memoryUse
         func check(_ bytes: Int, _ limit: Int, _ name: String) {
             if bytes > limit { fail("memory", "\(process.node) holds \(bytes) bytes \(name); the bound is \(limit)") }
         }
@@ -64,8 +64,8 @@ extension Checker {
         for case .entry(let entry) in output.records {
             earlier -= entry.bytes.count
             guard entry.group != .topology, entry.header.kind == .commands,
-                process.shard.inspector.location(of: entry.group, at: entry.index) == nil,
-                let state = process.shard.replicaState(of: entry.group)
+                process.shard(of: entry.group).inspector.location(of: entry.group, at: entry.index) == nil,
+                let state = process.shard(of: entry.group).replicaState(of: entry.group)
             else { continue }
             if state.role == .leader && state.term == entry.term && !state.isVolatile { hasProposed = true }
         }

@@ -14,7 +14,8 @@ struct DiskLog {
 
     private var terms: [GroupID: [LogIndex: Term]] = [:]
     private var snapshots: [GroupID: LogIndex] = [:]
-    private var staged = Ring<(ticket: UInt64, records: [Record])>()
+    /// By shard.
+    private var staged: [Int: Ring<(ticket: UInt64, records: [Record])>] = [:]
     /// Groups whose last record is their removal.
     private var removed: Set<GroupID>
 
@@ -48,11 +49,14 @@ struct DiskLog {
         return true
     }
 
-    mutating func stage(_ records: [Record], ticket: UInt64) { staged.append((ticket, records)) }
+    mutating func stage(_ records: [Record], ticket: UInt64) {
+        staged[ShardLayout.shard(ofTicket: ticket), default: Ring()].append((ticket, records))
+    }
 
-    /// The records of `ticket` and of all earlier ones are on the disk.
+    /// The records of `ticket` and of all earlier ones of its shard are on the disk.
     mutating func synced(_ ticket: UInt64) {
-        while let first = staged.first, first.ticket <= ticket {
+        let shard = ShardLayout.shard(ofTicket: ticket)
+        while let first = staged[shard]?.first, first.ticket <= ticket {
             for record in first.records {
                 switch record {
                 case .entry(let group, let index, let term): terms[group, default: [:]][index] = term
@@ -62,7 +66,7 @@ struct DiskLog {
                 case .snapshot(let group, let index): snapshots[group] = index
                 }
             }
-            staged.popFirst()
+            staged[shard]?.popFirst()
         }
     }
 }
@@ -81,7 +85,7 @@ extension Checker {
             switch record {
             case .entry(let entry):
                 // What came with a snapshot is not of the replica's own log.
-                if process.shard.inspector.term(of: entry.group, at: entry.index) == entry.term {
+                if process.shard(of: entry.group).inspector.term(of: entry.group, at: entry.index) == entry.term {
                     records.append(.entry(entry.group, entry.index, entry.term))
                 }
             case .truncate(let group, let from): records.append(.truncation(group, from))
@@ -100,17 +104,17 @@ extension Checker {
     /// Whether the entry that the replica has at `index` is on its disk, by itself or covered by a snapshot.
     func isOnDisk(_ process: SimulatedProcess, _ group: GroupID, _ index: LogIndex) -> Bool {
         guard let disk = disks[process.shard.store] else { return true }
-        guard index > process.shard.inspector.base(of: group) else { return disk.covers(group, index) }
-        return disk.term(of: group, at: index) == process.shard.inspector.term(of: group, at: index)
+        guard index > process.shard(of: group).inspector.base(of: group) else { return disk.covers(group, index) }
+        return disk.term(of: group, at: index) == process.shard(of: group).inspector.term(of: group, at: index)
     }
 
     func checkAcknowledgement(_ reply: AppendReply, of process: SimulatedProcess, in group: GroupID) {
         // Of a group that was deleted in the same tick nothing is known any more, nor of a copy that was given up for
         // another one.
-        guard reply.isAccepted, reply.mayVote, let state = process.shard.replicaState(of: group),
+        guard reply.isAccepted, reply.mayVote, let state = process.shard(of: group).replicaState(of: group),
             state.isVoter || reply.index <= state.lastIndex, !isOnDisk(process, group, reply.index)
         else { return }
-        let term = process.shard.inspector.term(of: group, at: reply.index).map { " of \($0)" } ?? ""
+        let term = process.shard(of: group).inspector.term(of: group, at: reply.index).map { " of \($0)" } ?? ""
         let found = disks[process.shard.store]?.term(of: group, at: reply.index).map { "one of \($0)" } ?? "none"
         fail(
             "durable ⊇ acknowledged",
@@ -119,7 +123,8 @@ extension Checker {
 
     /// What a leader was told to be there stays, as long as it leads. A disk that was put back has it no more.
     func checkTruncation(_ process: SimulatedProcess, _ group: GroupID, _ index: LogIndex) {
-        guard let state = process.shard.replicaState(of: group), state.mayVote, !forgetful.contains(process.shard.store)
+        guard let state = process.shard(of: group).replicaState(of: group), state.mayVote,
+            !forgetful.contains(process.shard.store)
         else { return }
         let name = Acknowledger(group: group, term: state.term, copy: copy(of: group, in: process))
         if let acknowledged = acknowledgements[name], acknowledged >= index {

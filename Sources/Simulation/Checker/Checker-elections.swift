@@ -30,8 +30,9 @@ extension Checker {
     /// A replica campaigns because its leader asked it to, which may be long ago if its disk is slow.
     func noteTransfer(to process: SimulatedProcess, _ group: GroupID, in term: Term) {
         reigns[group]?.movedAt = simulation.now
-        guard process.shard.replicaState(of: group)?.term == term, process.shard.inspector.isReplaying(group),
-            process.shard.replicaState(of: group)?.leader == nil
+        guard process.shard(of: group).replicaState(of: group)?.term == term,
+            process.shard(of: group).inspector.isReplaying(group),
+            process.shard(of: group).replicaState(of: group)?.leader == nil
         else { return }
         fail("hand-overs", "\(process.node) takes \(group) over while it is still replaying its log")
     }
@@ -50,7 +51,7 @@ extension Checker {
             plan.rawLoss == 0, plan.clientLoss == 0, simulation.isCalm(reign.process, since: start)
         else { return }
         let voters =
-            reign.process.shard.inspector.configurations(of: group).last?.descriptor.members.filter {
+            reign.process.shard(of: group).inspector.configurations(of: group).last?.descriptor.members.filter {
                 $0.role == .voter
             } ?? []
         guard voters.contains(where: { $0.node == reign.process.node }),
@@ -59,7 +60,7 @@ extension Checker {
         let hearing = voters.count { voter in
             guard let other = simulation.process(voter.node), voter.store == other.shard.store else { return false }
             // Before the metadata tell a node of the queue, it has no copy that could hear anybody.
-            let hasCopy = other.shard.replicaState(of: group).map { $0.lastIndex > .zero } ?? false
+            let hasCopy = other.shard(of: group).replicaState(of: group).map { $0.lastIndex > .zero } ?? false
             return other === reign.process
                 || (hasCopy && simulation.isCalm(other, since: start)
                     && simulation.network.isCalm(voter.node, reign.process.node, since: start))

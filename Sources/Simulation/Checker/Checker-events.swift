@@ -50,7 +50,7 @@ extension Checker {
             simulation.trace.tell("\(process.node) waits for \(nodes)")
         case .membersChanged(let group, let index):
             reigns[group]?.movedAt = simulation.now
-            let members = process.shard.inspector.configurations(of: group).last?.descriptor.members ?? []
+            let members = process.shard(of: group).inspector.configurations(of: group).last?.descriptor.members ?? []
             let names = members.map { "\($0.node)/\($0.store) \($0.role)" }.joined(separator: ", ")
             simulation.trace.tell("\(process.node) has new members of \(group) from \(index) on: \(names)")
         case .rejoined(let queues, let time):
@@ -67,7 +67,7 @@ extension Checker {
         case .snapshotInstalled(let group, let index, _):
             simulation.streams?.checker.snapshotDurable(group, at: index, of: process, isInstalled: true)
             totals.snapshotsInstalled += 1
-            if process.shard.inspector.configurations(of: group).first?.index ?? .zero > .zero {
+            if process.shard(of: group).inspector.configurations(of: group).first?.index ?? .zero > .zero {
                 simulation.coverage.add(.installedConfiguration)
             }
         case .recordDamaged(let record): simulation.trace.tell("\(process.node) writes \(record) again")

@@ -82,11 +82,12 @@ extension Checker {
 
     /// The first leader after the loss has the longest log that is left.
     func checkFirstLeader(_ process: SimulatedProcess, _ group: GroupID, in term: Term) {
-        guard let longest = longest.removeValue(forKey: group), longest.index > process.shard.inspector.base(of: group)
+        guard let longest = longest.removeValue(forKey: group),
+            longest.index > process.shard(of: group).inspector.base(of: group)
         else {
             return
         }
-        let own = process.shard.inspector.term(of: group, at: longest.index)
+        let own = process.shard(of: group).inspector.term(of: group, at: longest.index)
         if own != longest.term {
             fail(
                 "longest survivor",

@@ -59,7 +59,9 @@ extension Checker {
     }
 
     private func voters(_ process: SimulatedProcess, of group: GroupID) -> [GroupDescriptor.Member] {
-        process.shard.inspector.configurations(of: group).last?.descriptor.members.filter { $0.role == .voter } ?? []
+        process.shard(of: group).inspector.configurations(of: group).last?.descriptor.members.filter {
+            $0.role == .voter
+        } ?? []
     }
 
     /// A leader has the votes of a majority of the stores that its configuration names.
@@ -105,14 +107,14 @@ extension Checker {
         // Where the note of its members is damaged, the replica has lost its vote and knows no better.
         guard state.mayVote else { return }
         let group = state.group
-        let all = process.shard.inspector.configurations(of: group)
+        let all = process.shard(of: group).inspector.configurations(of: group)
         let end = LogIndex(UInt64(committed[group]?.count ?? 0))
         if all.count(where: { $0.index > end }) > 1 {
             fail("one change at a time", "\(process.node) has \(all.map(\.index)) in \(group), committed is \(end)")
         }
         if state.role == .leader, before?.role == .leader, before?.term == state.term,
             state.configurationIndex > before?.configurationIndex ?? .zero,
-            process.shard.inspector.term(of: group, at: state.commit) != state.term
+            process.shard(of: group).inspector.term(of: group, at: state.commit) != state.term
         {
             fail(
                 "change after commit",

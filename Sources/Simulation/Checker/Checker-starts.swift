@@ -26,7 +26,7 @@ extension Checker {
     /// A process has made its replicas of what it recovered: on a disk that was never damaged each has its vote.
     func restored(_ process: SimulatedProcess) {
         guard !simulation.isSuspect(process.node), !forgetful.contains(process.shard.store) else { return }
-        for group in process.shard.replicaGroups where process.shard.replicaState(of: group)?.mayVote == false {
+        for group in process.replicaGroups where process.shard(of: group).replicaState(of: group)?.mayVote == false {
             fail("a crash costs no vote", "\(process.node) starts without a vote in \(group)")
         }
     }

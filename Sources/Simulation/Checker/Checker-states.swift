@@ -12,20 +12,20 @@ extension Checker {
             simulation.streams?.checker.compareStates(of: process)
             simulation.shovels?.checker.compareStates(of: process)
             simulation.mqtt?.model.compareStates(of: process)
-            for group in process.shard.replicaGroups {
-                guard let state = process.shard.replicaState(of: group) else { continue }
+            for group in process.replicaGroups {
+                guard let state = process.shard(of: group).replicaState(of: group) else { continue }
                 if group == .topology {
                     if state.applied == topologyApplied, state.applied > .zero,
                         Checker.digest(process.shard.topology) != Checker.digest(topology)
                     {
                         fail("equal states", "the topology of \(process.node) differs at \(state.applied)")
                     }
-                } else if let index = process.shard.inspector.missingEntries(of: group).first(where: {
+                } else if let index = process.shard(of: group).inspector.missingEntries(of: group).first(where: {
                     isLive($0, in: group)
                 }) {
                     fail("live entries", "\(process.node) needs \(index) of \(group) and does not have it")
                 } else if let model = models[group], model.applied == state.applied,
-                    let machine = process.shard.queues.machine(of: group),
+                    let machine = process.shard(of: group).queues.machine(of: group),
                     machine.stateHash() != model.machine.stateHash()
                 {
                     fail("equal states", "\(group) of \(process.node) differs at \(state.applied)")

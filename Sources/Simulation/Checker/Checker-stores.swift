@@ -27,10 +27,10 @@ extension Checker {
 
     /// Checks what applies to every tick, and returns whether the other checks apply too. They do not to a stranded
     /// witness, whose history the checker has given up: that process must never write an entry.
-    func isWatched(_ process: SimulatedProcess, _ output: ShardOutput) -> Bool {
+    func isWatched(_ process: SimulatedProcess, _ shard: Shard, _ output: ShardOutput) -> Bool {
         bounds.appliedInTick = 0
         checkSentBytes(of: process, output)
-        checkMemory(of: process, output)
+        checkMemory(of: process, shard, output)
         guard process.node == simulation.strays.stranded else { return true }
         for case .entry(let entry) in output.records {
             fail(
@@ -69,15 +69,19 @@ extension Checker {
     /// A leader has met another process of a node than before, or does not let it in. What its predecessors have
     /// acknowledged in this term counts no more until it has said the same.
     func restarted(_ process: SimulatedProcess, at leader: SimulatedProcess) {
-        restarts[leader.node, default: []].append(process.identity)
+        restarts[leader.node, default: [:]][0, default: []].append(process.identity)
     }
 
     /// What a leader has committed in the tick in which it met them may have counted before.
-    func forgetRestarted(at leader: SimulatedProcess) {
-        for process in restarts.removeValue(forKey: leader.node) ?? [] {
+    func forgetRestarted(at leader: SimulatedProcess, _ shard: Shard) {
+        for process in restarts[leader.node]?.removeValue(forKey: shard.number) ?? [] {
+            // The workers hear of it with this tick of the main shard.
+            for worker in leader.workers where shard.number == 0 {
+                restarts[leader.node]?[worker.shard.number, default: []].append(process)
+            }
             guard !leader.shard.stores.isRetired(process.store, of: process.node) else { continue }
-            for group in leader.shard.replicaGroups {
-                guard let state = leader.shard.replicaState(of: group), state.role == .leader else { continue }
+            for group in shard.replicaGroups {
+                guard let state = shard.replicaState(of: group), state.role == .leader else { continue }
                 let since = copies[StoredReplica(store: process.store, group: group)] ?? 0
                 let copy = Copy(store: process.store, since: since)
                 acknowledgements[Acknowledger(group: group, term: state.term, copy: copy)] = nil
@@ -117,7 +121,7 @@ extension Checker {
         guard let last = committed[group]?.last else { return true }
         let index = LogIndex(UInt64(committed[group]?.count ?? 0))
         // A leader may be about to have other members, by whom it counts already.
-        let known = simulation.processes.compactMap { $0.shard.inspector.configurations(of: group).last }
+        let known = simulation.processes.compactMap { $0.shard(of: group).inspector.configurations(of: group).last }
         return ([configurations[group]?.last].compactMap(\.self) + known).contains { configuration in
             let voters = configuration.descriptor.members.filter { $0.role == .voter && !givenUp.contains($0.store) }
             let count = voters.count { counts($0) && disks[$0.store]?.has(group, index, of: last.term) ?? false }

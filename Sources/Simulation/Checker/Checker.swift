@@ -81,8 +81,8 @@ final class Checker {
     var votes: [Ballot: NodeID] = [:]
     /// The highest index acknowledged by a copy, as far as it counts for whoever leads in that term.
     var acknowledgements: [Acknowledger: LogIndex] = [:]
-    /// By leaders' nodes, whose acknowledgements they have begun to ask for anew since they were observed last.
-    var restarts: [NodeID: [PeerIdentity]] = [:]
+    /// By node and shard, the restarted peers that it has met since it was last observed.
+    var restarts: [NodeID: [Int: [PeerIdentity]]] = [:]
     /// The members that committed entries brought, by group, ascending.
     var configurations: [GroupID: [GroupConfiguration]] = [:]
     var entries: [EntryName: (checksum: UInt32, previous: Term?)] = [:]
@@ -159,9 +159,9 @@ final class Checker {
 
     // MARK: Ticks
 
-    /// A tick of a process has ended with this output, of which nothing has happened yet.
-    func observe(_ process: SimulatedProcess, _ output: ShardOutput) {
-        guard isWatched(process, output) else { return }
+    /// A tick of a shard has ended with this output, of which nothing has happened yet.
+    func observe(_ process: SimulatedProcess, _ shard: Shard, _ output: ShardOutput) {
+        guard isWatched(process, shard, output) else { return }
         var truncated: [GroupID: LogIndex] = [:]
         for record in output.records {
             guard case .truncate(let group, let from) = record else { continue }
@@ -199,21 +199,21 @@ final class Checker {
             }
         }
         for event in output.events { observe(event, process) }
-        for group in process.shard.replicaGroups {
+        for group in shard.replicaGroups {
             // A volatile group commits what is on no disk.
-            guard let state = process.shard.replicaState(of: group), !state.isVolatile else { continue }
+            guard let state = shard.replicaState(of: group), !state.isVolatile else { continue }
             let replica = Replica(node: process.node, group: group)
             let before = seen.updateValue(state, forKey: replica)
             if state != before { advance(process, state, from: before) }
         }
-        forgetRestarted(at: process)
+        forgetRestarted(at: process, shard)
     }
 
     /// Whether the copy that is there now may say this: it has what it acknowledges. With a quick disk that is so soon
     /// after the last one has gone.
     private func isOwnWord(_ item: PeerPayloadItem, of process: SimulatedProcess) -> Bool {
         guard case .appendReply(let reply)? = item.raftMessage, reply.isAccepted,
-            let state = process.shard.replicaState(of: item.group), state.term == reply.term
+            let state = process.shard(of: item.group).replicaState(of: item.group), state.term == reply.term
         else { return false }
         return isOnDisk(process, item.group, reply.index)
     }
@@ -231,10 +231,13 @@ final class Checker {
     private func appended(_ process: SimulatedProcess, _ entry: Entry, isCertain: Bool) {
         // What came with a snapshot is not of the replica's own log; after a start among it, it may stand in there, and
         // above the commit index nothing says what joins until everything that came is known to be committed.
-        let state = process.shard.replicaState(of: entry.group)
+        let state = process.shard(of: entry.group).replicaState(of: entry.group)
         let isCounted = state.map { $0.mayVote && $0.isJoined || entry.index <= $0.commit.next } ?? false
-        let isOwn = isCounted && process.shard.inspector.term(of: entry.group, at: entry.index) == entry.term
-        let previous = isCertain && isOwn ? process.shard.inspector.term(of: entry.group, at: entry.index - 1) : nil
+        let isOwn =
+            isCounted && process.shard(of: entry.group).inspector.term(of: entry.group, at: entry.index) == entry.term
+        let previous =
+            isCertain && isOwn
+            ? process.shard(of: entry.group).inspector.term(of: entry.group, at: entry.index - 1) : nil
         let name = EntryName(group: entry.group, index: entry.index, term: entry.term)
         guard let known = entries[name] else {
             entries[name] = (entry.header.checksum, previous)
@@ -284,7 +287,7 @@ final class Checker {
             let isThere = truncated.map { reply.index < $0 } ?? true
             if isThere { checkAcknowledgement(reply, of: process, in: item.group) }
             if reply.isAccepted, isThere, reply.index > promises[replica]?.acknowledged ?? .zero,
-                let term = process.shard.inspector.term(of: item.group, at: reply.index)
+                let term = process.shard(of: item.group).inspector.term(of: item.group, at: reply.index)
             {
                 promises[replica, default: Promise()].acknowledged = reply.index
                 promises[replica, default: Promise()].acknowledgedTerm = term
@@ -299,7 +302,7 @@ final class Checker {
             if let reign = reigns[item.group], reign.term < term { reigns[item.group]?.movedAt = simulation.now }
         }
         // What was waiting for the disk when the group was deleted promises nothing.
-        guard process.shard.replicaState(of: item.group) != nil else { return }
+        guard process.shard(of: item.group).replicaState(of: item.group) != nil else { return }
         if revealed > promises[replica]?.term ?? .zero { promises[replica, default: Promise()].term = revealed }
     }
 
@@ -321,13 +324,13 @@ final class Checker {
         }
         leaders[name] = process.node
         // A group that was deleted in the same tick has no log any more.
-        guard let state = process.shard.replicaState(of: group) else { return }
+        guard let state = process.shard(of: group).replicaState(of: group) else { return }
         checkElection(process, state, in: term)
         checkFirstLeader(process, group, in: term)
-        let base = Int(process.shard.inspector.base(of: group).rawValue)
+        let base = Int(process.shard(of: group).inspector.base(of: group).rawValue)
         for (place, entry) in (committed[group] ?? []).enumerated() where place >= base && entry.seenIn < term {
             let index = LogIndex(UInt64(place) + 1)
-            let own = process.shard.inspector.term(of: group, at: index)
+            let own = process.shard(of: group).inspector.term(of: group, at: index)
             guard own == entry.term else {
                 fail(
                     "leader completeness",
@@ -350,7 +353,8 @@ final class Checker {
             if state.applied < before.applied { fail("monotone apply", "\(process.node) in \(group)") }
         }
         if state.role == .leader, let before, before.role == .leader, before.term == state.term,
-            state.commit > before.commit, process.shard.inspector.term(of: group, at: state.commit) != state.term
+            state.commit > before.commit,
+            process.shard(of: group).inspector.term(of: group, at: state.commit) != state.term
         {
             fail(
                 "commit rule",
@@ -371,14 +375,14 @@ final class Checker {
         if state.applied > state.commit { fail("apply after commit", "\(process.node) in \(group)") }
         var list: [Committed] = []
         swap(&list, &committed[group, default: []])
-        let base = process.shard.inspector.base(of: group)
+        let base = process.shard(of: group).inspector.base(of: group)
         if base.rawValue > UInt64(list.count) {
             fail("snapshot", "\(process.node) has one of \(group) at \(base), committed is \(list.count)")
             return
         }
         var index = max(before?.commit ?? .zero, base).next
         while index <= state.commit {
-            let term = process.shard.inspector.term(of: group, at: index) ?? .zero
+            let term = process.shard(of: group).inspector.term(of: group, at: index) ?? .zero
             let place = Int(index.rawValue) - 1
             if place < list.count {
                 if list[place].term != term {
@@ -406,9 +410,9 @@ final class Checker {
         _ process: SimulatedProcess, _ group: GroupID, _ index: LogIndex, _ committed: inout Committed
     ) {
         let checksum: UInt32
-        if let location = process.shard.inspector.location(of: group, at: index) {
+        if let location = process.shard(of: group).inspector.location(of: group, at: index) {
             checksum = location.checksum
-        } else if let entry = process.shard.inspector.entryInMemory(of: group, at: index) {
+        } else if let entry = process.shard(of: group).inspector.entryInMemory(of: group, at: index) {
             checksum = CRC32C.checksum(entry.bytes)
         } else {
             return fail("checker", "\(process.node) applied \(index) of \(group), which cannot be found")

@@ -1,5 +1,6 @@
 import LogStore
 import Primitives
+import Replication
 
 /// Copies that were given up, and may be heard still: what they had said waits for the disk, until the record of their
 /// removal is there, too.
@@ -31,7 +32,10 @@ struct LastWords {
 
     /// What was handed to a data directory's disk up to `ticket` is there.
     mutating func synced(_ ticket: UInt64, on store: StoreID, at now: Instant) {
-        for replica in open where replica.store == store && removals[replica]?.ticket ?? 0 <= ticket {
+        for replica in open where replica.store == store {
+            let awaited = removals[replica]?.ticket ?? 0
+            let isOfShard = awaited == 0 || ShardLayout.shard(ofTicket: awaited) == ShardLayout.shard(ofTicket: ticket)
+            guard isOfShard, awaited <= ticket else { continue }
             removals[replica]?.ended = now
         }
         open.removeAll { removals[$0]?.ended != nil }

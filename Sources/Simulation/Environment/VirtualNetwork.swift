@@ -3,40 +3,6 @@ import QueueClient
 import Raft
 import Replication
 
-/// One incarnation of the data connection between two nodes. What belongs to an end is indexed by it: 0 is the lower
-/// node.
-///
-/// Like a TCP connection it keeps the order and loses nothing until it breaks; then each end learns of it in its own
-/// time, and what was on its way arrives up to that moment or not at all.
-final class VirtualLink {
-    let ends: [SimulatedProcess]
-    /// The end has been told of the link.
-    var isUp = [false, false]
-    /// The end has been told that it is gone, or has given it up.
-    var isClosed = [false, false]
-    /// Nothing that is sent arrives any more.
-    var isBroken = false
-    /// What was on its way to the end when the link broke still arrives.
-    var deliversLeftovers = [false, false]
-    var lastArrival = [Instant.zero, Instant.zero]
-    /// What waits for the direction to be open again.
-    var held: [[Bytes]] = [[], []]
-    /// Bytes on their way to the end.
-    var bytes = [0, 0]
-    /// The sender to the end was told that it has to wait.
-    var isBackedUp = [false, false]
-    let began: Instant
-
-    init(_ lower: SimulatedProcess, _ upper: SimulatedProcess) {
-        ends = [lower, upper]
-        began = lower.now
-    }
-
-    func end(of process: SimulatedProcess) -> Int { ends[0] === process ? 0 : 1 }
-    func other(than process: SimulatedProcess) -> SimulatedProcess { ends[1 - end(of: process)] }
-    var isUsable: Bool { !isBroken && !isClosed[0] && !isClosed[1] }
-}
-
 /// The connections between all pairs of nodes, and what is wrong with them.
 final class VirtualNetwork {
     private unowned let simulation: Simulation
@@ -100,6 +66,7 @@ final class VirtualNetwork {
         for end in 0...1 {
             let wait = delay(a, b) + delay(b, a) + Interval(nanoseconds: random.next(below: 2_000_000))
             link.lastArrival[end] = simulation.now + wait
+            for shard in 0...link.ends[end].workers.count { link.shardArrivals[end][shard] = simulation.now + wait }
             let report = link.ends[1 - end].bootstrap
             link.ends[end].loop(after: wait) { [process = link.ends[end]] in process.linkUp(link, report) }
         }
@@ -117,12 +84,12 @@ final class VirtualNetwork {
 
     // MARK: Sending
 
-    func send(_ payload: Bytes, from sender: SimulatedProcess, over link: VirtualLink) {
+    func send(_ payload: Bytes, from sender: SimulatedProcess, shard: Int, over link: VirtualLink) {
         guard !link.isBroken else { return }
         let end = 1 - link.end(of: sender)
         let loss = simulation.plan
         guard loss.rawLoss > 0 || loss.clientLoss > 0, simulation.hasFaults else {
-            return forward(payload, to: end, over: link)
+            return forward(payload, to: end, shard: shard, over: link)
         }
         for item in PeerPayloadItem.items(of: payload) {
             let chance: UInt64
@@ -132,20 +99,20 @@ final class VirtualNetwork {
             default: chance = 0
             }
             guard random.next(below: 1_000) < chance else {
-                forward(item.payload, to: end, over: link)
+                forward(item.payload, to: end, shard: shard, over: link)
                 continue
             }
             switch random.next(below: 3) {
             case 0: break
             case 1:
-                forward(item.payload, to: end, over: link)
-                straggle(item.payload, to: end, over: link)
-            default: straggle(item.payload, to: end, over: link)
+                forward(item.payload, to: end, shard: shard, over: link)
+                straggle(item.payload, to: end, shard: shard, over: link)
+            default: straggle(item.payload, to: end, shard: shard, over: link)
             }
         }
     }
 
-    private func forward(_ payload: Bytes, to end: Int, over link: VirtualLink) {
+    private func forward(_ payload: Bytes, to end: Int, shard: Int, over link: VirtualLink) {
         let receiver = link.ends[end]
         let sender = link.ends[1 - end]
         link.bytes[end] += payload.count
@@ -154,33 +121,44 @@ final class VirtualNetwork {
             sender.linkBackedUp(receiver.node, link)
         }
         if isCut(sender.node, receiver.node) || !link.held[end].isEmpty {
-            link.held[end].append(payload)
+            link.held[end].append((payload, shard))
             return
         }
-        arrive(payload, at: simulation.now + delay(sender.node, receiver.node), end: end, over: link)
+        arrive(payload, at: simulation.now + delay(sender.node, receiver.node), end: end, shard: shard, over: link)
     }
 
-    private func arrive(_ payload: Bytes, at time: Instant, end: Int, over link: VirtualLink) {
+    private func arrive(_ payload: Bytes, at time: Instant, end: Int, shard: Int, over link: VirtualLink) {
+        var time = time
+        // One of several connections is held up now and then.
+        if link.route(of: link.ends[end]) != nil && random.oneIn(32) {
+            time = time + .microseconds(random.next(below: 5_000))
+        }
+        time = max(link.shardArrivals[end][shard] ?? .zero, time)
+        link.shardArrivals[end][shard] = time
         link.lastArrival[end] = max(link.lastArrival[end], time)
-        link.ends[end].loop(at: link.lastArrival[end]) { [unowned self] in
+        link.ends[end].loop(at: time) { [unowned self] in
             link.bytes[end] -= payload.count
             if link.isBackedUp[end] && link.bytes[end] <= simulation.plan.backedUpBytes / 2 {
                 link.isBackedUp[end] = false
                 link.ends[1 - end].linkDrained(link.ends[end].node, link)
             }
-            deliver(payload, end: end, over: link)
+            deliver(payload, end: end, shard: shard, over: link)
         }
     }
 
     /// A message on its own, past others.
-    private func straggle(_ payload: Bytes, to end: Int, over link: VirtualLink) {
+    private func straggle(_ payload: Bytes, to end: Int, shard: Int, over link: VirtualLink) {
         let wait = Interval(nanoseconds: random.next(below: random.oneIn(4) ? 400_000_000 : 10_000_000))
-        link.ends[end].loop(after: wait) { [unowned self] in deliver(payload, end: end, over: link) }
+        link.ends[end].loop(after: wait) { [unowned self] in deliver(payload, end: end, shard: shard, over: link) }
     }
 
-    private func deliver(_ payload: Bytes, end: Int, over link: VirtualLink) {
+    private func deliver(_ payload: Bytes, end: Int, shard: Int, over link: VirtualLink) {
         guard link.isUp[end], !link.isClosed[end], !link.isBroken || link.deliversLeftovers[end] else { return }
-        link.ends[end].received(payload, from: link.ends[1 - end].node)
+        let receiver = link.ends[end]
+        guard shard > 0, let route = link.route(of: receiver) else {
+            return receiver.received(payload, from: link.ends[1 - end].node)
+        }
+        receiver.workers[shard - 1].received(payload, over: route)
     }
 
     // MARK: Breaking
@@ -282,7 +260,7 @@ final class VirtualNetwork {
         guard !link.isBroken else { return }
         // TCP tries again in its own time.
         let time = simulation.now + Interval(nanoseconds: random.next(below: 200_000_000))
-        for payload in held { arrive(payload, at: time, end: end, over: link) }
+        for (payload, shard) in held { arrive(payload, at: time, end: end, shard: shard, over: link) }
     }
 
     /// No data connection can be made between two nodes, and the one there is breaks; heartbeats go on.

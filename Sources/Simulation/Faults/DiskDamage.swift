@@ -60,8 +60,8 @@ struct DiskDamage {
         guard let process = simulation.process(node) else { return }
         let atlas = simulation.atlas(of: node)
         var choice: [(EntryLocation, FaultAtlas.Place)] = []
-        for group in process.shard.replicaGroups {
-            for location in process.shard.inspector.locations(of: group) {
+        for group in process.replicaGroups {
+            for location in process.shard(of: group).inspector.locations(of: group) {
                 guard let place = atlas.place(of: Int(location.offset), in: location.segment), atlas.mayDamage(place)
                 else { continue }
                 choice.append((location, place))

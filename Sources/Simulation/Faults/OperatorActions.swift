@@ -82,7 +82,7 @@ final class OperatorActions {
         simulation.expectedGroups.allSatisfy { group in
             let others = simulation.members(of: group).filter { !exempt.contains($0) }
             return simulation.processes.allSatisfy { process in
-                guard let known = process.shard.inspector.configurations(of: group).last?.descriptor else {
+                guard let known = process.shard(of: group).inspector.configurations(of: group).last?.descriptor else {
                     return true
                 }
                 return others.allSatisfy { known.member($0) != nil }

@@ -65,7 +65,7 @@ extension Simulation {
         processes.count == size
             && members(of: group).allSatisfy { member in
                 guard !few.contains(member) else { return true }
-                guard let state = process(member)?.shard.replicaState(of: group) else { return false }
+                guard let state = process(member)?.shard(of: group).replicaState(of: group) else { return false }
                 return state.mayVote && state.isJoined && state.isVoter
             }
     }
@@ -76,9 +76,13 @@ extension Simulation {
         guard let process = process(node), processes.count == size else { return false }
         return expectedGroups.allSatisfy { group in
             guard members(of: group).contains(node) else { return true }
-            guard let state = process.shard.replicaState(of: group), state.mayVote, state.isJoined else { return false }
+            guard let state = process.shard(of: group).replicaState(of: group), state.mayVote, state.isJoined else {
+                return false
+            }
             return members(of: group).allSatisfy { member in
-                guard let known = self.process(member)?.shard.inspector.configurations(of: group).last?.descriptor
+                guard
+                    let known = self.process(member)?.shard(of: group).inspector.configurations(of: group).last?
+                        .descriptor
                 else {
                     return false
                 }

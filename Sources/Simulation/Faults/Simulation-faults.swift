@@ -71,12 +71,12 @@ extension Simulation {
 
     /// A group that the process leads is handed over, or kept if that takes long.
     private func transfer(from process: SimulatedProcess, to target: NodeID) {
-        let led = process.shard.replicaGroups.filter { process.shard.replicaState(of: $0)?.role == .leader }
+        let led = process.replicaGroups.filter { process.shard(of: $0).replicaState(of: $0)?.role == .leader }
         guard let group = pick(led) else { return }
-        process.shard.inspector.transfer(group, to: target)
+        process.shard.workers.run(for: group) { $0.inspector.transfer(group, to: target) }
         process.setNeedsFlush()
         process.loop(after: .milliseconds(300)) {
-            process.shard.inspector.transfer(group, to: nil)
+            process.shard.workers.run(for: group) { $0.inspector.transfer(group, to: nil) }
             process.setNeedsFlush()
         }
     }

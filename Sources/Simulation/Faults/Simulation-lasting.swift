@@ -26,7 +26,7 @@ extension Simulation {
             for process in processes {
                 guard let leader = process.shard.leader(of: group).node,
                     leader == process.node || process.shard.isUp(leader) && process.shard.isLinked(leader),
-                    self.process(leader)?.shard.replicaState(of: group)?.isServing == true
+                    self.process(leader)?.shard(of: group).replicaState(of: group)?.isServing == true
                 else { return "\(process.node) reaches no leader of \(group); " + states(of: group) }
             }
         }
@@ -56,17 +56,17 @@ extension Simulation {
     }
 
     private func isWholeAmongLiveNodes(_ group: GroupID) -> Bool {
-        let live = processes.filter { $0.shard.replicaState(of: group) != nil }
-        guard let descriptor = live.first?.shard.inspector.configurations(of: group).last?.descriptor,
+        let live = processes.filter { $0.shard(of: group).replicaState(of: group) != nil }
+        guard let descriptor = live.first?.shard(of: group).inspector.configurations(of: group).last?.descriptor,
             live.count > descriptor.members.count / 2
         else { return false }
         return live.allSatisfy { process in
-            let shard = process.shard
+            let shard = process.shard(of: group)
             guard let state = shard.replicaState(of: group), state.isVoter, state.mayVote, state.isJoined,
                 shard.inspector.configurations(of: group).last?.descriptor == descriptor
             else { return false }
             return shard.inspector.damagedEntries(of: group).allSatisfy { index, term in
-                live.allSatisfy { $0 === process || has(index, of: term, $0.shard, group) }
+                live.allSatisfy { $0 === process || has(index, of: term, $0.shard(of: group), group) }
             }
         }
     }

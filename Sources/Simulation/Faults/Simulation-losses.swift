@@ -46,7 +46,8 @@ extension Simulation {
 
     /// Whether a member is a voter, as far as another one knows.
     private func votes(_ member: NodeID, in group: GroupID, as other: NodeID) -> Bool {
-        process(other)?.shard.inspector.configurations(of: group).last?.descriptor.member(member)?.role == .voter
+        process(other)?.shard(of: group).inspector.configurations(of: group).last?.descriptor.member(member)?.role
+            == .voter
     }
 
     private func loseAll(except survivors: [NodeID]) {

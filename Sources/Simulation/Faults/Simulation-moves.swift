@@ -28,15 +28,15 @@ extension Simulation {
 
     func dismiss(_ member: NodeID, from group: GroupID, at process: SimulatedProcess) {
         trace.note(process.node, "dismisses", group.rawValue, UInt64(member.rawValue))
-        process.shard.inspector.dismiss(member, from: group)
+        process.shard.workers.run(for: group) { $0.inspector.dismiss(member, from: group) }
         process.setNeedsFlush()
     }
 
     /// The groups that a process leads, and whose members all vote.
     func ledGroups(of process: SimulatedProcess) -> [GroupID] {
-        process.shard.replicaGroups.filter { group in
-            let members = process.shard.inspector.configurations(of: group).last?.descriptor.members ?? []
-            return process.shard.replicaState(of: group)?.role == .leader
+        process.replicaGroups.filter { group in
+            let members = process.shard(of: group).inspector.configurations(of: group).last?.descriptor.members ?? []
+            return process.shard(of: group).replicaState(of: group)?.role == .leader
                 && members.count { $0.role == .voter } == self.members(of: group).count
         }
     }
@@ -93,7 +93,7 @@ extension Simulation {
 
     /// Who leads a group, as far as anybody serves it.
     func leader(of group: GroupID) -> NodeID? {
-        processes.first { $0.shard.replicaState(of: group)?.isServing ?? false }?.node
+        processes.first { $0.shard(of: group).replicaState(of: group)?.isServing ?? false }?.node
     }
 
     /// Goes on when something is so, or when it takes too long.

@@ -19,9 +19,9 @@ extension Simulation {
         let live = accounts.reduce(0) { $0 + $1.liveBytes }
         // A group's log may be as long as is not worth a snapshot, and end in an entry of the largest size.
         let group = 4 * plan.shard.snapshotThreshold + 3 * Int(plan.largestPadding) + (64 << 10)
-        let groups = process.shard.replicaGroups.count + 1
+        let groups = process.replicaGroups.count + 1
         // Messages that were delivered too often stay until an operator sees to them.
-        let needed = process.shard.replicaGroups.reduce(0) { $0 + process.shard.inspector.neededBytes(of: $1) }
+        let needed = process.replicaGroups.reduce(0) { $0 + process.shard(of: $1).inspector.neededBytes(of: $1) }
         if live - needed > groups * group { return "\(live) live bytes in \(groups) groups that need \(needed)" }
         let size = accounts.reduce(0) { $0 + ($1.isSealed ? $1.size : 0) }
         if size > 3 * segment + 4 * live { return "\(size) bytes of segments for \(live) live ones" }
@@ -33,7 +33,7 @@ extension Simulation {
     /// Where the replicas of a group stand, for messages.
     func states(of group: GroupID) -> String {
         processes.compactMap { process in
-            process.shard.replicaState(of: group).map { state in
+            process.shard(of: group).replicaState(of: group).map { state in
                 "\(process.node) in \(state.term) up to \(state.lastIndex), commit \(state.commit)"
                     + (state.isVoter ? "" : ", no voter") + (state.mayVote ? "" : ", does not count")
             }

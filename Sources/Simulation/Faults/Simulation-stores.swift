@@ -189,12 +189,14 @@ extension Simulation {
         return expectedGroups.allSatisfy { group in
             // The newest members may come to nothing, and then it is those before. What the lost one was about to
             // change may have left it.
-            processes.flatMap { $0.shard.inspector.configurations(of: group).suffix(2) }.allSatisfy { configuration in
+            processes.flatMap { $0.shard(of: group).inspector.configurations(of: group).suffix(2) }.allSatisfy {
+                configuration in
                 let voters = configuration.descriptor.members.filter { $0.role == .voter }
                 guard voters.allSatisfy({ $0.node != node || $0.store == store }) else { return false }
                 let count = voters.count { voter in
                     guard voter.node != node else { return true }
-                    guard let shard = left.first(where: { $0.node == voter.node })?.shard, voter.store == shard.store,
+                    guard let shard = left.first(where: { $0.node == voter.node })?.shard(of: group),
+                        voter.store == shard.store,
                         let state = shard.replicaState(of: group)
                     else { return false }
                     return state.mayVote && state.isJoined
@@ -224,9 +226,10 @@ extension Simulation {
     private func isDiskMissed(of node: NodeID) -> Bool {
         guard let store = strays.away[node]?.store else { return false }
         return expectedGroups.contains { group in
-            !processes.contains { $0.shard.replicaState(of: group)?.isServing ?? false }
+            !processes.contains { $0.shard(of: group).replicaState(of: group)?.isServing ?? false }
                 && processes.contains { process in
-                    process.shard.inspector.configurations(of: group).last?.descriptor.member(node)?.store == store
+                    process.shard(of: group).inspector.configurations(of: group).last?.descriptor.member(node)?.store
+                        == store
                 }
         }
     }

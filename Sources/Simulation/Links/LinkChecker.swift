@@ -81,7 +81,7 @@ final class LinkChecker {
 
     func compareStates(of process: SimulatedProcess) {
         for (group, queue) in queues.sorted(by: { $0.key < $1.key }) {
-            guard let machine = process.shard.queues.machine(of: group),
+            guard let machine = process.shard(of: group).queues.machine(of: group),
                 machine.appliedIndex == queue.machine.appliedIndex, machine.stateHash() != queue.machine.stateHash()
             else { continue }
             simulation.fail("equal states", "\(group) of \(process.node) differs at \(machine.appliedIndex)")

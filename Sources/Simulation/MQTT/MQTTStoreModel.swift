@@ -39,7 +39,7 @@ final class MQTTStoreModel {
 
     func compareStates(of process: SimulatedProcess) {
         for (group, model) in machines.sorted(by: { $0.key < $1.key }) {
-            guard let machine = process.shard.mqttStores?.machine(of: group),
+            guard let machine = process.shard(of: group).mqttStores?.machine(of: group),
                 machine.appliedIndex == model.appliedIndex,
                 MQTTStoreModel.digest(machine) != MQTTStoreModel.digest(model)
             else { continue }

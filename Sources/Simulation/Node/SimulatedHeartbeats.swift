@@ -62,7 +62,7 @@ extension SimulatedProcess {
                 simulation.network.close(link, by: link.end(of: self))
             }
         }
-        thread(after: LivenessConfiguration().interval) { [unowned self] in pulse() }
+        thread(after: simulation.options.liveness.interval) { [unowned self] in pulse() }
     }
 
     /// Returns the connection to a peer. It dials a new one if the peer has closed the old one, has restarted, or has

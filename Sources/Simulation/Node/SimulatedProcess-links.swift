@@ -139,6 +139,7 @@ extension SimulatedProcess {
                 act(on: decision)
             }
         }
+        shard.workers.linkOpened(to: far.node, route: link.route(of: self))
         shard.linkUp(far.identity, knowing: simulation.plan.featureLevel, now: now)
         setNeedsFlush()
     }
@@ -170,6 +171,7 @@ extension SimulatedProcess {
         formation?.forget(far)
         hearFrames(of: far, on: link.ends[1 - end].shard.store)
         shard.linkDown(far, now: now)
+        shard.workers.linkClosed(to: far)
         broker.take(.linkReset(far))
         setNeedsFlush()
     }

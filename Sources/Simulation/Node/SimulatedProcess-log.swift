@@ -6,6 +6,14 @@ import QuorumQueue
 import Replication
 import Topology
 
+/// What the planted bugs of the node log have to remember.
+struct PlantedLogState {
+    /// Where the previous write stands in its file.
+    var lastFrame: Range<Int>?
+    /// The sizes of the snapshots that a bug has changed, until their marks are written.
+    var snapshotSizes: [GroupID: Int] = [:]
+}
+
 // The node log of a simulated process: production's core; a crash may come between its writes and syncs.
 extension SimulatedProcess {
     func submit(_ records: [LogRecord], ticket: UInt64) {
@@ -42,11 +50,11 @@ extension SimulatedProcess {
             var writer = ByteWriter()
             machine.encodeSnapshot(into: &writer)
             chunk.bytes = LZ4Frame.compress(writer.take())
-            plantedSizes[chunk.group] = chunk.bytes.count
+            plantedLog.snapshotSizes[chunk.group] = chunk.bytes.count
             return .snapshotChunk(chunk)
         case (.snapshotForgetsSessions, .snapshotCurrent(var mark)),
             (.snapshotForgetsDeliveries, .snapshotCurrent(var mark)):
-            mark.byteCount = plantedSizes.removeValue(forKey: mark.group) ?? mark.byteCount
+            mark.byteCount = plantedLog.snapshotSizes.removeValue(forKey: mark.group) ?? mark.byteCount
             return .snapshotCurrent(mark)
         case (.liveEntryDropped, .snapshotCurrent(var mark)):
             guard let last = mark.live.popLast() else { return record }
@@ -149,16 +157,21 @@ extension SimulatedProcess {
         }
         misdirection = misdirected
         if simulation.plant == .footerBeforeData {
-            if frame.content == .footer, let last = lastFrame { disk.unsync(frame.file, last) }
-            lastFrame = frame.offset..<frame.offset + frame.byteCount
+            if frame.content == .footer, let last = plantedLog.lastFrame { disk.unsync(frame.file, last) }
+            plantedLog.lastFrame = frame.offset..<frame.offset + frame.byteCount
         }
         simulation.trace.note(node, "synced", UInt64(frame.segment), UInt64(frame.offset))
         isWriting = false
         writeBegan = nil
         lastWrite = now
         log.isShortOfSpace = lacksSegments
-        let completions = log.frameDurable(frame)
+        var completions = log.frameDurable(frame)
         for completion in completions { simulation.checker.synced(completion.ticket, on: shard.store) }
+        for worker in workers {
+            let own = completions.filter { ShardLayout.shard(ofTicket: $0.ticket) == worker.shard.number }
+            if !own.isEmpty { worker.add { [unowned self] in $0.shard.logCompleted(own, now: now) } }
+        }
+        completions.removeAll { ShardLayout.shard(ofTicket: $0.ticket) > 0 }
         let relocations = log.takeRelocations()
         if !completions.isEmpty || !relocations.isEmpty {
             loop(after: .microseconds(5)) { [unowned self] in
@@ -176,11 +189,15 @@ extension SimulatedProcess {
     func reclaim() {
         // What is dead in the shard must be dead by the log's records, too.
         flush()
+        for worker in workers { worker.flush() }
+        guard !workers.contains(where: \.isHoldingOutput) else {
+            return loop(after: .microseconds(500)) { [unowned self] in reclaim() }
+        }
         let progress: ReclaimProgress
         let failedSyncs = disk.failedSyncs
         let readErrors = disk.readErrors
         do throws(LogStoreFailure) {
-            progress = try log.reclaimStep { shard.lifecycle.isLive($0) }
+            progress = try log.reclaimStep { $0.flatMap { shard(of: $0.group).lifecycle.isLive([$0]) } }
         } catch {
             // It is tried again, as production does; only a device that fails or is full is a reason.
             guard error.isOutOfSpace || disk.failedSyncs > failedSyncs || disk.readErrors > readErrors else {
@@ -278,7 +295,7 @@ extension SimulatedProcess {
         log.isShortOfSpace = isLacking
     }
 
-    func read(_ request: ReadRequest) {
+    func read(_ request: ReadRequest, for shard: Shard) {
         thread(after: scaled(.microseconds(100))) { [unowned self] in
             let results = reader.read(request.locations)
             loop(after: .microseconds(5)) { [unowned self] in
@@ -290,26 +307,25 @@ extension SimulatedProcess {
                     case .failure(let reason):
                         failure = reason
                         // An entry that was needed no more, or moved, may have been overwritten meanwhile.
-                        guard shard.lifecycle.isLive([location]) == [true], !simulation.isSuspect(node) else {
-                            continue
-                        }
+                        guard !simulation.isSuspect(node),
+                            self.shard.workers.withShard(of: location.group, { $0.lifecycle.isLive([location]) })
+                                == [true]
+                        else { continue }
                         return failed("cannot read: \(reason)")
                     }
                 }
                 let result: Result<[Entry], EntryReadFailure> =
                     if let failure, entries.isEmpty { .failure(failure) } else { .success(entries) }
-                shard.entryLoader.readCompleted(request.id, result, now: now)
-                setNeedsFlush()
+                answer(shard) { [unowned self] in shard.entryLoader.readCompleted(request.id, result, now: now) }
             }
         }
     }
 
-    func perform(_ work: SnapshotWork) {
+    func perform(_ work: SnapshotWork, for shard: Shard) {
         thread(after: .microseconds(100 + random.next(below: 5_000))) { [unowned self] in
             let result = work.run()
             loop(after: .microseconds(5)) { [unowned self] in
-                shard.snapshotJobs.finished(work.id, result, now: now)
-                setNeedsFlush()
+                answer(shard) { [unowned self] in shard.snapshotJobs.finished(work.id, result, now: now) }
             }
         }
     }

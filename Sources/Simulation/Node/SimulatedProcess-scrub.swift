@@ -18,10 +18,10 @@ extension SimulatedProcess {
 
     /// A place at which an entry that is needed cannot be read.
     var rottenEntry: EntryLocation? {
-        for group in shard.replicaGroups {
-            let locations = shard.inspector.locations(of: group).filter { $0.segment < log.activeSegment }
+        for group in replicaGroups {
+            let locations = shard(of: group).inspector.locations(of: group).filter { $0.segment < log.activeSegment }
             for (location, result) in zip(locations, reader.read(locations)) {
-                if case .failure = result, shard.inspector.isOwed(location) { return location }
+                if case .failure = result, shard(of: group).inspector.isOwed(location) { return location }
             }
         }
         return nil

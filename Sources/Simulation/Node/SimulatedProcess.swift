@@ -18,6 +18,7 @@ final class SimulatedProcess {
     let node: NodeID
     let peers: [NodeID]
     let shard: Shard
+    private(set) var workers: [SimulatedWorker] = []
     let disk: VirtualDisk
     private(set) var isAlive = true
     /// What has come for a strand while it did not run, in order.
@@ -77,10 +78,7 @@ final class SimulatedProcess {
     /// The write before, if it went elsewhere.
     var misdirection: DiskDamage.Misdirection?
 
-    /// Where the write before stands in its file, for a planted bug.
-    var lastFrame: Range<Int>?
-    /// Of snapshots that a planted bug changed, until their marks.
-    var plantedSizes: [GroupID: Int] = [:]
+    var plantedLog = PlantedLogState()
 
     var isAnnounced = false
     var announcing: UInt64?
@@ -100,16 +98,25 @@ final class SimulatedProcess {
         reader = EntryReader(disk: disk)
         let now = simulation.now
         startedAt = now
+        var configuration = simulation.plan.shard
+        // Now and then a node starts with fewer shards, so that its peers relay to it.
+        if case let most = UInt64(simulation.options.shards), most > 1 {
+            configuration.shards = Int(self.random.oneIn(4) ? 1 + self.random.next(below: most) : most)
+        }
         shard = Shard(
-            node: node, peers: peers, recovered: recovered, configuration: simulation.plan.shard,
+            node: node, peers: peers, recovered: recovered, configuration: configuration,
             services: [QueueService.self, MQTTStoreService.self],
             seed: self.random.next(), now: now)
         shard.rollbacks.remember(simulation.volume(of: node).knownStores)
-        liveness = NodeLiveness(configuration: LivenessConfiguration(), nodes: peers, now: now)
+        liveness = NodeLiveness(configuration: simulation.options.liveness, nodes: peers, now: now)
         bootstrap = StoreReport(members: shard.founders).encoded()
         found = StoreMark(incarnation: recovered.previousIncarnation, frame: recovered.lastFrame)
         if shard.founders.isEmpty {
             formation = Formation(node: node, store: recovered.storeID, configured: peers + [node])
+        }
+        shard.workers.start(recovered) { worker in
+            workers.append(SimulatedWorker(worker, of: self, seed: self.random.next()))
+            return workers[workers.count - 1]
         }
         broker = SimulatedBroker(self, seed: self.random.next())
         clients = Clientele(self, random: SeededRandom(seed: self.random.next()))
@@ -212,13 +219,11 @@ final class SimulatedProcess {
         for _ in 0..<4 {
             needsFlush = false
             broker.flush()
-            // The workload is too small to have its batches cut otherwise.
-            if simulation.options.seed.isMultiple(of: 3) { shard.mqttStores?.workLimit = 16 }
-            plantBugs()
-            if shard.clock.goesByOwnClock { simulation.trustClock(of: node) }
-            let output = shard.flush(now: now, wall: wall)
-            simulation.checker.observe(self, output)
-            perform(output)
+            let output = flush(shard)
+            let queueOutput = shard.queues.takeOutput()
+            start(output, of: shard)
+            shard.workers.post(after: output)
+            deliver(output, queueOutput)
             if !needsFlush { break }
         }
         broker.flushed()
@@ -228,7 +233,18 @@ final class SimulatedProcess {
         setTimer()
     }
 
-    private func plantBugs() {
+    /// Ends a tick of one shard, and shows its output to the checker.
+    func flush(_ shard: Shard) -> ShardOutput {
+        // The workload is too small to have its batches cut otherwise.
+        if simulation.options.seed.isMultiple(of: 3) { shard.mqttStores?.workLimit = 16 }
+        plantBugs(in: shard)
+        if shard.clock.goesByOwnClock { simulation.trustClock(of: node) }
+        let output = shard.flush(now: now, wall: wall)
+        simulation.checker.observe(self, shard, output)
+        return output
+    }
+
+    func plantBugs(in shard: Shard) {
         if let bug = simulation.plant?.raftBug { shard.plant(bug) }
         if let bug = simulation.plant?.queueBug(of: node) { shard.queues.plant(bug) }
         if let bug = simulation.plant?.queueHostBug { shard.queues.plant(bug) }
@@ -239,18 +255,24 @@ final class SimulatedProcess {
         broker.plant(bug)
     }
 
-    func perform(_ output: ShardOutput) {
-        let queueOutput = shard.queues.takeOutput()
+    /// Starts the disk and network work of a shard.
+    func start(_ output: ShardOutput, of shard: Shard) {
         if !output.records.isEmpty { submit(output.records, ticket: output.ticket) }
         if !output.releases.isEmpty { log.release(output.releases) }
         for (peer, payload) in output.payloads {
             simulation.trace.note(node, "send", UInt64(peer.rawValue), UInt64(CRC32C.checksum(payload)))
-            if let link = links[peer] { simulation.network.send(payload, from: self, over: link) }
+            guard let link = links[peer] else { continue }
+            if shard.number > 0 && link.route(of: self).map(workers[shard.number - 1].uses) != true { continue }
+            simulation.network.send(payload, from: self, shard: shard.number, over: link)
         }
-        for request in output.reads { read(request) }
-        for work in output.snapshotWork { perform(work) }
+        for request in output.reads { read(request, for: shard) }
+        for work in output.snapshotWork { perform(work, for: shard) }
+    }
+
+    /// Passes the news of any shard to the brokers.
+    func deliver(_ output: ShardOutput, _ queueOutput: QueueOutput) {
         // Without streams there is only the search for orphaned files, which must not draw random numbers.
-        if simulation.streams != nil { streamFiles.run(queueOutput.streamJobs) }
+        if simulation.streams != nil { streamFiles.run(queueOutput.streamJobs, of: output.shard) }
         if output.leaderChanges.contains(where: { $0.group == .topology }) { announce() }
         for applied in output.topologyApplied { topologyApplied(applied) }
         for counter in output.topologyExpired { topologyEnded(counter, isDone: false) }
@@ -267,7 +289,7 @@ final class SimulatedProcess {
         loop(at: max(deadline, now)) { [unowned self] in
             guard generation == timerGeneration else { return }
             timerDeadline = .distantFuture
-            plantBugs()
+            plantBugs(in: shard)
             shard.tick(now: now)
             flush()
         }
@@ -275,6 +297,7 @@ final class SimulatedProcess {
 
     func ticked() {
         simulation.setVolume(of: node) { $0.knownStores = shard.rollbacks.knownStores }
+        if !workers.isEmpty { shard.histories.noteDurable(frame: log.lastFrame) }
         announce()
         broker.take(.tick(now))
         clients.tick()
@@ -297,6 +320,7 @@ final class SimulatedProcess {
         loop(after: .zero) { [unowned self] in
             guard links[peer] === link else { return }
             shard.setBackedUp(peer, true, now: now)
+            if let route = link.route(of: self) { for worker in workers { worker.setBackedUp(route, true) } }
             setNeedsFlush()
         }
     }
@@ -305,6 +329,7 @@ final class SimulatedProcess {
         guard links[peer] === link else { return }
         loop(after: .zero) { [unowned self] in
             shard.setBackedUp(peer, false, now: now)
+            if let route = link.route(of: self) { for worker in workers { worker.setBackedUp(route, false) } }
             broker.take(.linkDrained(peer))
             setNeedsFlush()
         }

@@ -104,7 +104,7 @@ final class StreamChecker {
     /// A snapshot releases log entries, so the files must survive a power failure with all of their records.
     func snapshotDurable(_ group: GroupID, at index: LogIndex, of process: SimulatedProcess, isInstalled: Bool) {
         guard let model = models[group], Int(index.rawValue) <= model.ends.count, model.machine.stream != nil,
-            process.shard.replicaState(of: group) != nil
+            process.shard(of: group).replicaState(of: group) != nil
         else { return }
         if isInstalled { simulation.coverage.add(.streamTransfer) }
         guard !damagedStores.contains(process.shard.store), !simulation.isSuspect(process.node) else { return }
@@ -126,9 +126,9 @@ final class StreamChecker {
 
     /// Describes a record that a node's files lack although its snapshot covers it, or with `isFinal`, any record.
     func fault(of process: SimulatedProcess, isFinal: Bool) -> String? {
-        for (group, model) in models.sorted(by: { $0.key < $1.key }) where process.shard.replicaState(of: group) != nil
-        {
-            let base = Int(process.shard.inspector.base(of: group).rawValue)
+        for (group, model) in models.sorted(by: { $0.key < $1.key })
+        where process.shard(of: group).replicaState(of: group) != nil {
+            let base = Int(process.shard(of: group).inspector.base(of: group).rawValue)
             let end = isFinal ? .max : model.ends.prefix(base).last ?? 0
             if let offset = model.firstFault(on: process.disk.copy(), of: group, before: end) {
                 return "\(process.node) lacks offset \(offset) of \(group)"
@@ -139,7 +139,7 @@ final class StreamChecker {
 
     func compareStates(of process: SimulatedProcess) {
         for (group, model) in models.sorted(by: { $0.key < $1.key }) {
-            guard let machine = process.shard.queues.machine(of: group),
+            guard let machine = process.shard(of: group).queues.machine(of: group),
                 machine.appliedIndex == model.machine.appliedIndex, machine.stateHash() != model.machine.stateHash()
             else { continue }
             fail("equal states", "\(group) of \(process.node) differs at \(machine.appliedIndex)")

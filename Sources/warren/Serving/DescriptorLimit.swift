@@ -2,6 +2,7 @@ import Foundation
 import Gateway
 import Glibc
 import Logging
+import Replication
 import Settings
 
 extension ServerConfiguration {
@@ -18,8 +19,9 @@ extension ServerConfiguration {
             limits.rlim_cur = limits.rlim_max
             if setrlimit(kind, &limits) != 0 { limits.rlim_cur = soft }
         }
-        // HTTP has a loop for each processor.
-        let loops = broker.eventLoops + ProcessInfo.processInfo.activeProcessorCount
+        // HTTP has a loop for each processor. A shard's peer connections count as two further loops.
+        let workers = ShardLayout(shards: shard.shards).workers
+        let loops = broker.eventLoops + 3 * workers + ProcessInfo.processInfo.activeProcessorCount
         let files = Int(clamping: limits.rlim_cur)
         let room = DescriptorBudget.clients(limit: files, loops: loops)
         if room < broker.connectionLimit {

@@ -1,0 +1,89 @@
+import Glibc
+import NIOCore
+import NIOPosix
+import Primitives
+
+/// What a `PeerChannelHandler` needs of the object that owns its connection. All calls come on the event loop.
+protocol PeerConnectionOwner: AnyObject {
+    var configuration: PeerLinkConfiguration { get }
+    /// What the peer is told at the end of the handshake.
+    var bootstrap: Bytes { get }
+
+    /// Returns why an authenticated peer is not let in; nil if it is.
+    func refusal(of peer: AuthenticatedPeer, on handler: PeerChannelHandler) -> PeerRefusal?
+    /// The peer has refused this node. `handshakeFailed` follows.
+    func refused(_ refusal: PeerRefusal)
+    func handshakeFailed(_ handler: PeerChannelHandler, _ reason: String)
+    func linkOpened(_ handler: PeerChannelHandler, _ peer: AuthenticatedPeer, bootstrap: Bytes)
+    func linkLost(_ handler: PeerChannelHandler, _ peer: AuthenticatedPeer, _ reason: LinkDownReason)
+    func received(_ payload: Bytes, from node: NodeID)
+    func receivedAll(from node: NodeID)
+    func linkDrained(_ node: NodeID)
+}
+
+/// Makes the channels of data connections. A failure reaches the handler's owner as `handshakeFailed`.
+struct PeerConnector {
+    private static let userTimeout = NIOBSDSocket.Option(rawValue: TCP_USER_TIMEOUT)
+
+    let configuration: PeerLinkConfiguration
+    let eventLoop: any EventLoop
+
+    func dial(_ place: PeerAddress, preamble: [UInt8], for handler: PeerChannelHandler) {
+        guard let target = SocketAddressBytes(resolving: place, numericOnly: true), let address = target.socketAddress
+        else { return handler.connectFailed("\(place.host) is not an IP address") }
+        var bootstrap = bootstrap(for: handler, preamble: preamble)
+            .channelOption(.tcpOption(.tcp_nodelay), value: 1)
+            .channelOption(.tcpOption(Self.userTimeout), value: Int(SystemSocket.answerTimeout))
+            .connectTimeout(.nanoseconds(Int64(configuration.limits.connectTimeout.nanoseconds)))
+        if let own = SocketAddressBytes(sourceOf: configuration.listen), own.family == target.family,
+            let source = own.socketAddress
+        {
+            bootstrap = bootstrap.bind(to: source)
+        }
+        bootstrap.connect(to: address).assumeIsolated().whenFailure { error in
+            let refusal = (error as? IOError).map { SocketFailure(operation: "connect", errno: $0.errnoCode) }
+            handler.connectFailed(refusal?.description ?? "\(error)")
+        }
+    }
+
+    /// Takes over an accepted connection whose preamble has been read.
+    func adopt(_ descriptor: CInt, for handler: PeerChannelHandler) {
+        bootstrap(for: handler, preamble: nil).withConnectedSocket(descriptor).assumeIsolated().whenFailure {
+            handler.connectFailed("\($0)")
+        }
+    }
+
+    /// The preamble is never encrypted, because it says who is to read the rest.
+    private func bootstrap(for handler: PeerChannelHandler, preamble: [UInt8]?) -> ClientBootstrap {
+        let bound = NIOLoopBound(handler, eventLoop: eventLoop)
+        let high = configuration.limits.backedUpBytes
+        return ClientBootstrap(group: eventLoop)
+            .channelOption(.writeBufferWaterMark, value: .init(low: high / 2, high: high))
+            .channelInitializer { [encryption = configuration.encryption] channel in
+                channel.eventLoop.makeCompletedFuture {
+                    let pipeline = channel.pipeline.syncOperations
+                    if let preamble { try pipeline.addHandler(PreambleHandler(preamble)) }
+                    if let session = try encryption?.makeSession(preamble == nil ? .acceptor : .dialler) {
+                        try pipeline.addHandler(session.handler)
+                        bound.value.certificates = session.certificates
+                    }
+                    try pipeline.addHandler(bound.value)
+                }
+            }
+    }
+}
+
+/// Writes the preamble before the other handlers write. It leaves with what they flush.
+private final class PreambleHandler: ChannelInboundHandler {
+    typealias InboundIn = ByteBuffer
+    typealias OutboundOut = ByteBuffer
+
+    private let preamble: [UInt8]
+
+    init(_ preamble: [UInt8]) { self.preamble = preamble }
+
+    func channelActive(context: ChannelHandlerContext) {
+        context.write(wrapOutboundOut(ByteBuffer(bytes: preamble)), promise: nil)
+        context.fireChannelActive()
+    }
+}

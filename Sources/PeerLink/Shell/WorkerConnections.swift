@@ -1,0 +1,198 @@
+package import NIOCore
+package import Primitives
+
+/// What happens on a worker's own connections. All calls come on the worker's event loop, and never from inside a call
+/// of `WorkerConnections`.
+package protocol WorkerConnectionsDelegate: AnyObject {
+    func received(_ payload: Bytes, over route: PeerRoute)
+    /// The connection can take more data again.
+    func drained(_ route: PeerRoute)
+    /// The connection has failed or could not be opened. Nothing more is sent or received over this route.
+    func lost(_ route: PeerRoute, _ reason: LinkDownReason)
+}
+
+/// One worker's data connections, to the worker with the same number on each peer.
+///
+/// `PeerLinks` decides who is admitted and who is alive. A connection here belongs to one of its links, is accepted
+/// only from the process at the other end of that link, and is never reopened. Everything is called on the event loop.
+package final class WorkerConnections {
+    /// The peer refuses a connection until its worker has heard of the link, which takes a moment.
+    private static let redialDelay = TimeAmount.milliseconds(5)
+
+    private final class Connection {
+        let route: PeerRoute
+        var attempt: PeerChannelHandler?
+        var open: PeerChannelHandler?
+        /// What was sent before the connection opened.
+        var unsent: [Bytes] = []
+        var unsentBytes = 0
+        var timeout: Scheduled<Void>?
+        var redialDelay = WorkerConnections.redialDelay
+
+        init(_ route: PeerRoute) { self.route = route }
+    }
+
+    let configuration: PeerLinkConfiguration
+    package weak var delegate: (any WorkerConnectionsDelegate)?
+    private let worker: Int
+    private let eventLoop: any EventLoop
+    private var connections: [Connection] = []
+    /// Accepted connections that have not proved who they are.
+    private var strangers: [PeerChannelHandler] = []
+    private var isStopped = false
+
+    package init(worker: Int, configuration: PeerLinkConfiguration, eventLoop: any EventLoop) {
+        self.worker = worker
+        self.configuration = configuration
+        self.eventLoop = eventLoop
+    }
+
+    // MARK: Opening and closing
+
+    /// Closes the connection to a peer, and begins a new one if there is a route. Payloads can be sent at once.
+    package func setRoute(_ route: PeerRoute?, to node: NodeID) {
+        if let old = connection(to: node) { close(old) }
+        guard let route, !isStopped else { return }
+        let connection = Connection(route)
+        connections.append(connection)
+        let limit = TimeAmount.nanoseconds(Int64(configuration.limits.handshakeTimeout.nanoseconds))
+        connection.timeout = eventLoop.assumeIsolated().scheduleTask(in: limit) { [weak self] in
+            self?.fail(connection, .workerUnreachable)
+        }
+        dial(connection)
+    }
+
+    /// Takes over an accepted connection whose preamble has named this worker.
+    package func adopt(_ descriptor: CInt) {
+        guard !isStopped, strangers.count < configuration.limits.unauthenticatedConnections else {
+            return SystemSocket.close(descriptor)
+        }
+        let handler = makeHandler(dialling: nil)
+        strangers.append(handler)
+        PeerConnector(configuration: configuration, eventLoop: eventLoop).adopt(descriptor, for: handler)
+    }
+
+    package func shutdown() {
+        isStopped = true
+        for handler in strangers { handler.close(nil) }
+        strangers = []
+        for connection in connections { close(connection, .stopping) }
+    }
+
+    private func connection(to node: NodeID) -> Connection? { connections.first { $0.route.peer.node == node } }
+
+    private func dial(_ connection: Connection) {
+        guard let address = connection.route.address, connections.contains(where: { $0 === connection }) else { return }
+        let handler = makeHandler(dialling: connection.route)
+        connection.attempt = handler
+        PeerConnector(configuration: configuration, eventLoop: eventLoop)
+            .dial(address, preamble: PeerPreamble.bytes(worker: worker), for: handler)
+    }
+
+    private func makeHandler(dialling route: PeerRoute?) -> PeerChannelHandler {
+        var randomness = SystemRandomNumberGenerator()
+        // The main connection has checked the cluster.
+        var parameters = configuration.parameters(
+            .worker, cluster: nil, attempt: route?.attempt ?? 0, using: &randomness)
+        parameters.lane = UInt16(worker)
+        let target = route?.peer.node
+        let handshake = target.map { PeerHandshake(dialling: $0, parameters) } ?? PeerHandshake(accepting: parameters)
+        return PeerChannelHandler(owner: self, number: 0, target: target, handshake: handshake, remoteHost: nil)
+    }
+
+    private func close(_ connection: Connection, _ farewell: PeerFarewell = .closing) {
+        connections.removeAll { $0 === connection }
+        connection.timeout?.cancel()
+        connection.attempt?.close(nil)
+        connection.open?.close(farewell)
+    }
+
+    private func fail(_ connection: Connection, _ reason: LinkDownReason) {
+        guard connections.contains(where: { $0 === connection }) else { return }
+        close(connection)
+        eventLoop.assumeIsolated().execute { self.delegate?.lost(connection.route, reason) }
+    }
+
+    // MARK: Sending
+
+    /// Gathers a payload, which leaves with the next `flush`.
+    package func send(_ payload: Bytes, to node: NodeID) {
+        guard let connection = connection(to: node) else { return }
+        if isBackedUp(connection),
+            connection.open?.bufferedBytes ?? connection.unsentBytes > configuration.limits.outboundBytes
+        {
+            return fail(connection, .overflow)
+        }
+        guard let handler = connection.open else {
+            connection.unsent.append(payload)
+            connection.unsentBytes += payload.count
+            return
+        }
+        handler.send(payload, [], count: payload.count)
+    }
+
+    /// Hands everything gathered to the sockets, and returns the routes that have more data than they can take.
+    package func flush() -> [PeerRoute] {
+        for connection in connections { connection.open?.flush() }
+        return connections.filter(isBackedUp).map(\.route)
+    }
+
+    private func isBackedUp(_ connection: Connection) -> Bool {
+        connection.open?.isBackedUp ?? (connection.unsentBytes > configuration.limits.backedUpBytes)
+    }
+
+    /// The traffic of each open connection.
+    package var traffic: [(peer: NodeID, traffic: PeerTraffic)] {
+        connections.compactMap { connection in connection.open.map { (connection.route.peer.node, $0.traffic) } }
+    }
+}
+
+extension WorkerConnections: PeerConnectionOwner {
+    var bootstrap: Bytes { Bytes() }
+
+    func refusal(of peer: AuthenticatedPeer, on handler: PeerChannelHandler) -> PeerRefusal? {
+        guard let connection = connection(to: peer.identity.node), connection.route.peer == peer.identity,
+            connection.open == nil, peer.lane == worker,
+            handler.target == nil ? connection.route.attempt == peer.attempt : connection.attempt === handler
+        else { return PeerRefusal(.stale, "the worker's connection belongs to no open link") }
+        return nil
+    }
+
+    func refused(_ refusal: PeerRefusal) {}
+
+    func handshakeFailed(_ handler: PeerChannelHandler, _ reason: String) {
+        strangers.removeAll { $0 === handler }
+        guard let connection = connections.first(where: { $0.attempt === handler }) else { return }
+        connection.attempt = nil
+        eventLoop.assumeIsolated().scheduleTask(in: connection.redialDelay) { [weak self] in self?.dial(connection) }
+        connection.redialDelay = connection.redialDelay * 2
+    }
+
+    func linkOpened(_ handler: PeerChannelHandler, _ peer: AuthenticatedPeer, bootstrap: Bytes) {
+        strangers.removeAll { $0 === handler }
+        // The link may have been replaced during the handshake.
+        guard refusal(of: peer, on: handler) == nil, let connection = connection(to: peer.identity.node) else {
+            return handler.close(.closing)
+        }
+        connection.timeout?.cancel()
+        (connection.attempt, connection.open) = (nil, handler)
+        for payload in connection.unsent { handler.send(payload, [], count: payload.count) }
+        (connection.unsent, connection.unsentBytes) = ([], 0)
+        handler.flush()
+        if !handler.isBackedUp { delegate?.drained(connection.route) }
+    }
+
+    func linkLost(_ handler: PeerChannelHandler, _ peer: AuthenticatedPeer, _ reason: LinkDownReason) {
+        if let connection = connections.first(where: { $0.open === handler }) { fail(connection, reason) }
+    }
+
+    func received(_ payload: Bytes, from node: NodeID) {
+        if let route = connection(to: node)?.route { delegate?.received(payload, over: route) }
+    }
+
+    func receivedAll(from node: NodeID) {}
+
+    func linkDrained(_ node: NodeID) {
+        if let route = connection(to: node)?.route { delegate?.drained(route) }
+    }
+}

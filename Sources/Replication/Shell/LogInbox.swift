@@ -1,0 +1,87 @@
+import LogStore
+import Logging
+import NIOCore
+import Primitives
+import Synchronization
+
+/// Passes the news of the log writer's thread to the shards that they concern.
+final class LogInbox: Sendable {
+    private let eventLoop: any EventLoop
+    private let waiting = Mutex<[LogCompletion]>([])
+    let node = Mutex<UncheckedReference<ReplicationNode>?>(nil)
+    let workers = Mutex<[WorkerLoop]>([])
+
+    init(eventLoop: any EventLoop) { self.eventLoop = eventLoop }
+
+    func completed(_ completions: [LogCompletion]) {
+        let workers = workers.withLock { $0 }
+        guard !workers.isEmpty else { return completedOnMainShard(completions) }
+        for number in 0...workers.count {
+            let own = completions.filter { ShardLayout.shard(ofTicket: $0.ticket) == number }
+            if own.isEmpty { continue }
+            if number == 0 { completedOnMainShard(own) } else { workers[number - 1].completed(own) }
+        }
+    }
+
+    private func completedOnMainShard(_ completions: [LogCompletion]) {
+        let isFirst = waiting.withLock { list in
+            defer { list += completions }
+            return list.isEmpty
+        }
+        guard isFirst else { return }
+        eventLoop.execute { [self] in
+            let completions = waiting.withLock { list in
+                defer { list = [] }
+                return list
+            }
+            node.withLock { $0 }?.value.logCompleted(completions)
+        }
+    }
+
+    func asked(_ locations: [EntryLocation], answer: @escaping @Sendable ([Bool]) -> Void) {
+        onNode { node in
+            // The records that made an entry dead go ahead of the answer.
+            node.flush()
+            node.shard.workers.isLive(locations, answer: answer)
+            if !node.workers.isEmpty { node.setNeedsFlush() }
+        }
+    }
+
+    func relocated(_ relocations: [Relocation]) {
+        onNode { node in
+            node.shard.lifecycle.relocated(relocations, now: .now)
+            node.setNeedsFlush()
+        }
+    }
+
+    func spaceChanged(_ space: LogSpace) { onNode { $0.logSpaceChanged(space) } }
+
+    func scrubbed(_ report: ScrubReport) {
+        onNode { node in
+            for problem in report.problems {
+                node.logger.error(
+                    "a sealed log segment is damaged; moving its live entries to another segment",
+                    metadata: [
+                        "segment": "\(report.segment)", "offset": "\(problem.offset ?? 0)",
+                        "problem": "\(problem.what)",
+                    ])
+            }
+            node.shard.repair.scrubbed(report, now: .now)
+            node.setNeedsFlush()
+        }
+    }
+
+    private func onNode(_ body: @escaping @Sendable (ReplicationNode) -> Void) {
+        eventLoop.execute { [self] in
+            if let node = node.withLock({ $0 })?.value { body(node) }
+        }
+    }
+
+    func failed(_ reason: String) {
+        onNode { node in
+            node.delegate?.failed(
+                "cannot write the log in \(node.configuration.directory): \(reason). Recent writes may not "
+                    + "have reached the disk: check the disk, then start the node again")
+        }
+    }
+}

@@ -1,0 +1,44 @@
+import Dispatch
+import NIOConcurrencyHelpers
+
+/// Bounds the bytes that a worker has reported and the main loop has not handled yet.
+///
+/// A gateway pauses a slow consumer only after it has been given the deliveries. A worker that ran ahead of the main
+/// loop could read a whole backlog into memory by then.
+final class ReportWindow: Sendable {
+    /// A worker goes on after this in any case, so that it still answers its peers while the main loop hangs.
+    private static let patience = DispatchTimeInterval.milliseconds(100)
+
+    private let limit: Int
+    private let state = NIOLockedValueBox((bytes: 0, isAwaited: false))
+    private let opened = DispatchSemaphore(value: 0)
+
+    init(limit: Int) { self.limit = limit }
+
+    /// Counts a report that was sent, and blocks while the window is full. The caller must not hold the worker's lock.
+    func sent(_ bytes: Int) {
+        let isFull = state.withLockedValue { state in
+            state.bytes += bytes
+            state.isAwaited = state.bytes >= limit
+            return state.isAwaited
+        }
+        guard isFull, opened.wait(timeout: .now() + Self.patience) == .timedOut else { return }
+        let isSignalled = state.withLockedValue { state in
+            defer { state.isAwaited = false }
+            return !state.isAwaited
+        }
+        // Otherwise the signal would end the next wait.
+        if isSignalled { opened.wait() }
+    }
+
+    /// Called on the main loop once the gateways' reaction to a report has been posted to the worker.
+    func handled(_ bytes: Int) {
+        let hasOpened = state.withLockedValue { state in
+            state.bytes -= bytes
+            guard state.isAwaited, state.bytes < limit else { return false }
+            state.isAwaited = false
+            return true
+        }
+        if hasOpened { opened.signal() }
+    }
+}

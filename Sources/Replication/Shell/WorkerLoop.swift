@@ -1,0 +1,209 @@
+import LogStore
+import NIOConcurrencyHelpers
+import NIOCore
+import PeerLink
+import Primitives
+import Synchronization
+
+/// Runs a worker on an event loop of its own, with its timer and its peer connections.
+///
+/// A lock guards the worker, so that the main loop can visit it. The worker's loop takes the lock once for each input
+/// and each tick, and never waits for the main loop while it holds it.
+final class WorkerLoop: @unchecked Sendable {
+    private enum Mail {
+        case batch(WorkerBatch)
+        case completions([LogCompletion])
+        case task(@Sendable (Shard) -> Void)
+    }
+
+    /// If more bytes than this wait for the worker, the main loop waits too, and with it the sockets that it reads.
+    private static let mailLimit = 16 << 20
+    private static let trafficInterval = Interval.milliseconds(100)
+
+    let eventLoop: any EventLoop
+    let reports: ReportWindow
+    private let io: ShardIO
+    private let report: @Sendable (WorkerReport) -> Void
+    private let mail = NIOLockedValueBox<(items: [Mail], bytes: Int)>(([], 0))
+    /// No more mail is taken, because the event loop is about to be shut down.
+    private let isClosed = Atomic(false)
+    private let lastTraffic = NIOLockedValueBox<[(peer: NodeID, traffic: PeerTraffic)]>([])
+
+    private let worker: WorkerShard
+    private let lock = NIOLock()
+    /// Taken before `lock`, so that a busy worker cannot take the lock again while the main loop is waiting for it.
+    private let turnstile = NIOLock()
+    // Confined to the main loop.
+    private var isVisited = false
+    private var pauses = 0
+
+    // Confined to the worker's loop.
+    private var connections: WorkerConnections?
+    private let timer: ShardTimer
+    private var isFlushScheduled = false
+    private var isStopped = false
+    private var nextTraffic = Instant.zero
+
+    /// - Parameter report: is called on the worker's loop with each report for the main shard.
+    init(
+        _ worker: WorkerShard, on eventLoop: any EventLoop, io: ShardIO,
+        report: @escaping @Sendable (WorkerReport) -> Void
+    ) {
+        self.worker = worker
+        self.eventLoop = eventLoop
+        self.io = io
+        reports = ReportWindow(limit: worker.shard.configuration.tickBytesLimit)
+        self.report = report
+        timer = ShardTimer(on: eventLoop)
+    }
+
+    /// Must be called before the first batch is posted.
+    func start(number: Int, links: PeerLinkConfiguration) {
+        eventLoop.execute { [self] in
+            connections = WorkerConnections(worker: number, configuration: links, eventLoop: eventLoop)
+            connections?.delegate = self
+        }
+    }
+
+    /// Flushes for the last time and closes the connections.
+    func stop() -> EventLoopFuture<Void> {
+        isClosed.store(true, ordering: .relaxed)
+        return eventLoop.submit { [self] in
+            flush()
+            isStopped = true
+            timer.cancel()
+            connections?.shutdown()
+        }
+    }
+
+    /// Takes over an accepted connection; from any thread.
+    func adopt(_ descriptor: CInt) { eventLoop.execute { [self] in connections?.adopt(descriptor) } }
+
+    /// Reports durable records; from any thread.
+    func completed(_ completions: [LogCompletion]) { add(.completions(completions)) }
+
+    /// The traffic of the worker's connections, at most `trafficInterval` before its last tick; from any thread.
+    var traffic: [(peer: NodeID, traffic: PeerTraffic)] { lastTraffic.withLockedValue { $0 } }
+
+    // MARK: Mail and the lock
+
+    /// - Returns: the bytes that are waiting now.
+    @discardableResult
+    private func add(_ item: Mail, bytes: Int = 0) -> Int {
+        guard !isClosed.load(ordering: .relaxed) else { return 0 }
+        let (isFirst, waiting) = mail.withLockedValue { mail in
+            mail.items.append(item)
+            mail.bytes += bytes
+            return (mail.items.count == 1, mail.bytes)
+        }
+        if isFirst { eventLoop.execute { [self] in flush() } }
+        return waiting
+    }
+
+    /// Runs `body` with the lock, on the worker's loop.
+    private func withWorker<Value>(_ body: (WorkerShard) -> Value) -> Value {
+        turnstile.withLockVoid { lock.lock() }
+        defer { lock.unlock() }
+        takeMail()
+        return body(worker)
+    }
+
+    /// The mail precedes every other input. The caller holds the lock.
+    private func takeMail() {
+        let items = mail.withLockedValue { mail in
+            defer { mail = ([], 0) }
+            return mail.items
+        }
+        for item in items {
+            switch item {
+            case .batch(let batch): worker.take(batch, now: .now)
+            case .completions(let completions): worker.shard.logCompleted(completions, now: .now)
+            case .task(let task): task(worker.shard)
+            }
+        }
+    }
+
+    // MARK: Ticks
+
+    private func setNeedsFlush() {
+        guard !isFlushScheduled else { return }
+        isFlushScheduled = true
+        eventLoop.execute { [self] in
+            isFlushScheduled = false
+            flush()
+        }
+    }
+
+    private func flush(isTimerDue: Bool = false) {
+        guard !isStopped else { return }
+        let (output, hasWorkLeft, deadline) = withWorker { worker in
+            if isTimerDue { worker.shard.tick(now: .now) }
+            // First, so that an interruption between the two readings cannot put the groups' times ahead for good.
+            let wall = WallTime.now
+            let output = worker.route(worker.shard.flush(now: .now, wall: wall))
+            return (output, worker.shard.hasPostponedWork, worker.shard.nextDeadline)
+        }
+        for (peer, route) in output.routes { connections?.setRoute(route, to: peer) }
+        for work in output.work {
+            io.perform(work) { [self] in add(.task($0)) }
+            for (peer, payload) in work.payloads { connections?.send(payload, to: peer) }
+        }
+        if let report = output.report { self.report(report) }
+        for route in connections?.flush() ?? [] {
+            if withWorker({ $0.setBackedUp(route, true, now: .now) }) { setNeedsFlush() }
+        }
+        if nextTraffic <= .now {
+            nextTraffic = .now + Self.trafficInterval
+            lastTraffic.withLockedValue { $0 = connections?.traffic ?? [] }
+        }
+        if let bytes = output.report?.byteCount, bytes > 0 { reports.sent(bytes) }
+        if hasWorkLeft { setNeedsFlush() }
+        timer.fire(by: deadline) { [self] in flush(isTimerDue: true) }
+    }
+}
+
+extension WorkerLoop: WorkerPort {
+    func post(_ batch: WorkerBatch) {
+        if add(.batch(batch), bytes: batch.byteCount) > Self.mailLimit { visit { _ in } }
+    }
+
+    func visit<Value>(_ body: (Shard) throws -> Value) rethrows -> Value {
+        if isVisited { return try body(worker.shard) }
+        pause()
+        isVisited = true
+        defer {
+            isVisited = false
+            resume()
+        }
+        return try lock.withLock {
+            takeMail()
+            return try body(worker.shard)
+        }
+    }
+
+    func pause() {
+        if pauses == 0 { turnstile.lock() }
+        pauses += 1
+    }
+
+    func resume() {
+        pauses -= 1
+        if pauses == 0 { turnstile.unlock() }
+    }
+}
+
+extension WorkerLoop: WorkerConnectionsDelegate {
+    func received(_ payload: Bytes, over route: PeerRoute) {
+        withWorker { $0.receive(payload, over: route, now: .now) }
+        setNeedsFlush()
+    }
+
+    func drained(_ route: PeerRoute) {
+        if withWorker({ $0.setBackedUp(route, false, now: .now) }) { setNeedsFlush() }
+    }
+
+    func lost(_ route: PeerRoute, _ reason: LinkDownReason) {
+        withWorker { $0.connectionLost(route, reason) }
+        setNeedsFlush()
+    }
+}

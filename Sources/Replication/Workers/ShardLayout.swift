@@ -1,0 +1,30 @@
+package import Primitives
+
+/// Assigns the groups of a node to its shards.
+///
+/// Shard 0 is the *main shard*. If the node has *workers*, which are numbered from 1, the main shard hosts only the
+/// metadata. Nothing on disk or in the metadata depends on the layout.
+package struct ShardLayout: Hashable, Sendable {
+    /// The most shards that can be configured.
+    package static let limit = 64
+    /// The number of a shard is kept in the highest byte of its log tickets.
+    private static let ticketShift: UInt64 = 56
+
+    package let workers: Int
+
+    /// - Parameter shards: the number of shards that host queues. A single one needs no worker.
+    package init(shards: Int) {
+        precondition((1...Self.limit).contains(shards))
+        workers = shards > 1 ? shards : 0
+    }
+
+    /// Returns the number of the shard that hosts a group.
+    package func shard(of group: GroupID) -> Int {
+        workers == 0 || group == .topology ? 0 : 1 + Int(group.rawValue % UInt64(workers))
+    }
+
+    /// Returns the number of the shard that has submitted a ticket to the node log.
+    package static func shard(ofTicket ticket: UInt64) -> Int { Int(ticket >> ticketShift) }
+
+    static func firstTicket(of shard: Int) -> UInt64 { UInt64(shard) << ticketShift + 1 }
+}

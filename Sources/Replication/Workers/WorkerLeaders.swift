@@ -1,0 +1,36 @@
+import Primitives
+import Topology
+
+/// The leaders of the workers' groups as the main shard has been told of them, so that a gateway's question never waits
+/// for a worker.
+struct WorkerLeaders {
+    /// The groups that have a replica on a worker.
+    private var hosted: Set<GroupID> = []
+    private var leaders: [GroupID: (node: NodeID?, term: Term)] = [:]
+
+    mutating func add(_ groups: [GroupID]) { hosted.formUnion(groups) }
+
+    mutating func forget(_ group: GroupID) { leaders[group] = nil }
+
+    mutating func take(_ output: ShardOutput, on node: NodeID, _ topology: Topology) {
+        for event in output.events {
+            if case .replicaCreated(let group) = event {
+                hosted.insert(group)
+                leaders[group] = nil
+            } else if case .replicaRemoved(let group) = event {
+                hosted.remove(group)
+                leaders[group] = nil
+            }
+        }
+        for (group, leader, term) in output.leaderChanges {
+            let isAnnounced = leader != nil && leader != node && !topology.isDeleted(group)
+            leaders[group] = hosted.contains(group) || isAnnounced ? (leader, term) : nil
+        }
+    }
+
+    /// Returns the leader that a local replica knows, or else an announced one that is up.
+    func leader(of group: GroupID, isUp: (NodeID) -> Bool) -> (node: NodeID?, term: Term)? {
+        if hosted.contains(group) { return leaders[group] ?? (nil, .zero) }
+        return leaders[group].flatMap { $0.node.map(isUp) ?? false ? $0 : nil }
+    }
+}

@@ -1,0 +1,77 @@
+import PeerLink
+import Primitives
+
+/// Counts the ticks in which the main shards of two nodes have sent each other more than gateway messages.
+///
+/// A worker's messages may depend on what its main shard has sent before: the creation of a queue, or the histories
+/// that admit the link. They travel on another connection, so they name the last mark that was sent, and the receiver
+/// holds them until that mark has arrived.
+struct LinkMarks: Equatable, Sendable {
+    var sent: UInt64 = 0
+    var received: UInt64 = 0
+
+    static func write(_ mark: UInt64, to outbox: inout PeerOutbox) {
+        outbox.append(.mark, group: .topology) { $0.write(mark) }
+    }
+
+    static func decode(_ content: Bytes) throws(DecodingFailure) -> UInt64 {
+        try content.withUnsafeBytes { buffer throws(DecodingFailure) in
+            var reader = ByteReader(buffer)
+            return try reader.read()
+        }
+    }
+}
+
+/// A worker's share of the link to one peer.
+struct WorkerLink {
+    /// The bytes that may wait for a mark. Beyond this, the link is reset.
+    private static let waitingLimit = 64 << 20
+
+    /// Tells this link from earlier ones to the same peer.
+    let number: UInt64
+    /// Nil if the main shard relays the worker's messages.
+    let route: PeerRoute?
+    var marks = LinkMarks()
+    /// Whether the connection that carries the worker's messages has more data than it can take.
+    var isBackedUp = false
+    /// The bytes that are on their way to the main shard.
+    var relayedBytes = 0
+    private var announcedMark: UInt64 = 0
+    /// The first mark follows the histories, without which nothing is admitted.
+    private var awaitedMark: UInt64 = 1
+    private var waiting = Ring<Bytes>()
+    private var waitingBytes = 0
+
+    init(number: UInt64, route: PeerRoute?) {
+        self.number = number
+        self.route = route
+    }
+
+    /// Returns the payload that has to precede the next ones, if the main shard has sent a mark since the last call.
+    mutating func takeAnnouncement() -> Bytes? {
+        guard announcedMark < marks.sent else { return nil }
+        announcedMark = marks.sent
+        var outbox = PeerOutbox()
+        LinkMarks.write(announcedMark, to: &outbox)
+        return outbox.take().first
+    }
+
+    /// Queues a payload of the worker's own connection. Returns false if too much is waiting.
+    mutating func add(_ payload: Bytes) -> Bool {
+        guard waitingBytes < Self.waitingLimit else { return false }
+        waiting.append(payload)
+        waitingBytes += payload.count
+        return true
+    }
+
+    /// Returns the next payload whose mark has arrived.
+    mutating func next() throws(DecodingFailure) -> Bytes? {
+        while awaitedMark <= marks.received, let payload = waiting.popFirst() {
+            waitingBytes -= payload.count
+            var reader = PeerPayloadReader(payload)
+            guard let first = try reader.next(), first.kind == .mark else { return payload }
+            awaitedMark = max(awaitedMark, try LinkMarks.decode(first.content))
+        }
+        return nil
+    }
+}

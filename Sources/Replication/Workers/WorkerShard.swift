@@ -1,0 +1,222 @@
+package import PeerLink
+package import Primitives
+import Topology
+
+/// The work that a tick of a worker leaves for its thread, in the order of the properties.
+package struct WorkerOutput {
+    /// The worker's own connections that have to be opened, or closed if the route is nil.
+    package var routes: [(peer: NodeID, route: PeerRoute?)] = []
+    /// Records, releases, reads, snapshot work and payloads for the worker's own connections.
+    package var work: [ShardOutput] = []
+    /// For `WorkerShards.take` on the main shard.
+    package var report: WorkerReport?
+}
+
+/// Connects a worker's `Shard` to the main shard and to its own peer connections. It is pure, like the shard.
+package final class WorkerShard {
+    /// The part of a tick's output that must not overtake the histories or the output of earlier ticks.
+    private struct Held {
+        /// The `WorkerRequest.histories` that it waits for; zero if none.
+        var awaits: UInt64 = 0
+        var work = ShardOutput()
+        var payloads: [(to: NodeID, link: UInt64, payload: Bytes)] = []
+        /// The answers about live entries, which must follow the records that made the others dead.
+        var answers: [WorkerRequest] = []
+    }
+
+    package let shard: Shard
+    private var links = NodeMap<WorkerLink>()
+    private var changedRoutes: [(peer: NodeID, route: PeerRoute?)] = []
+    private var held = Ring<Held>()
+    private var answers: [WorkerRequest] = []
+    private var lastAsked: UInt64 = 0
+    private var lastDone: UInt64 = 0
+
+    init(_ shard: Shard) { self.shard = shard }
+
+    /// Whether records of earlier ticks wait for the main shard.
+    package var isHoldingOutput: Bool { !held.isEmpty }
+
+    // MARK: From the main shard
+
+    package func take(_ batch: WorkerBatch, now: Instant) {
+        shard.now = now
+        if let standing = batch.standing { shard.adopt(standing) }
+        for step in batch.steps { MetadataEffects(shard).follow(step) }
+        for input in batch.inputs { take(input, now: now) }
+        for (peer, marks) in batch.marks {
+            links[peer]?.marks = marks
+            receiveWaiting(from: peer)
+        }
+    }
+
+    private func take(_ input: WorkerInput, now: Instant) {
+        switch input {
+        case .link(let peer, let number, let route):
+            if route != nil || links[peer]?.route != nil { changedRoutes.append((peer, route)) }
+            links[peer] = number.map { WorkerLink(number: $0, route: route) }
+            _ = shard.peers.outboxes[peer]?.outbox.take()
+        case .linkUp(let identity, let level): shard.linkUp(identity, knowing: level, now: now)
+        case .linkDown(let peer): shard.linkDown(peer, now: now)
+        case .backedUp(let peer, let isBackedUp):
+            links[peer]?.isBackedUp = isBackedUp
+            updateBackpressure(peer)
+        case .relayed(let peer, let bytes):
+            links[peer]?.relayedBytes -= bytes
+            updateBackpressure(peer)
+        case .nodeUp(let peer, let incarnation): shard.nodeUp(peer, incarnation, now: now)
+        case .nodeSuspected(let peer, let hasEnded): shard.nodeSuspected(peer, hasEnded: hasEnded, now: now)
+        case .nodeEnded(let peer): shard.nodeEnded(peer)
+        case .nodeStalled: shard.nodeStalled(now: now)
+        case .peerOverruled(let peer): shard.overrule(peer)
+        case .holdBack: shard.rollbacks.holdBack(now: now)
+        case .acceptedCopy: shard.lossRecovery.startsOnAcceptedCopy()
+        case .handOver: shard.balancer.handOver(now: now)
+        case .revive: shard.balancer.revive(now: now)
+        case .clock(let peer, let wall, let sequence):
+            shard.clock.receive(wall, sequence: sequence, from: peer, now: now)
+        case .digestsDiffer(let peer): shard.leaders.compareGroups(with: peer)
+        case .message(let kind, let content, let group, let peer):
+            do throws(DecodingFailure) {
+                try shard.receive(kind, content, group: group, from: peer)
+            } catch {
+                refuse(peer, error)
+            }
+        case .historiesDone(let id): lastDone = id
+        case .isLive(let locations, let question):
+            answers.append(.live(shard.lifecycle.isLive(locations), question: question))
+        case .relocated(let relocations): shard.lifecycle.relocated(relocations, now: now)
+        case .scrubbed(let report): shard.repair.scrubbed(report, now: now)
+        case .task(let task): task(shard)
+        }
+    }
+
+    // MARK: From the worker's own connections
+
+    /// Handles a payload as soon as everything that preceded it on the main connection has arrived.
+    package func receive(_ payload: Bytes, over route: PeerRoute, now: Instant) {
+        let peer = route.peer.node
+        guard links[peer]?.route == route else { return }
+        shard.now = now
+        guard links[peer]?.add(payload) ?? false else { return reset(peer, .overflow) }
+        receiveWaiting(from: peer)
+    }
+
+    private func receiveWaiting(from peer: NodeID) {
+        do throws(DecodingFailure) {
+            while let payload = try links[peer]?.next() {
+                guard shard.receive(payload, from: peer, now: shard.now) else { return reset(peer, .notUnderstood) }
+            }
+        } catch {
+            refuse(peer, error)
+        }
+    }
+
+    /// The connection has more data than it can take, or has drained.
+    ///
+    /// - Returns: whether that is news, so that the worker has to be flushed.
+    package func setBackedUp(_ route: PeerRoute, _ isBackedUp: Bool, now: Instant) -> Bool {
+        let peer = route.peer.node
+        guard let link = links[peer], link.route == route, link.isBackedUp != isBackedUp else { return false }
+        shard.now = now
+        links[peer]?.isBackedUp = isBackedUp
+        shard.requests.append(.backedUp(peer, isBackedUp, link: link.number))
+        updateBackpressure(peer)
+        return true
+    }
+
+    /// The connection has failed. Messages are never lost one by one, so the main shard resets the whole link.
+    package func connectionLost(_ route: PeerRoute, _ reason: LinkDownReason) {
+        if links[route.peer.node]?.route == route { reset(route.peer.node, reason) }
+    }
+
+    private func refuse(_ peer: NodeID, _ failure: DecodingFailure) {
+        shard.output.events.append(.malformedMessage(from: peer, "\(failure)"))
+        reset(peer, .notUnderstood)
+    }
+
+    private func reset(_ peer: NodeID, _ reason: LinkDownReason) {
+        guard let link = links[peer] else { return }
+        links[peer] = nil
+        if link.route != nil { changedRoutes.append((peer, nil)) }
+        shard.requests.append(.resetLink(peer, link: link.number, reason))
+    }
+
+    private func updateBackpressure(_ peer: NodeID) {
+        guard let link = links[peer] else { return }
+        let isFull = link.isBackedUp || link.relayedBytes >= shard.configuration.tickBytesLimit
+        shard.setBackedUp(peer, isFull, now: shard.now)
+    }
+
+    // MARK: The end of a tick
+
+    /// Divides the result of `Shard.flush` between the worker's thread and the main shard.
+    package func route(_ tick: ShardOutput) -> WorkerOutput {
+        var result = WorkerOutput(routes: changedRoutes)
+        changedRoutes = []
+        if !tick.reads.isEmpty || !tick.snapshotWork.isEmpty {
+            var work = ShardOutput()
+            (work.reads, work.snapshotWork) = (tick.reads, tick.snapshotWork)
+            result.work.append(work)
+        }
+        hold(tick)
+        while let first = held.first, first.awaits <= lastDone {
+            held.popFirst()
+            result.work.append(release(first))
+        }
+        if shard.leaders.takeDigestChange() {
+            for peer in shard.peerNodes { shard.requests.append(.digests(peer, shard.leaders.ownDigests(for: peer))) }
+        }
+        result.report = report(tick)
+        return result
+    }
+
+    private func hold(_ tick: ShardOutput) {
+        var next = Held(answers: answers)
+        answers = []
+        (next.work.records, next.work.ticket, next.work.releases) = (tick.records, tick.ticket, tick.releases)
+        for (peer, payload) in tick.payloads {
+            if let number = links[peer]?.number { next.payloads.append((peer, number, payload)) }
+        }
+        if let needs = shard.histories.takeNeeds() {
+            lastAsked += 1
+            next.awaits = lastAsked
+            shard.requests.append(.histories(needs, id: lastAsked))
+        }
+        if !next.work.isEmpty || !next.payloads.isEmpty || !next.answers.isEmpty || next.awaits > 0 {
+            held.append(next)
+        }
+    }
+
+    private func release(_ due: Held) -> ShardOutput {
+        var work = due.work
+        for (peer, number, payload) in due.payloads where links[peer]?.number == number {
+            if links[peer]?.route == nil {
+                shard.requests.append(.relay(payload, to: peer, link: number))
+                links[peer]?.relayedBytes += payload.count
+                updateBackpressure(peer)
+            } else {
+                if let announcement = links[peer]?.takeAnnouncement() { work.payloads.append((peer, announcement)) }
+                work.payloads.append((peer, payload))
+            }
+        }
+        shard.requests += due.answers
+        return work
+    }
+
+    private func report(_ tick: ShardOutput) -> WorkerReport? {
+        var report = WorkerReport(shard: shard.number, requests: shard.requests)
+        shard.requests = []
+        report.output.shard = shard.number
+        report.output.leaderChanges = tick.leaderChanges
+        report.output.gatewayMessages = tick.gatewayMessages
+        report.byteCount = tick.gatewayMessages.reduce(0) { $0 + $1.payload.count }
+        report.output.events = tick.events
+        for (_, service) in shard.services {
+            guard let (output, bytes) = service.takeWorkerOutput() else { continue }
+            report.output.serviceOutputs.append(output)
+            report.byteCount += bytes
+        }
+        return report.requests.isEmpty && report.output.isEmpty ? nil : report
+    }
+}

@@ -1,0 +1,279 @@
+package import LogStore
+package import PeerLink
+package import Primitives
+import Topology
+
+/// What the owner of the main shard has to do about a worker's report.
+package struct WorkerNews {
+    /// The events and the news for the gateways, and the payloads that the main connections relay.
+    package var output: ShardOutput
+    package var resets: [(peer: NodeID, reason: LinkDownReason)] = []
+    /// The peers to which commands can be sent again.
+    package var drained: [NodeID] = []
+}
+
+/// The main shard's side of its workers: collects their inputs during a tick, and handles their reports.
+///
+/// It is empty on a worker, and on a node whose main shard hosts all groups.
+package final class WorkerShards {
+    private struct Link {
+        let number: UInt64
+        /// Whether each worker has a connection of its own.
+        let isDirect: Bool
+        var marks = LinkMarks()
+        /// The workers whose connections are backed up, and the bytes of commands that each has been given since.
+        var backedUp: [Int: Int] = [:]
+        /// By worker, the relayed bytes that it has not been told of.
+        var relayed: [Int: Int] = [:]
+        /// The bytes of this tick's commands for the peer.
+        var commandBytes = 0
+    }
+
+    private struct LiveQuestion {
+        var isLive: [Bool]
+        var open: Int
+        let answer: ([Bool]) -> Void
+    }
+
+    private unowned let shard: Shard
+    private let layout: ShardLayout
+    /// The worker with the number N is at N - 1, here and in `batches`.
+    private var ports: [any WorkerPort] = []
+    private var batches: [WorkerBatch]
+    package let isEmpty: Bool
+    private var standing: NodeStanding?
+    private var links = NodeMap<Link>()
+    private var lastLink: UInt64 = 0
+    private var hasNewMarks = false
+    private var questions: [UInt64: LiveQuestion] = [:]
+    private(set) var leaders = WorkerLeaders()
+
+    init(_ shard: Shard) {
+        self.shard = shard
+        layout = shard.layout
+        batches = Array(repeating: WorkerBatch(), count: shard.isMain ? layout.workers : 0)
+        isEmpty = batches.isEmpty
+    }
+
+    /// Creates the workers from what the node log held. It must be called right after the main shard was created.
+    ///
+    /// - Parameter port: gives a worker its thread, which must not run before the first batch is posted.
+    package func start(_ recovered: RecoveredStore, port: (WorkerShard) -> any WorkerPort) {
+        let workers = batches.indices.map { Shard(worker: $0 + 1, of: shard, recovered: recovered) }
+        for worker in workers { shard.lossRecovery.addLosses(of: worker.lossRecovery) }
+        for worker in workers {
+            worker.lossRecovery.addLosses(of: shard.lossRecovery)
+            worker.finishRestoring()
+            leaders.add(worker.groups)
+            if worker.readiness.isRejoining { shard.readiness.beginRejoining() }
+        }
+        ports = workers.map { port(WorkerShard($0)) }
+    }
+
+    // MARK: Visits
+
+    /// Runs `body` with the shard that hosts a group, or would. A worker stands still meanwhile.
+    package func withShard<Value>(of group: GroupID, _ body: (Shard) throws -> Value) rethrows -> Value {
+        shard.hosts(group) ? try body(shard) : try ports[layout.shard(of: group) - 1].visit(body)
+    }
+
+    /// Returns a value of this shard and of each of its workers.
+    package func fromAll<Value>(_ body: (Shard) -> Value) -> [Value] {
+        whileStopped { [body(shard)] + ports.map { $0.visit(body) } }
+    }
+
+    /// Returns the sum over this shard and its workers.
+    package func sum(_ count: (Shard) -> Int) -> Int { fromAll(count).reduce(0, +) }
+
+    /// Keeps all workers stopped while `body` runs. All its visits together then wait only for the longest tick that is
+    /// under way.
+    package func whileStopped<Value>(_ body: () throws -> Value) rethrows -> Value {
+        for port in ports { port.pause() }
+        defer { for port in ports { port.resume() } }
+        return try body()
+    }
+
+    // MARK: Inputs
+
+    func tell(_ input: @autoclosure () -> WorkerInput) {
+        for place in batches.indices { batches[place].inputs.append(input()) }
+    }
+
+    private func tell(_ input: WorkerInput, to worker: Int, bytes: Int = 0) {
+        batches[worker - 1].inputs.append(input)
+        batches[worker - 1].byteCount += bytes
+    }
+
+    /// Runs a task on a shard: at once on this one, and on a worker after this tick. The shard is flushed afterwards.
+    package func run(on number: Int, now: Instant, _ task: @escaping @Sendable (Shard) -> Void) {
+        shard.now = now
+        if number == shard.number { task(shard) } else { tell(.task(task), to: number) }
+    }
+
+    /// Runs a task on the shard of a group, like `run(on:now:_:)`.
+    ///
+    /// - Parameter commands: the size of the commands that the task sends, and their receiver.
+    package func run(
+        for group: GroupID, commands: (bytes: Int, to: NodeID)? = nil, _ task: @escaping @Sendable (Shard) -> Void
+    ) {
+        guard !shard.hosts(group) else { return task(shard) }
+        let worker = layout.shard(of: group)
+        if let (bytes, peer) = commands {
+            links[peer]?.commandBytes += bytes
+            links[peer]?.backedUp[worker]? += bytes
+        }
+        tell(.task(task), to: worker, bytes: commands?.bytes ?? 0)
+    }
+
+    /// Passes a message of the main connection on to the workers that it concerns.
+    ///
+    /// - Returns: whether the main shard has nothing more to do with it.
+    func forward(
+        _ kind: PeerMessageKind, _ content: Bytes, group: GroupID, from peer: NodeID
+    ) throws(DecodingFailure) -> Bool {
+        switch kind {
+        case .raft, .snapshot, .repairRequest, .repair:
+            if shard.histories.isIsolated { return true }
+            fallthrough
+        case .client, .leader, .leaderToLoop:
+            guard !shard.hosts(group) else { return false }
+            tell(.message(kind, content, group: group, from: peer), to: layout.shard(of: group), bytes: content.count)
+            return true
+        case .mark:
+            links[peer]?.marks.received = try LinkMarks.decode(content)
+            hasNewMarks = true
+            return true
+        // With direct connections, each shard asks its counterpart.
+        case .leadershipInquiry where links[peer]?.isDirect ?? false: return false
+        case .leadershipInquiry, .leadershipDenial, .leadershipNews, .reachableNodes, .logEnds:
+            tell(.message(kind, content, group: group, from: peer))
+            return false
+        default: return false
+        }
+    }
+
+    /// Asks all shards which entries are still needed; see `ReplicaLifecycle.isLive`.
+    package func isLive(_ locations: [EntryLocation], answer: @escaping ([Bool]) -> Void) {
+        let own = shard.lifecycle.isLive(locations)
+        guard !isEmpty else { return answer(own) }
+        let question = shard.nextQuestion()
+        questions[question] = LiveQuestion(isLive: own, open: ports.count, answer: answer)
+        tell(.isLive(locations, question: question))
+    }
+
+    // MARK: Links
+
+    /// The link to a peer has opened. It must be called before `Shard.linkUp`.
+    ///
+    /// - Parameter route: where the workers' own connections lead; nil if the peer has another number of shards.
+    package func linkOpened(to peer: NodeID, route: PeerRoute?) {
+        guard !isEmpty else { return }
+        lastLink += 1
+        links[peer] = Link(number: lastLink, isDirect: route != nil)
+        tell(.link(peer, number: lastLink, route))
+    }
+
+    package func linkClosed(to peer: NodeID) {
+        links[peer] = nil
+        tell(.link(peer, number: nil, nil))
+    }
+
+    func mainConnectionBackedUp(_ peer: NodeID, _ isBackedUp: Bool) {
+        if links[peer]?.isDirect == false { tell(.backedUp(peer, isBackedUp)) }
+    }
+
+    /// Returns the bytes of commands that the workers take for a peer in this tick; nil until a connection has drained.
+    ///
+    /// A connection that is backed up still takes one tick's commands, so that appends cannot keep them out.
+    func commandRoom(to peer: NodeID) -> Int? {
+        guard let link = links[peer] else { return .max }
+        let (limit, excess) = (shard.configuration.tickBytesLimit, link.backedUp.values.max() ?? 0)
+        return excess < limit ? max(0, limit - max(link.commandBytes, excess)) : nil
+    }
+
+    // MARK: The end of a tick
+
+    /// Whether inputs were added after the last `post`.
+    var hasUnposted: Bool { batches.contains { !$0.inputs.isEmpty } }
+
+    /// Closes the tick's messages on the main connections with a mark.
+    func writeMarks() {
+        for peer in shard.peerNodes {
+            guard let link = links[peer], link.isDirect, let box = shard.peers.outboxes[peer],
+                box.outbox.hasShardMessages || link.marks.sent == 0
+            else { continue }
+            links[peer]?.marks.sent += 1
+            LinkMarks.write(link.marks.sent + 1, to: &box.outbox)
+        }
+    }
+
+    /// Posts what a tick has collected. It must be called after the tick's records were submitted and its payloads
+    /// sent, so that those of the workers follow them.
+    package func post(after output: ShardOutput) {
+        guard !isEmpty else { return }
+        let present = NodeStanding(of: shard)
+        let changed = present == standing ? nil : present
+        standing = present
+        let isForAll = changed != nil || hasNewMarks || !output.topologySteps.isEmpty
+        hasNewMarks = false
+        var marks: [(peer: NodeID, marks: LinkMarks)] = []
+        for peer in shard.peerNodes {
+            links[peer]?.commandBytes = 0
+            if let link = links[peer], link.isDirect { marks.append((peer, link.marks)) }
+        }
+        for place in batches.indices where isForAll || !batches[place].inputs.isEmpty {
+            var batch = batches[place]
+            batches[place] = WorkerBatch()
+            (batch.standing, batch.steps, batch.marks) = (changed, output.topologySteps, marks)
+            ports[place].post(batch)
+        }
+    }
+
+    // MARK: Reports
+
+    /// Handles a worker's report. The main shard has to be flushed afterwards.
+    ///
+    /// - Parameter frame: the last durable frame of the node log, which a vote in the report may depend on.
+    package func take(_ report: WorkerReport, frame: UInt64, now: Instant) -> WorkerNews {
+        shard.now = now
+        var news = WorkerNews(output: report.output)
+        leaders.take(report.output, on: shard.node, shard.topology)
+        for request in report.requests { take(request, of: report.shard, frame: frame, &news) }
+        if !report.output.events.isEmpty { shard.readiness.checkRejoined() }
+        return news
+    }
+
+    func groupDeleted(_ group: GroupID) { leaders.forget(group) }
+
+    private func take(_ request: WorkerRequest, of worker: Int, frame: UInt64, _ news: inout WorkerNews) {
+        switch request {
+        case .propose(let command): _ = shard.metadataProposer.propose(command)
+        case .histories(let needs, let id):
+            shard.histories.noteDurable(frame: frame)
+            shard.histories.meet(needs)
+            tell(.historiesDone(id), to: worker)
+        case .forgot(let process): shard.rollbacks.forgot(process)
+        case .note(let event, let time): shard.reports.journal.note(event, at: time)
+        case .leaderless(let isLeaderless): shard.campaigns.countGroup(isLeaderless: isLeaderless)
+        case .digests(let peer, let digests): shard.leaders.setDigests(digests, of: worker, for: peer)
+        case .backedUp(let peer, let isBackedUp, let number):
+            guard links[peer]?.number == number else { return }
+            links[peer]?.backedUp[worker] = isBackedUp ? 0 : nil
+            if !isBackedUp { news.drained.append(peer) }
+        case .relay(let payload, let peer, let number):
+            guard links[peer]?.number == number else { return }
+            news.output.payloads.append((peer, payload))
+            let bytes = (links[peer]?.relayed[worker] ?? 0) + payload.count
+            let isDue = bytes >= shard.configuration.tickBytesLimit / 2
+            links[peer]?.relayed[worker] = isDue ? 0 : bytes
+            if isDue { tell(.relayed(peer, bytes: bytes), to: worker) }
+        case .resetLink(let peer, let number, let reason):
+            if links[peer]?.number == number { news.resets.append((peer, reason)) }
+        case .live(let isLive, let id):
+            guard var question = questions.removeValue(forKey: id) else { return }
+            question.isLive = zip(question.isLive, isLive).map { $0 || $1 }
+            question.open -= 1
+            if question.open == 0 { question.answer(question.isLive) } else { questions[id] = question }
+        }
+    }
+}

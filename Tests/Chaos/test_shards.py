@@ -1,0 +1,83 @@
+"""Nodes with several shards: their number can change at a restart and differ between nodes, and nothing is lost."""
+import json
+import pathlib
+import subprocess
+
+import pytest
+from conftest import CLUSTER, NODES, OFFSET, ask, discard_cluster, run, wait_for
+from test_chaos import drain, judge
+from test_members import Load, fill
+from test_storm import KINDS
+
+QUEUES = [f"sharded-{number}" for number in range(8)]
+
+
+@pytest.fixture
+def sharded(request, monkeypatch):
+    monkeypatch.setenv("WARREN_SHARDS", "4")
+    run("Cluster/up", "--fresh")
+    yield
+    discard_cluster(request)
+
+
+def shard_threads(node):
+    pid = (CLUSTER / f"node-{node}/pid").read_text().strip()
+    names = [path.read_text().strip() for path in pathlib.Path(f"/proc/{pid}/task").glob("*/comm")]
+    return sorted(name for name in names if name.startswith("shard "))
+
+
+def connections(lower, upper):
+    """Returns the local addresses of the connections that a node has opened to the peer port of a higher one."""
+    listed = subprocess.run(
+        ["ss", "-Htn", "state", "established", "src", f"127.0.0.{lower}", "dst",
+         f"127.0.0.{upper}:{25671 + upper + OFFSET}"], capture_output=True, text=True, check=True)
+    return {line.split()[2] for line in listed.stdout.splitlines()}
+
+
+def is_healthy():
+    return run("Cluster/status", check=False).returncode == 0
+
+
+def under_load(nodes, mark, there, action):
+    """Does something while clients of these nodes publish, and adds what was confirmed to `there`."""
+    load = [Load(node, QUEUES, b"%s%d" % (mark, node)) for node in nodes]
+    wait_for(lambda: all(len(part.gaps) > 50 for part in load), what="load")
+    action()
+    counts = [len(part.gaps) for part in load]
+    wait_for(lambda: all(len(part.gaps) > count + 50 for part, count in zip(load, counts, strict=True)))
+    for part in load:
+        for queue, bodies in part.stop().items():
+            there[queue] += bodies
+
+
+def test_the_number_of_shards_changes_node_by_node(alone):
+    there = fill(QUEUES, 400)
+    for step, (node, shards) in enumerate([(1, 4), (2, 4), (3, 4), (2, 3), (1, 1)]):
+        def restart(node=node, shards=shards):
+            # A crash leaves a log that the next start has to divide differently.
+            run("Cluster/node", node, "kill" if shards == 3 else "stop")
+            run("Cluster/node", node, "start", env={"WARREN_SHARDS": str(shards)})
+            wait_for(is_healthy, seconds=60, what="a healthy cluster")
+
+        under_load([other for other in NODES if other != node], b"s%d" % step, there, restart)
+        assert shard_threads(node) == [f"shard {number}" for number in range(1, shards + 1) if shards > 1]
+        if node == 2:
+            # Heartbeats and the main connection, and one for each shard if both nodes have the same number.
+            expected = 6 if shards == 4 else 2
+            wait_for(lambda expected=expected: len(connections(1, 2)) == expected, what=f"{expected} connections")
+    for node in NODES:
+        def listed(node=node):
+            return {queue["name"]: queue["messages"] for queue in ask("queues/%2F", node)}
+
+        wait_for(lambda: listed() == {queue: len(there[queue]) for queue in QUEUES}, what="the queues' lengths")
+    for queue in QUEUES:
+        judge(there[queue], drain(queue))
+
+
+def test_a_storm_with_four_shards_passes(sharded, tmp_path):
+    report = tmp_path / "storm.json"
+    done = run("Chaos/storm", "--for", 15, "--seed", 2, "--faults", KINDS, "--json", report, check=False, timeout=300)
+    assert done.returncode == 0, done.stdout + done.stderr
+    counts = json.loads(report.read_text())
+    assert counts["ok"] and counts["faults"] >= 2 and counts["confirmed"] > 1000
+    assert all(len(shard_threads(node)) == 4 for node in NODES)
