@@ -8,8 +8,6 @@ package struct DiscoveryReport: Hashable, Sendable {
     package var proposal: [String] = []
     /// What the node has stored; nil before its promise.
     package var record: DiscoveryRecord?
-    /// Whether the node listens for replication traffic.
-    package var isRunning = false
 
     /// The report of a node that has just started.
     package init(name: String, process: UInt64, record: DiscoveryRecord? = nil) {
@@ -18,17 +16,16 @@ package struct DiscoveryReport: Hashable, Sendable {
 
     /// The form in a datagram.
     package var text: String {
-        "node \(name) \(process) \(isRunning)\nproposal \(proposal.joined(separator: " "))\n\(record?.text ?? "")"
+        "node \(name) \(process)\nproposal \(proposal.joined(separator: " "))\n\(record?.text ?? "")"
     }
 
     /// Reads `text`. Returns nil if it is incomplete.
     package init?(text: String) {
         let lines = TextLines(text)
-        guard let node = lines["node"], node.count >= 3, let process = UInt64(node[1]) else { return nil }
+        guard let node = lines["node"], node.count >= 2, let process = UInt64(node[1]) else { return nil }
         self.init(name: node[0], process: process, record: DiscoveryRecord(text: text))
         // A record that cannot be read must not make its node look empty.
         guard record != nil || lines["name"] == nil else { return nil }
         proposal = lines["proposal"] ?? []
-        isRunning = node[2] == "true"
     }
 }

@@ -87,13 +87,19 @@ extension ServerConfiguration {
 
     /// Replaces the nodes with those that discovery has found.
     package mutating func adopt(_ record: DiscoveryRecord) {
-        nodes = record.members.map { name, address in
-            ConfiguredNode(
-                id: NodeID(record.number(of: name)), name: name,
-                address: ListenAddress(host: address.host, port: Int(address.port)))
-        }
-        nodes.sort { $0.id < $1.id }
+        nodes = record.nodes
         nodeName = record.name
         hasNumber = NodeID(record.number(of: record.name))
+    }
+}
+
+extension DiscoveryRecord {
+    /// The members, sorted by number.
+    package var nodes: [ConfiguredNode] {
+        members.map { name, address in
+            ConfiguredNode(
+                id: NodeID(number(of: name)), name: name,
+                address: ListenAddress(host: address.host, port: Int(address.port)))
+        }.sorted { $0.id < $1.id }
     }
 }

@@ -124,10 +124,7 @@ struct Server: Service {
                 }
             }
             tasks.addTask { await certificates.watch(hangups, on: loop, logger: logger) }
-            tasks.addTask {
-                guard let reason = await discovery?.trackMembers(of: node, on: loop) else { return }
-                if !Task.isShuttingDownGracefully { end.yield(.restart(reason)) }
-            }
+            tasks.addTask { await discovery?.trackMembers(of: node, configuration: configuration) }
             try await gracefulShutdown()
             logger.info("stopping")
             try await resources.stop()
@@ -198,11 +195,7 @@ final class RunningNode {
         replication = ReplicationNode(
             store: store, services: [QueueService.self, MQTTStoreService.self], eventLoop: main, otherLoops: others,
             workerLoops: workerLoops, logger: logger)
-        let record = NodeRecord(
-            id: own.id, name: "\(own.name)@\(own.address.host)", store: replication.shard.store,
-            peerAddress: "\(own.address)",
-            clientAddress: own.found(configuration.clientListeners.first(where: \.isRequired)?.address),
-            managementAddress: own.found(configuration.advertisedManagement))
+        let record = configuration.record(of: own, store: replication.shard.store)
         let first = configuration.firstUser
         let user = UserRecord(
             name: first.name, passwordHash: PasswordHash(password: first.password, salt: .random(in: .min ... .max)),
@@ -254,6 +247,14 @@ extension ConfiguredNode {
 }
 
 extension ServerConfiguration {
+    /// Returns this node's entry in the cluster's metadata.
+    func record(of own: ConfiguredNode, store: StoreID) -> NodeRecord {
+        NodeRecord(
+            id: own.id, name: "\(own.name)@\(own.address.host)", store: store, peerAddress: "\(own.address)",
+            clientAddress: own.found(clientListeners.first(where: \.isRequired)?.address),
+            managementAddress: own.found(advertisedManagement))
+    }
+
     func managementLogins() throws(ConfigurationError) -> ManagementLogins {
         let console = managementOptions.consoleLogin
         return ManagementLogins(

@@ -26,11 +26,11 @@ class Cluster:
     """Up to four nodes, which are found through records of one kind."""
 
     def __init__(self, directory):
-        self.directory, self.kind, self.subnet, self.processes = directory, A, 1, {}
+        self.directory, self.kind, self.moved, self.processes = directory, A, set(), {}
         self.servers = {node: NameServer(f"127.0.53.{node}") for node in range(1, 5)}
 
     def host(self, node):
-        return f"fd00::{node}" if self.kind == AAAA else f"127.0.{self.subnet}.{node}"
+        return f"fd00::{node}" if self.kind == AAAA else f"127.0.{2 if node in self.moved else 1}.{node}"
 
     def port(self, node):
         return 25672 + (node if self.kind == SRV else 0)
@@ -77,7 +77,8 @@ class Cluster:
     def until(self, condition):
         deadline = time.monotonic() + 60
         while not condition():
-            assert time.monotonic() < deadline, "\n".join(self.log(node) for node in self.processes)
+            assert time.monotonic() < deadline, "\n".join(
+                line for node in self.processes for line in self.log(node).splitlines() if "login refused" not in line)
             time.sleep(0.05)
 
     def await_log(self, node, text):
@@ -132,7 +133,7 @@ def test_three_nodes_form_one_cluster_in_any_order(nodes, seed):
     nodes.await_one_cluster()
 
 
-def test_a_cluster_restarts_moves_and_grows(nodes):
+def test_a_cluster_restarts_and_grows(nodes):
     nodes.show([1, 2, 3])
     nodes.start(1, 2, 3)
     nodes.await_one_cluster()
@@ -143,23 +144,33 @@ def test_a_cluster_restarts_moves_and_grows(nodes):
     nodes.start(3, 2, 1)
     nodes.await_one_cluster()
 
-    # All addresses change, and DNS shows the new ones only after the nodes have started.
-    nodes.kill(1, 2, 3)
-    nodes.show([1, 2, 3])
-    nodes.subnet = 2
-    nodes.start(1, 2, 3)
-    for node in (1, 2, 3):
-        nodes.await_log(node, "peer discovery is complete")
-    nodes.show([1, 2, 3])
-    nodes.await_one_cluster()
-
     # Node 1 loses its disk and node 4 is new. DNS shows them three nodes, of which one is a member.
     nodes.kill(1)
     shutil.rmtree(nodes.directory / "1")
     nodes.show([1, 2, 4])
     nodes.start(1, 4)
     nodes.await_one_cluster()
-    assert len(nodes.api(1, "vhosts")) == 5
+    assert len(nodes.api(1, "vhosts")) == 4
+
+
+@pytest.mark.parametrize("moved", [{1, 2, 3}, {2, 3}], ids=["all", "two"])
+def test_running_nodes_follow_addresses_that_dns_shows_late(nodes, moved):
+    nodes.show([1, 2, 3])
+    nodes.start(1, 2, 3)
+    nodes.await_one_cluster()
+
+    nodes.kill(*moved)
+    nodes.moved = moved
+    nodes.start(*moved)
+    for node in moved:
+        nodes.await_log(node, "peer discovery is complete")
+    nodes.show([1, 2, 3])
+    nodes.await_one_cluster()
+
+    expected = [f"warren-{node}@{nodes.host(node)}" for node in (1, 2, 3)]
+    for node in (1, 2, 3):
+        nodes.until(lambda: sorted(member["name"] for member in nodes.api(node, "nodes") or []) == expected)
+        assert nodes.log(node).count("data directory opened") == 1
 
 
 def test_a_waiting_node_stops_on_request_or_at_the_retry_limit(nodes):

@@ -132,16 +132,14 @@ struct ClusterSearchTests {
         }
     }
 
-    @Test func trackerReportsAMovedMemberAndDropsARemovedOne() throws {
+    @Test func trackerFollowsAMovedMemberAndDropsARemovedOne() throws {
         var network = Network("abc")
         network.settle("abc", dns: "abc")
         var tracker = MemberTracker(try #require(network.searches["a"]).report)
-        let answers = [Network.address("m"): MemberTracker(try #require(network.searches["b"]).report).report]
-        for round in 1...MemberTracker.roundLimit {
-            let moved = tracker.update(answers: answers, members: [1, 2, 3], connected: [1])
-            #expect(moved == (round == MemberTracker.roundLimit ? "b" : nil))
-        }
-        #expect(tracker.update(answers: answers, members: [1, 2], connected: [1, 2]) == nil)
-        #expect(tracker.report.record?.members == ["a": Network.address("a"), "b": Network.address("m")])
+        let answers = [Network.address("m"): try #require(network.searches["b"]).report]
+        tracker.update(answers: answers, members: [1, 2, 3])
+        #expect(tracker.report.record?.members.mapValues(\.host) == ["a": "a", "b": "m", "c": "c"])
+        tracker.update(answers: answers, members: [1, 2])
+        #expect(tracker.report.record?.members.mapValues(\.host) == ["a": "a", "b": "m"])
     }
 }

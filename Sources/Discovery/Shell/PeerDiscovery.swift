@@ -68,23 +68,29 @@ package final class PeerDiscovery: Sendable {
 
     /// Tracks the members until the task is cancelled.
     ///
-    /// - Parameter cluster: returns the numbers of the nodes in the metadata, and of those that replication reaches.
-    /// - Returns: why the node must restart in order to use new addresses, or nil when cancelled.
+    /// - Parameters:
+    ///   - cluster: returns the numbers of the nodes in the metadata, and of those that replication reaches.
+    ///   - follow: is given the current addresses after each round.
     package func trackMembers(
-        cluster: () async throws -> (members: Set<UInt16>, connected: Set<UInt16>)
-    ) async -> String? {
+        cluster: () async throws -> (members: Set<UInt16>, connected: Set<UInt16>), follow: (DiscoveryRecord) -> Void
+    ) async {
         var tracker = MemberTracker(published.withLock { $0 })
         var isFailing = false
         while !Task.isCancelled {
             let (listed, failure) = await lookUp()
-            let known = tracker.report.record.map { Array($0.members.values) } ?? []
-            let answers = await socket.ask(Set(listed + (failure?.partial ?? []) + known))
+            let known = tracker.report.record?.members ?? [:]
+            let answers = await socket.ask(Set(listed + (failure?.partial ?? []) + known.values))
             guard !Task.isCancelled, let state = try? await cluster() else { break }
-            let moved = tracker.update(answers: answers, members: state.members, connected: state.connected)
+            tracker.update(answers: answers, members: state.members)
+            if let record = tracker.report.record {
+                for (name, address) in record.members where known[name, default: address] != address {
+                    logger.info("\(name) has a new address", metadata: ["address": "\(address)"])
+                }
+                follow(record)
+            }
             do {
                 try publish(tracker.report)
                 isFailing = false
-                if let moved { return "\(moved) has a new address and has not connected to this node" }
             } catch {
                 if !isFailing { logger.warning("\(error)") }
                 isFailing = true
@@ -92,7 +98,6 @@ package final class PeerDiscovery: Sendable {
             let isSettled = !state.members.isEmpty && state.members == state.connected
             try? await Task.sleep(for: .seconds(isSettled ? 5 : 1))
         }
-        return nil
     }
 
     private func publish(_ report: DiscoveryReport) throws(DiscoveryFailure) {

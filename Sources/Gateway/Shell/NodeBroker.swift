@@ -44,7 +44,7 @@ package final class NodeBroker {
     /// As operators named it, or `cluster_name` of the configuration.
     package var clusterName: String { topology.clusterName ?? configuredName }
     private let configuredName: String
-    private let record: NodeRecord
+    private var record: NodeRecord
     private let defaults: TopologyBootstrap
     private let onFailure: (String) -> Void
     private let onRestart: (String) -> Void
@@ -131,6 +131,15 @@ package final class NodeBroker {
                 noteReadiness()
             }
         }
+    }
+
+    /// Updates this node's entry in the metadata if its peer address has changed. The caller repeats the call from time
+    /// to time, so a proposal that fails is not retried here.
+    package func announceAddresses(of record: NodeRecord) {
+        self.record = record
+        guard isAnnounced, !isAnnouncing, topology.node(nodeID)?.peerAddress != record.peerAddress else { return }
+        isAnnouncing = true
+        propose(.registerNode(record)) { [weak self] _ in self?.isAnnouncing = false }
     }
 
     /// The exchange for news of the cluster is there like those that every virtual host has.

@@ -118,7 +118,7 @@ extension ReplicationNode: PeerLinksDelegate {
                     peerAddress: "\(address)", clientAddress: "", managementAddress: "")))
     }
 
-    /// The cluster's nodes are others, or elsewhere: links follow. Where the configuration names a node, that counts.
+    /// Adjusts the links after a change of the cluster's members or of their addresses.
     func followPeers() {
         guard shard.peers.haveChanged else { return }
         shard.peers.haveChanged = false
@@ -139,12 +139,18 @@ extension ReplicationNode: PeerLinksDelegate {
         for endpoint in endpoints where links?.endpoint(of: endpoint.node) != endpoint { links?.add(endpoint) }
     }
 
-    /// Where the other nodes are, as far as anybody has said.
+    /// Dials a peer at this address from now on. An open data connection stays open.
+    package func setAddress(_ address: PeerAddress, of node: NodeID) {
+        guard peerAddresses.updateValue(address, forKey: node) != address else { return }
+        shard.peers.haveChanged = true
+        setNeedsFlush()
+    }
+
+    /// The peers whose addresses are known.
     var endpoints: [PeerEndpoint] {
         shard.peerNodes.compactMap { node in
-            configuration.peers.first { $0.node == node }
-                ?? shard.topology.node(node).flatMap { PeerAddress($0.peerAddress) }
-                .map { PeerEndpoint(node: node, address: $0) }
+            let address = peerAddresses[node] ?? shard.topology.node(node).flatMap { PeerAddress($0.peerAddress) }
+            return address.map { PeerEndpoint(node: node, address: $0) }
         }
     }
 

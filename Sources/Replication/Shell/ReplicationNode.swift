@@ -37,6 +37,8 @@ package final class ReplicationNode {
     /// Its owner; to be set before `start`.
     package weak var delegate: (any ReplicationNodeDelegate)?
 
+    /// The peers' addresses from the configuration or from peer discovery. They take precedence over the metadata.
+    var peerAddresses: [NodeID: PeerAddress]
     /// When nodes last asked to join the cluster.
     var applications: [NodeID: Instant] = [:]
     static let applicationInterval = Interval.seconds(2)
@@ -67,6 +69,7 @@ package final class ReplicationNode {
         eventLoop: any EventLoop, otherLoops: [any EventLoop], workerLoops: [any EventLoop], logger: Logger
     ) {
         self.configuration = configuration
+        peerAddresses = Dictionary(configuration.peers.map { ($0.node, $0.address) }) { first, _ in first }
         self.opening = opening
         self.found = found
         self.knownStores = knownStores

@@ -1,4 +1,5 @@
 import Discovery
+import Gateway
 import Logging
 import NIOCore
 import PeerLink
@@ -16,15 +17,29 @@ extension PeerDiscovery {
             secrets: try configuration.peerSecretTexts(), logger: logger)
     }
 
-    /// Returns why the node must restart, or nil when the task is cancelled.
-    func trackMembers(of node: NIOLoopBound<RunningNode>, on loop: any EventLoop) async -> String? {
+    /// Passes changed addresses to the running node until the task is cancelled.
+    func trackMembers(of node: NIOLoopBound<RunningNode>, configuration: ServerConfiguration) async {
         await trackMembers {
-            try await loop.submit {
+            try await node.eventLoop.submit {
                 let replication = node.value.replication
                 let members = replication.shard.topology.nodes.map(\.id)
                 let connected = (members + replication.shard.peerNodes).filter { replication.isUp($0) }
                 return (members: Set(members.map(\.rawValue)), connected: Set(connected.map(\.rawValue)))
             }.get()
+        } follow: { record in
+            node.eventLoop.execute { node.value.follow(record.nodes, configuration: configuration) }
+        }
+    }
+}
+
+extension RunningNode {
+    fileprivate func follow(_ nodes: [ConfiguredNode], configuration: ServerConfiguration) {
+        for node in nodes {
+            if node.id == replication.shard.node {
+                broker.announceAddresses(of: configuration.record(of: node, store: replication.shard.store))
+            } else {
+                replication.setAddress(node.peerAddress, of: node.id)
+            }
         }
     }
 }
