@@ -1,5 +1,6 @@
 import ArgumentParser
 import Gateway
+import Glibc
 
 @main
 struct Warren: AsyncParsableCommand {
@@ -18,18 +19,32 @@ struct Warren: AsyncParsableCommand {
             ConfigCommand.self, MigrateCommand.self,
         ])
 
-    /// The argument parser quotes the arguments that it cannot use, and one of them may be a URI with a password.
     static func main() async {
+        var status = ExitCode.success
         do {
             var command = try parseAsRoot()
             if var command = command as? any AsyncParsableCommand { try await command.run() } else { try command.run() }
         } catch {
-            let (message, code) = (fullMessage(for: error), exitCode(for: error))
-            guard code != .success, message != message.withoutLogins else { exit(withError: error) }
-            StandardError.write(message.withoutLogins)
-            exit(withError: code)
+            status = exitCode(for: error)
+            report(fullMessage(for: error), isHelp: status == .success)
         }
+        fflush(nil)
+        endProcess(status: status.rawValue)
     }
+
+    private static func report(_ message: String, isHelp: Bool) {
+        guard !message.isEmpty else { return }
+        // The argument parser quotes the arguments that it cannot use, and one of them may be a URI with a password.
+        if isHelp { print(message) } else { StandardError.write(message.withoutLogins) }
+    }
+}
+
+/// Writes the rest of the log and ends the process.
+///
+/// It does not call `exit`, whose handlers free the state of libcrypto and libldap while other threads still use it.
+func endProcess(status: Int32) -> Never {
+    LogThread.finishAll()
+    _exit(status)
 }
 
 extension String {

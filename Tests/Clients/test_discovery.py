@@ -74,12 +74,12 @@ class Cluster:
     def log(self, node):
         return (self.directory / f"{node}.log").read_text()
 
-    def until(self, condition):
+    def until(self, condition, pause=0.05):
         deadline = time.monotonic() + 60
         while not condition():
             assert time.monotonic() < deadline, "\n".join(
                 line for node in self.processes for line in self.log(node).splitlines() if "login refused" not in line)
-            time.sleep(0.05)
+            time.sleep(pause)
 
     def await_log(self, node, text):
         self.until(lambda: text in self.log(node))
@@ -182,3 +182,18 @@ def test_a_waiting_node_stops_on_request_or_at_the_retry_limit(nodes):
     nodes.await_log(1, "peer discovery is waiting")
     nodes.processes[1].terminate()
     assert nodes.processes[1].wait(30) == 0
+
+
+def test_a_node_exits_cleanly_while_it_checks_datagrams(nodes):
+    """The thread that authenticates datagrams uses libcrypto until the process is gone."""
+    nodes.show([1])
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
+        def send_and_poll():
+            for _ in range(100):
+                sender.sendto(bytes(100), (nodes.host(1), nodes.port(1)))
+            return nodes.processes[1].poll() is not None
+
+        for _ in range(20):
+            nodes.start(1, settings=["cluster_formation.discovery_retry_limit=1"])
+            nodes.until(send_and_poll, pause=0)
+            assert nodes.processes[1].returncode == 1, nodes.log(1)

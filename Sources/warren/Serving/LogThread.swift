@@ -75,11 +75,6 @@ final class LogThread: TextOutputStream, @unchecked Sendable {
     /// How long it waits for those who do.
     private static let longestWait: TimeInterval = 10
 
-    /// Has the end of the process, also one by `exit`, wait until everything is written.
-    static func finishAtExit() {
-        atexit { LogThread.finishAll() }
-    }
-
     /// Waits until everything is written, as long as somebody takes it.
     static func finishAll() {
         let end = Date(timeIntervalSinceNow: longestWait)

@@ -28,8 +28,6 @@ enum NodeEnd: Sendable {
             let error = warren_execute("/proc/self/exe", &arguments)
             logger.critical("cannot restart the node: \(String(cString: warren_error_text(error)))")
         }
-        LogThread.finishAll()
-        // `exit` takes down what other threads still use, and one of them may crash on it.
-        _exit(1)
+        endProcess(status: 1)
     }
 }

@@ -24,7 +24,6 @@ extension Logger {
             last.logLevel = .critical
             handlers.append(last)
         }
-        LogThread.finishAtExit()
         return Logger(label: name) { [handlers] _ in MultiplexLogHandler(handlers) }
     }
 }
