@@ -34,11 +34,11 @@ struct NodeOptions: ParsableArguments {
             discussion: "The default is 600 for most commands, and 10 for check and top.", valueName: "seconds"))
     var requestTimeout: Double?
 
-    @Option(help: "User name. The user needs a management tag.")
-    var user = "guest"
+    @Option(help: "User name. The user needs a management tag. (default: guest)")
+    var user: String?
 
-    @Option(help: "The user's password.")
-    var password = "guest"
+    @Option(help: "The user's password. (default: guest)")
+    var password: String?
 
     @Option(
         help: """
@@ -47,10 +47,7 @@ struct NodeOptions: ParsableArguments {
             """)
     var token: String?
 
-    /// The parser does not tell a given `guest` from the default.
-    private var namesUser: Bool {
-        CommandLine.arguments.contains { ["--user", "--password"].contains($0.prefix { $0 != "=" }) }
-    }
+    private var namesUser: Bool { user != nil || password != nil }
 
     var effectiveToken: String? {
         guard token == nil, !namesUser else { return token }
@@ -144,8 +141,8 @@ extension NodeCommand {
             StandardError.write("warren: still waiting for a response from \(names)")
         }
         return ManagementClient(
-            nodes: connection.nodes?.addresses ?? local, user: connection.user,
-            password: connection.password, token: connection.effectiveToken,
+            nodes: connection.nodes?.addresses ?? local, user: connection.user ?? "guest",
+            password: connection.password ?? "guest", token: connection.effectiveToken,
             trust: connection.trust, silenceLimit: connection.requestTimeout.map { .seconds($0) } ?? silenceLimit,
             onSilence: saysThatItWaits ? note : nil)
     }
