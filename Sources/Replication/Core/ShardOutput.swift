@@ -9,6 +9,20 @@ package struct ReadRequest: Sendable {
     package let id: UInt64
     /// Where the entries lie; contiguous by index.
     package let locations: [EntryLocation]
+
+    /// Returns the entries before the first failure, or that failure if there are none.
+    package static func readablePrefix(
+        of results: [Result<Entry, EntryReadFailure>]
+    ) -> Result<[Entry], EntryReadFailure> {
+        var entries: [Entry] = []
+        for result in results {
+            switch result {
+            case .success(let entry): entries.append(entry)
+            case .failure(let failure): return entries.isEmpty ? .failure(failure) : .success(entries)
+            }
+        }
+        return .success(entries)
+    }
 }
 
 /// What a shard asks for at the end of a tick. Nothing in it has happened yet.

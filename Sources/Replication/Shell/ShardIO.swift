@@ -21,7 +21,7 @@ struct ShardIO: Sendable {
         if !output.releases.isEmpty { writer.release(output.releases) }
         for request in output.reads {
             reader.submit(request.locations) { results in
-                let result = Self.readablePrefix(of: results)
+                let result = ReadRequest.readablePrefix(of: results)
                 answer { $0.entryLoader.readCompleted(request.id, result, now: .now) }
             }
         }
@@ -31,20 +31,6 @@ struct ShardIO: Sendable {
                 answer { $0.snapshotJobs.finished(work.id, result, now: .now) }
             }
         }
-    }
-
-    /// Returns the entries before the first failure, or that failure if there are none.
-    private static func readablePrefix(of results: [Result<Entry, EntryReadFailure>]) -> Result<
-        [Entry], EntryReadFailure
-    > {
-        var entries: [Entry] = []
-        for result in results {
-            switch result {
-            case .success(let entry): entries.append(entry)
-            case .failure(let failure): return entries.isEmpty ? .failure(failure) : .success(entries)
-            }
-        }
-        return .success(entries)
     }
 }
 

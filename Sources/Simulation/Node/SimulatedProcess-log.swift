@@ -299,23 +299,15 @@ extension SimulatedProcess {
         thread(after: scaled(.microseconds(100))) { [unowned self] in
             let results = reader.read(request.locations)
             loop(after: .microseconds(5)) { [unowned self] in
-                var entries: [Entry] = []
-                var failure: EntryReadFailure?
-                for (location, result) in zip(request.locations, results) where failure == nil {
-                    switch result {
-                    case .success(let entry): entries.append(entry)
-                    case .failure(let reason):
-                        failure = reason
-                        // An entry that was needed no more, or moved, may have been overwritten meanwhile.
-                        guard !simulation.isSuspect(node),
-                            self.shard.workers.withShard(of: location.group, { $0.lifecycle.isLive([location]) })
-                                == [true]
-                        else { continue }
+                let result = ReadRequest.readablePrefix(of: results)
+                let readable = (try? result.get().count) ?? 0
+                // An entry that was released or moved may have been overwritten since the request.
+                if case .failure(let reason)? = results.dropFirst(readable).first, !simulation.isSuspect(node) {
+                    let location = request.locations[readable]
+                    if self.shard.workers.withShard(of: location.group, { $0.lifecycle.isLive([location]) }) == [true] {
                         return failed("cannot read: \(reason)")
                     }
                 }
-                let result: Result<[Entry], EntryReadFailure> =
-                    if let failure, entries.isEmpty { .failure(failure) } else { .success(entries) }
                 answer(shard) { [unowned self] in shard.entryLoader.readCompleted(request.id, result, now: now) }
             }
         }
