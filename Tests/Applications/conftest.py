@@ -63,7 +63,10 @@ class Cluster:
         return f"amqps://{user}:{password}@{self.options.amqps}/{vhost}"
 
     def consumers(self, queue):
-        return Management(self.options.http).get(path("queues", "/", queue))["consumers"]
+        """The number of consumers; 0 until the queue has been declared."""
+        status, body = Management(self.options.http).request("GET", path("queues", "/", queue))
+        assert status in (200, 404), body
+        return body.get("consumers", 0)
 
     def kill(self, node):
         self._run(self.options.kill, node)

@@ -49,6 +49,8 @@ def test_no_task_is_lost(celery, cluster, tmp_path, request):
     count = request.config.option.tasks
     application = celery(f"db+sqlite:///{tmp_path}/results")
     tasks, chords = application.tasks, {}
+    # Only a worker declares the exchanges for delayed tasks, and it does so before it consumes.
+    wait_for(lambda: cluster.consumers(tasks.NAME) == 1, 60, "the worker")
 
     def publish():
         for number in range(0, count, 10):
