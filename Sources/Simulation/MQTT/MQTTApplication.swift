@@ -214,7 +214,8 @@ final class MQTTApplication {
         checker.subscribing(habits)
         let subscriptions = habits.subscriptions.map { filter, qos in
             var options = SubscriptionOptions(qos: qos)
-            if !habits.wantsRetained { options.retainHandling = .never }
+            // Before MQTT 5.0, the bits of this option are reserved.
+            if !habits.wantsRetained && connection.version == .v5 { options.retainHandling = .never }
             return MQTTSubscription(Bytes(filter), options)
         }
         connection.send { $0.writeSubscribe(.subscribe, 1_000, subscriptions, connection.version) }
