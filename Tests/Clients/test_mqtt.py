@@ -6,6 +6,7 @@ import time
 
 import pytest
 from mqtt_wire import (
+    DISCONNECT,
     NO_LOCAL,
     NO_RETAINED,
     PUBCOMP,
@@ -13,10 +14,13 @@ from mqtt_wire import (
     PUBREL,
     RETAIN_AS_PUBLISHED,
     RETAINED_IF_NEW,
+    SUBACK,
     V5,
     V31,
     V311,
     Will,
+    packet,
+    subscribe_packet,
 )
 from peers import wait_for
 
@@ -305,6 +309,18 @@ def test_a_will_is_published_unless_the_client_disconnects(site, version):
     will = watcher.take()
     assert (will.topic, will.payload, will.qos) == ("will/lost", b"gone", 2)
     assert wait_for(lambda: retained(site, 2, "will/#")) == {"will/lost": b"gone"}
+
+
+@pytest.mark.parametrize("node", [1, 2], ids=["same node", "other node"])
+@pytest.mark.parametrize("code, expected", [(0, [b"later"]), (0x04, [b"gone", b"later"])], ids=["normal", "with will"])
+def test_a_disconnect_behind_other_packets_counts_when_the_client_reconnects(site, node, code, expected):
+    watcher = site.resume(0, "watcher").subscribe("will")
+    old = site.resume(1, "c", will=Will("will"))
+    # Each subscription waits for a commit, so the new connection arrives before the last of them is executed.
+    old.write(b"".join(subscribe_packet(n, [f"t/{n}"], 1) for n in range(1, 501)) + packet(DISCONNECT, bytes([code])))
+    old.expect(SUBACK)
+    site.resume(node, "c", will=Will("will", b"later")).close()
+    assert watcher.payloads(len(expected)) == expected
 
 
 def test_a_client_can_ask_for_its_will_when_it_disconnects(site):

@@ -71,6 +71,12 @@ package final class SerialInput {
         channel.publisher.takeRoom(max(result.nextSize, waiting))
     }
 
+    /// Runs `body` on the input that has not been executed. That is empty within `parse`.
+    package func withWaitingBytes<Value>(_ body: (UnsafeRawBufferPointer) -> Value) -> Value {
+        guard !isParsing && !isClosed else { return body(UnsafeRawBufferPointer(start: nil, count: 0)) }
+        return buffer.withUnsafeBytes { body(UnsafeRawBufferPointer(rebasing: $0[start...])) }
+    }
+
     /// Releases the memory reserved for a frame that is now complete. The publisher reserves it again for a message.
     package func frameIsComplete() {
         guard hasReservation else { return }

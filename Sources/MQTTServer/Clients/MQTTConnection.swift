@@ -120,6 +120,21 @@ package final class MQTTConnection: ProtocolAdapter {
         return true
     }
 
+    /// A valid DISCONNECT packet that has arrived, but waits behind earlier packets.
+    var waitingDisconnect: Disconnect? {
+        guard state == .open, let version else { return nil }
+        return input.withWaitingBytes { bytes in
+            var rest = bytes[...]
+            while let size = try? Packet.size(in: UnsafeRawBufferPointer(rebasing: rest)), size <= rest.count,
+                let packet = try? Packet(UnsafeRawBufferPointer(rebasing: rest.prefix(size)))
+            {
+                if packet.type == .disconnect { return try? Disconnect(packet, version) }
+                rest = rest.dropFirst(size)
+            }
+            return nil
+        }
+    }
+
     // MARK: Operations that wait
 
     /// Holds the following packets back until `finish` is called.

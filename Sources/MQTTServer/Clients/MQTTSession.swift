@@ -258,6 +258,8 @@ final class MQTTSession {
     func closedByStore(_ reason: CloseReason) {
         switch reason {
         case .takenOver:
+            // A client that disconnects and reconnects at once must not get its will published.
+            if let packet = connection.waitingDisconnect, (try? disconnect(packet)) != nil { return }
             connection.fail(MQTTError(.sessionTakenOver, "another connection uses the same client identifier"))
         case .deleted: connection.fail(MQTTError(.administrativeAction, "the session has been deleted"))
         case .nodeLost:
