@@ -168,9 +168,9 @@ def test_running_nodes_follow_addresses_that_dns_shows_late(nodes, moved):
     nodes.await_one_cluster()
 
     expected = [f"warren-{node}@{nodes.host(node)}" for node in (1, 2, 3)]
-    for node in (1, 2, 3):
-        nodes.until(lambda: sorted(member["name"] for member in nodes.api(node, "nodes") or []) == expected)
-        assert nodes.log(node).count("data directory opened") == 1
+    nodes.until(lambda: all(
+        sorted(member["name"] for member in nodes.api(node, "nodes") or []) == expected for node in (1, 2, 3)))
+    assert [nodes.log(node).count("data directory opened") for node in (1, 2, 3)] == [1, 1, 1]
 
 
 def test_a_waiting_node_stops_on_request_or_at_the_retry_limit(nodes):

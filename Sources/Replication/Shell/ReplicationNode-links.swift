@@ -141,16 +141,19 @@ extension ReplicationNode: PeerLinksDelegate {
 
     /// Dials a peer at this address from now on. An open data connection stays open.
     package func setAddress(_ address: PeerAddress, of node: NodeID) {
-        guard peerAddresses.updateValue(address, forKey: node) != address else { return }
+        let endpoint = PeerEndpoint(node: node, address: address)
+        guard !configuration.peers.contains(endpoint) else { return }
+        configuration.peers = configuration.peers.filter { $0.node != node } + [endpoint]
         shard.peers.haveChanged = true
         setNeedsFlush()
     }
 
-    /// The peers whose addresses are known.
+    /// The peers whose addresses are known. A configured or discovered address takes precedence over the metadata.
     var endpoints: [PeerEndpoint] {
         shard.peerNodes.compactMap { node in
-            let address = peerAddresses[node] ?? shard.topology.node(node).flatMap { PeerAddress($0.peerAddress) }
-            return address.map { PeerEndpoint(node: node, address: $0) }
+            configuration.peers.first { $0.node == node }
+                ?? shard.topology.node(node).flatMap { PeerAddress($0.peerAddress) }
+                .map { PeerEndpoint(node: node, address: $0) }
         }
     }
 

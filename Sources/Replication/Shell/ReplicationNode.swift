@@ -11,8 +11,8 @@ import Topology
 /// Confined to its event loop. All inputs of one turn of the loop share a tick: the shard's work is collected and done
 /// once at its end.
 package final class ReplicationNode {
-    /// What the node was told at start.
-    package let configuration: NodeConfiguration
+    /// What the node was told at start. Only the peers' addresses change later.
+    package internal(set) var configuration: NodeConfiguration
     /// The main shard. `Shard.workers` leads to the others.
     package let shard: Shard
     /// What opening the store found, and how long it took.
@@ -37,8 +37,6 @@ package final class ReplicationNode {
     /// Its owner; to be set before `start`.
     package weak var delegate: (any ReplicationNodeDelegate)?
 
-    /// The peers' addresses from the configuration or from peer discovery. They take precedence over the metadata.
-    var peerAddresses: [NodeID: PeerAddress]
     /// When nodes last asked to join the cluster.
     var applications: [NodeID: Instant] = [:]
     static let applicationInterval = Interval.seconds(2)
@@ -69,7 +67,6 @@ package final class ReplicationNode {
         eventLoop: any EventLoop, otherLoops: [any EventLoop], workerLoops: [any EventLoop], logger: Logger
     ) {
         self.configuration = configuration
-        peerAddresses = Dictionary(configuration.peers.map { ($0.node, $0.address) }) { first, _ in first }
         self.opening = opening
         self.found = found
         self.knownStores = knownStores
