@@ -16,11 +16,9 @@ final class LogInbox: Sendable {
     func completed(_ completions: [LogCompletion]) {
         let workers = workers.withLock { $0 }
         guard !workers.isEmpty else { return completedOnMainShard(completions) }
-        for number in 0...workers.count {
-            let own = completions.filter { ShardLayout.shard(ofTicket: $0.ticket) == number }
-            if own.isEmpty { continue }
-            if number == 0 { completedOnMainShard(own) } else { workers[number - 1].completed(own) }
-        }
+        let parts = ShardLayout.divide(completions, workers: workers.count)
+        if !parts[0].isEmpty { completedOnMainShard(parts[0]) }
+        for (worker, own) in zip(workers, parts.dropFirst()) where !own.isEmpty { worker.completed(own) }
     }
 
     private func completedOnMainShard(_ completions: [LogCompletion]) {

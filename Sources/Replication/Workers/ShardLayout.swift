@@ -1,3 +1,4 @@
+package import LogStore
 package import Primitives
 
 /// Assigns the groups of a node to its shards.
@@ -25,6 +26,13 @@ package struct ShardLayout: Hashable, Sendable {
 
     /// Returns the number of the shard that has submitted a ticket to the node log.
     package static func shard(ofTicket ticket: UInt64) -> Int { Int(ticket >> ticketShift) }
+
+    /// Returns the completions of each shard in their original order. The index is the shard's number.
+    package static func divide(_ completions: [LogCompletion], workers: Int) -> [[LogCompletion]] {
+        var parts = [[LogCompletion]](repeating: [], count: workers + 1)
+        for completion in completions { parts[shard(ofTicket: completion.ticket)].append(completion) }
+        return parts
+    }
 
     static func firstTicket(of shard: Int) -> UInt64 { UInt64(shard) << ticketShift + 1 }
 }

@@ -165,13 +165,13 @@ extension SimulatedProcess {
         writeBegan = nil
         lastWrite = now
         log.isShortOfSpace = lacksSegments
-        var completions = log.frameDurable(frame)
-        for completion in completions { simulation.checker.synced(completion.ticket, on: shard.store) }
-        for worker in workers {
-            let own = completions.filter { ShardLayout.shard(ofTicket: $0.ticket) == worker.shard.number }
-            if !own.isEmpty { worker.add { [unowned self] in $0.shard.logCompleted(own, now: now) } }
+        let durable = log.frameDurable(frame)
+        for completion in durable { simulation.checker.synced(completion.ticket, on: shard.store) }
+        let parts = ShardLayout.divide(durable, workers: workers.count)
+        for (worker, own) in zip(workers, parts.dropFirst()) where !own.isEmpty {
+            worker.add { [unowned self] in $0.shard.logCompleted(own, now: now) }
         }
-        completions.removeAll { ShardLayout.shard(ofTicket: $0.ticket) > 0 }
+        let completions = parts[0]
         let relocations = log.takeRelocations()
         if !completions.isEmpty || !relocations.isEmpty {
             loop(after: .microseconds(5)) { [unowned self] in
