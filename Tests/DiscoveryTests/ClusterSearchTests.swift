@@ -138,8 +138,8 @@ struct ClusterSearchTests {
         var tracker = MemberTracker(try #require(network.searches["a"]).report)
         let answers = [Network.address("m"): try #require(network.searches["b"]).report]
         tracker.update(answers: answers, members: [1, 2, 3])
-        #expect(tracker.report.record?.members.mapValues(\.host) == ["a": "a", "b": "m", "c": "c"])
+        #expect(tracker.report.record?.members == ["a": "a", "b": "m", "c": "c"].mapValues(Network.address))
         tracker.update(answers: answers, members: [1, 2])
-        #expect(tracker.report.record?.members.mapValues(\.host) == ["a": "a", "b": "m"])
+        #expect(tracker.report.record?.members == ["a": Network.address("a"), "b": Network.address("m")])
     }
 }
