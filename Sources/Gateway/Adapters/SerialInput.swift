@@ -71,7 +71,7 @@ package final class SerialInput {
         channel.publisher.takeRoom(max(result.nextSize, waiting))
     }
 
-    /// Runs `body` on the input that has not been executed. That is empty within `parse`.
+    /// Runs `body` on the input that has not been executed. While frames are being parsed, `body` gets no bytes.
     package func withWaitingBytes<Value>(_ body: (UnsafeRawBufferPointer) -> Value) -> Value {
         guard !isParsing && !isClosed else { return body(UnsafeRawBufferPointer(start: nil, count: 0)) }
         return buffer.withUnsafeBytes { body(UnsafeRawBufferPointer(rebasing: $0[start...])) }

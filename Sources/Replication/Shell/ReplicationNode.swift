@@ -157,14 +157,14 @@ package final class ReplicationNode {
     private func take(_ report: WorkerReport) {
         let news = shard.workers.take(report, frame: io.writer.lastFrame, now: .now)
         for (peer, payload) in news.output.payloads { links?.send(payload, to: peer) }
-        // Before the worker is told that it may relay more.
+        // The worker must learn of a backed-up link before it is told that it may relay more.
         if !news.output.payloads.isEmpty { noteBackedUpLinks() }
         deliver(news.output)
         for peer in news.drained { delegate?.observe(.linkDrained(peer)) }
         for (peer, reason) in news.resets { links?.reset(peer, reason) }
         setNeedsFlush()
         guard report.byteCount > 0 else { return }
-        // Behind the flush.
+        // This task runs after the flush, which posts the gateways' reaction to the worker.
         eventLoop.execute { [window = workers[report.shard - 1].reports, bytes = report.byteCount] in
             window.handled(bytes)
         }
