@@ -82,6 +82,12 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
     case mqtt = "mqtt"
     /// Messages in the format of AMQP 1.0, consumers with credit, and annotations of returned messages.
     case amqp10 = "amqp_1_0"
+    /// Queues follow the sixth version of their rules.
+    case orderedRetries = "queue_rules_6"
+    /// Queues that are declared without a type from then on have the defaults of RabbitMQ's classic queues.
+    case untypedQueueDefaults = "classic_defaults_for_untyped_queues"
+    /// A deleted queue confirms no more messages, even on nodes that have not learned of the deletion.
+    case fencedDeletions = "fenced_queue_deletions"
 
     /// From which level on it is there.
     package var level: FeatureLevel {
@@ -98,6 +104,7 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
         case .partialPartitions, .storeHistories, .queueBacklogBytes, .pausedDeliveries, .untypedQueuePolicies,
             .virtualHostHistory, .streams, .links, .mqtt, .amqp10:
             FeatureLevel(known: 11)
+        case .orderedRetries, .untypedQueueDefaults, .fencedDeletions: FeatureLevel(known: 12)
         }
     }
 
@@ -128,6 +135,9 @@ package enum ClusterFeature: String, Hashable, Sendable, CaseIterable {
         case .links: "Shovels and federation links run, and queues drop the messages that a link sends twice"
         case .mqtt: "MQTT clients can connect, and their sessions and retained messages are replicated"
         case .amqp10: "AMQP 1.0 clients can connect, and their messages are stored as they arrived"
+        case .orderedRetries: "Retries keep their order, and blocked dead letters do not delay other dead letters"
+        case .untypedQueueDefaults: "New queues without a type have the defaults of RabbitMQ's classic queues"
+        case .fencedDeletions: "Nodes in a minority confirm no messages for a queue that the majority has deleted"
         case .pausedDeliveries: "Messages for a client that is not reading stay on their queue's leader"
         case .conditionalChanges: "Concurrent changes to one object through different nodes do not overwrite each other"
         }
