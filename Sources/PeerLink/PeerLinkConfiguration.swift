@@ -65,6 +65,10 @@ package struct PeerLinkConfiguration: Sendable {
         self.secrets = secrets
     }
 
+    /// Equal on two nodes whose workers host the same groups. The low byte is the number of workers. The high byte
+    /// names the function that assigns groups to them: 0 for the modulo of release 0.2.0, and 1 for a hash.
+    var layout: UInt16 { workers == 0 ? 0 : 0x100 | UInt16(workers) }
+
     /// What this node says of itself when a connection opens.
     ///
     /// - Parameter attempt: counts the connections of the process.
@@ -78,7 +82,7 @@ package struct PeerLinkConfiguration: Sendable {
             identity: identity, cluster: cluster, kind: kind, secrets: secrets, listen: listen, nonce: nonce.take())
         parameters.features = features
         parameters.found = found
-        if kind == .data { parameters.lane = UInt16(workers) }
+        if kind == .data { parameters.lane = layout }
         parameters.attempt = attempt
         return parameters
     }

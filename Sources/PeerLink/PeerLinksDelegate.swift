@@ -20,6 +20,8 @@ package enum LinkDownReason: Hashable, Sendable {
     case newIncarnation(Incarnation)
     /// Nothing was heard for `PeerLinkLimits.silentLinkTimeout` after the node was suspected of silence.
     case silent
+    /// The connection delivered nothing although the peer's heartbeats arrived; see `ConnectionWatchdog`.
+    case unresponsive
     /// A worker's own connection did not open in time.
     case workerUnreachable
     /// The caller closed it or removed the peer.
@@ -41,6 +43,7 @@ extension LinkDownReason: CustomStringConvertible {
         case .replaced: "a newer connection replaced it"
         case .newIncarnation: "the peer was restarted"
         case .silent: "the peer stopped sending heartbeats"
+        case .unresponsive: "a connection delivered nothing although heartbeats arrived; check for a firewall"
         case .workerUnreachable: "the connection of a shard could not be opened"
         case .closed: "this node closed it"
         case .shutdown: "this node is shutting down"

@@ -63,7 +63,7 @@ final class FakePeer: ChannelInboundHandler {
         let input = unwrapInboundIn(data)
         do {
             for frame in try read(Array(input.readableBytesView), step: max(input.readableBytes, 1), with: &reader) {
-                guard frame.kind != .message, frame.kind != .farewell else { continue }
+                guard ![.message, .farewell, .heartbeat].contains(frame.kind) else { continue }
                 var step = handshake.receive(frame)
                 if case .authenticated = step.outcome {
                     step = handshake.accept(bootstrap: Bytes("fake"))

@@ -14,6 +14,7 @@ package enum PeerFrameKind: UInt8, Sendable {
     case farewell = 5
     /// A message of the caller, or a chunk of one.
     case message = 6
+    /// A `Heartbeat`, or an empty ping on a data connection.
     case heartbeat = 7
 }
 

@@ -61,9 +61,9 @@ package struct HandshakeStep: Sendable {
 /// later frames of a data connection have only a checksum, and need TLS against an attacker on the path.
 package struct PeerHandshake: Sendable {
     /// The protocol versions of this build. In 2 the first chunk of a message tells the length of the whole. In 3
-    /// frames are signed and proofs cover the certificates. The hellos carry these ranges and the proofs cover the
-    /// hellos, so nobody on the path can force an older version.
-    package static let protocols: ClosedRange<UInt16> = 1...3
+    /// frames are signed and proofs cover the certificates. In 4 data connections carry pings. The hellos carry these
+    /// ranges and the proofs cover the hellos, so nobody on the path can force an older version.
+    package static let protocols: ClosedRange<UInt16> = 1...4
     private static let firstSigningVersion: UInt16 = 3
 
     /// The DER encodings of the two certificates of a TLS connection, as one side sees them.

@@ -45,7 +45,7 @@ struct PeerHello: Hashable, Sendable {
     /// The protocol versions that the sender speaks.
     var protocols: ClosedRange<UInt16>
     var kind: PeerConnectionKind
-    /// On a main data connection, the number of the sender's workers. On a worker's connection, that worker's number.
+    /// On a main data connection, `PeerLinkConfiguration.layout`. On a worker's connection, that worker's number.
     var lane: UInt16
     var cluster: ClusterID?
     var identity: PeerIdentity

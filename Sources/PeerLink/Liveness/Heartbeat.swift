@@ -22,12 +22,14 @@ package struct Heartbeat: Hashable, Sendable {
     package var frame: UInt64?
     /// The sender's clock; nil when it is of an older version, or says no frame.
     package var wall: WallTime?
+    /// The sender's `cluster.failure_timeout`; nil for an older release, and without `wall`.
+    package var failureTimeout: Interval?
 
     /// Collects what a heartbeat says.
     package init(
         node: NodeID, incarnation: Incarnation, sequence: UInt64, sentAt: Instant, diskAge: Interval = .zero,
         loopAge: Interval = .zero, digest: UInt64 = 0, frame: UInt64? = nil,
-        wall: WallTime? = nil
+        wall: WallTime? = nil, failureTimeout: Interval? = nil
     ) {
         self.node = node
         self.incarnation = incarnation
@@ -38,6 +40,7 @@ package struct Heartbeat: Hashable, Sendable {
         self.digest = digest
         self.frame = frame
         self.wall = wall
+        self.failureTimeout = failureTimeout
     }
 
     /// Appends the fields, little-endian.
@@ -51,7 +54,9 @@ package struct Heartbeat: Hashable, Sendable {
         writer.write(digest)
         guard let frame else { return }
         writer.write(frame)
-        if let wall { writer.write(wall.milliseconds) }
+        guard let wall else { return }
+        writer.write(wall.milliseconds)
+        if let failureTimeout { writer.write(failureTimeout.nanoseconds) }
     }
 
     /// Reads the fields; throws `DecodingFailure` when they are not all there.
@@ -65,5 +70,6 @@ package struct Heartbeat: Hashable, Sendable {
         digest = try reader.read()
         if !reader.isAtEnd { frame = try reader.read(UInt64.self) }
         if !reader.isAtEnd { wall = WallTime(milliseconds: try reader.read()) }
+        if !reader.isAtEnd { failureTimeout = Interval(nanoseconds: try reader.read()) }
     }
 }

@@ -10,7 +10,7 @@ package struct LivenessConfiguration: Hashable, Sendable {
     package var maximumSilence = Interval.seconds(1)
     /// A reported age of an fdatasync that raises suspicion.
     package var diskStall = Interval.seconds(1)
-    /// A reported age of a loop's last turn that raises suspicion.
+    /// A reported age of a loop's last turn that raises suspicion. `LoopStallThreshold` adapts it.
     package var loopStall = Interval.seconds(1)
     /// How far past its turn the detector may come before it counts as having stood still itself.
     package var ownDelay = Interval.milliseconds(50)
@@ -27,6 +27,8 @@ package struct LivenessConfiguration: Hashable, Sendable {
     package init(timeout: Interval) {
         minimumSilence = timeout
         maximumSilence = max(maximumSilence, timeout)
+        diskStall = max(diskStall, timeout)
+        loopStall = max(loopStall, timeout)
         // Longer timeouts keep the interval, because the peers may be configured with a shorter one.
         interval = Interval(nanoseconds: min(timeout, Self.defaultTimeout).nanoseconds / 4)
     }

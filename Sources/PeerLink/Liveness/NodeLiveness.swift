@@ -23,6 +23,7 @@ package struct NodeLiveness: Sendable {
         /// Until then gaps are what is left of an outage, and teach nothing about the next one.
         var settlesUntil = Instant.zero
         var window = ArrivalWindow()
+        var loopStall = LoopStallThreshold()
     }
 
     /// The times in force.
@@ -62,6 +63,12 @@ package struct NodeLiveness: Sendable {
 
     /// Time since the last sign of life.
     package func silence(of node: NodeID, now: Instant) -> Interval { peer(node).map { now - $0.lastHeard } ?? .zero }
+
+    /// Whether a node's heartbeats are arriving and report that its event loops keep up.
+    package func isResponsive(_ node: NodeID, now: Instant) -> Bool {
+        guard let peer = peer(node), let arrival = peer.lastHeartbeat, let report = peer.report else { return false }
+        return max(now - arrival, report.loopAge) < ConnectionWatchdog.interval
+    }
 
     /// The silence from which `node` would be suspected now.
     package func threshold(of node: NodeID, now: Instant) -> Interval {
@@ -177,7 +184,7 @@ package struct NodeLiveness: Sendable {
     private mutating func judge(
         _ heartbeat: Heartbeat, gap: Interval?, at index: Int, now: Instant, into verdicts: inout [LivenessVerdict]
     ) {
-        let stall = stall(in: heartbeat)
+        let stall = stall(in: heartbeat, at: index, now: now)
         switch peers[index].status {
         case .up, .unknown:
             if let gap, now >= peers[index].settlesUntil {
@@ -202,7 +209,11 @@ package struct NodeLiveness: Sendable {
                     peers[index].window.record(gap, now: now, configuration: configuration)
                     peers[index].window.falseAlarm(now: now, configuration: configuration)
                 }
-            case .neverHeard, .diskStall, .loopStall:
+            case .loopStall(let length):
+                if stall == nil {
+                    peers[index].loopStall.stallEnded(after: length, now: now, configuration: configuration)
+                }
+            case .neverHeard, .diskStall:
                 break
             }
             guard recovers else { return }
@@ -215,10 +226,10 @@ package struct NodeLiveness: Sendable {
         }
     }
 
-    private func stall(in heartbeat: Heartbeat) -> SuspicionReason? {
+    private func stall(in heartbeat: Heartbeat, at index: Int, now: Instant) -> SuspicionReason? {
         if heartbeat.diskAge >= configuration.diskStall { return .diskStall(heartbeat.diskAge) }
-        if heartbeat.loopAge >= configuration.loopStall { return .loopStall(heartbeat.loopAge) }
-        return nil
+        let threshold = peers[index].loopStall.value(now: now, configuration: configuration)
+        return heartbeat.loopAge >= threshold ? .loopStall(heartbeat.loopAge) : nil
     }
 
     /// Changes the belief, and says so unless the node was suspected already. That its process has ended is news in any

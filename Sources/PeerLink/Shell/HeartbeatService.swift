@@ -243,6 +243,12 @@ package final class HeartbeatService: Sendable {
     /// Whether a process has called less of its log durable than it had before.
     package func isRewound(_ process: PeerIdentity) -> Bool { withShared { $0.witness.isRewound(process) } }
 
+    /// See `NodeLiveness.isResponsive`.
+    func isResponsive(_ node: NodeID) -> Bool {
+        let now = MonotonicClock.now()
+        return withShared { $0.liveness.isResponsive(node, now: now) }
+    }
+
     /// Time since the node's last sign of life.
     package func silence(of node: NodeID) -> Interval {
         let now = MonotonicClock.now()

@@ -144,8 +144,8 @@ final class HeartbeatThread {
                 node: configuration.identity.node, incarnation: configuration.identity.incarnation,
                 sequence: peers[index].sequence, sentAt: now, diskAge: diskAge, loopAge: loopAge,
                 digest: service.sources.digest(peers[index].node), frame: lastFrame,
-                wall: service.sources.wall())
-            var payload = ByteWriter(capacity: 64)
+                wall: service.sources.wall(), failureTimeout: configuration.liveness.minimumSilence)
+            var payload = ByteWriter(capacity: 80)
             heartbeat.encode(into: &payload)
             if !connection.send(PeerFrame(kind: .heartbeat, payload: payload.take())) { lost(connection, now: now) }
         }

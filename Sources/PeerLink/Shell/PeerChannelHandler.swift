@@ -35,7 +35,9 @@ final class PeerChannelHandler: ChannelInboundHandler {
     private var trouble: String?
     /// The far side did not answer any more, which says nothing of its process.
     private var isUnanswered = false
+    /// Ends the handshake, and later runs the watchdog.
     private var timeout: Scheduled<Void>?
+    private var watchdog = ConnectionWatchdog()
     private var context: ChannelHandlerContext?
     private var pending = ByteBuffer()
     /// Bytes of `pending` and of what was written since the last flush.
@@ -187,6 +189,24 @@ final class PeerChannelHandler: ChannelInboundHandler {
         context.writeAndFlush(wrapOutboundOut(buffer), promise: nil)
     }
 
+    // MARK: - Pings
+
+    private func scheduleWatchdog() {
+        timeout = context?.eventLoop.assumeIsolated().scheduleTask(in: ConnectionWatchdog.delay) { self.runWatchdog() }
+    }
+
+    private func runWatchdog() {
+        guard let node = peer?.identity.node else { return }
+        if watchdog.tick(received: bytesReceived, isPeerResponsive: owner.heartbeats.isResponsive(node)) {
+            return fail(.unresponsive, text: "")
+        }
+        scheduleWatchdog()
+        guard bufferedBytes == 0 else { return flush() }
+        var writer = ByteWriter()
+        PeerFrame(kind: .heartbeat, payload: Bytes()).encode(into: &writer)
+        write(writer.take())
+    }
+
     // MARK: - Closing
 
     /// Ends the connection from this side. The owner is not called any more.
@@ -289,6 +309,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
             } catch {
                 throw .payload(error)
             }
+        case .heartbeat where peer.sendsPings && frame.payload.isEmpty: break
         default:
             throw .unexpected(frame.kind)
         }
@@ -343,6 +364,7 @@ final class PeerChannelHandler: ChannelInboundHandler {
             phase = .open(peer)
             reader.limit = PeerFrame.maximumPayload
             timeout?.cancel()
+            if peer.sendsPings { scheduleWatchdog() }
             owner.linkOpened(self, peer, bootstrap: bootstrap)
         case .refused(let refusal): fail(.closed, text: "refused: \(refusal)")
         case .refusedByPeer(let refusal):
@@ -350,4 +372,12 @@ final class PeerChannelHandler: ChannelInboundHandler {
             fail(.closed, text: "refused by the peer: \(refusal)")
         }
     }
+}
+
+extension AuthenticatedPeer {
+    fileprivate var sendsPings: Bool { version >= 4 }
+}
+
+extension ConnectionWatchdog {
+    static var delay: TimeAmount { .nanoseconds(Int64(interval.nanoseconds)) }
 }

@@ -6,6 +6,7 @@ import Primitives
 /// What a `PeerChannelHandler` needs of the object that owns its connection. All calls come on the event loop.
 protocol PeerConnectionOwner: AnyObject {
     var configuration: PeerLinkConfiguration { get }
+    var heartbeats: HeartbeatService { get }
     /// What the peer is told at the end of the handshake.
     var bootstrap: Bytes { get }
 

@@ -77,10 +77,10 @@ extension PeerLinks: PeerConnectionOwner {
         peers[index].link = handler
         peers[index].linkedAt = MonotonicClock.now()
         logger.info("connected to \(name(of: node)) (\(peer.identity))")
-        if peer.lane != configuration.workers {
+        if peer.lane != configuration.layout {
             logger.info(
-                "\(name(of: node)) has another number of shards, so one thread relays all traffic to it",
-                metadata: ["own": "\(max(configuration.workers, 1))", "peer": "\(max(peer.lane, 1))"])
+                "\(name(of: node)) has another number of shards or an older release, so one thread relays its traffic",
+                metadata: ["own": "\(max(configuration.workers, 1))", "peer": "\(max(peer.lane & 0xFF, 1))"])
         }
         // The verdict on the new process precedes its link.
         heartbeats.connected(peer, handler.target == nil ? .accepted(from: handler.remoteHost) : .dialled)

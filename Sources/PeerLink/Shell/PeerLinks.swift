@@ -30,6 +30,8 @@ package struct PeerStatus: Hashable, Sendable {
     package var traffic: PeerTraffic
     /// Why the last attempt to connect failed, while there is no link.
     package var trouble: String?
+    /// The peer's `cluster.failure_timeout`, if its heartbeats report it.
+    package var failureTimeout: Interval?
 }
 
 /// The node's links to its peers: one data connection each, on one event loop, beside the heartbeats.
@@ -70,7 +72,7 @@ package final class PeerLinks {
     }
 
     let logger: Logger
-    let heartbeats: HeartbeatService
+    package let heartbeats: HeartbeatService
     /// Sorted by node.
     var peers: [Peer] = []
     /// Accepted connections that have not proved who they are.
@@ -209,10 +211,10 @@ package final class PeerLinks {
         index(of: node).flatMap { peers[$0].link?.peer?.identity }
     }
 
-    /// Returns the route for the workers' connections of the open link; nil unless both nodes have the same number.
+    /// Returns the route for the workers' connections of the open link; nil unless both nodes have the same layout.
     package func route(to node: NodeID) -> PeerRoute? {
         guard let index = index(of: node), let link = peers[index].link, let peer = link.peer,
-            configuration.workers > 0, peer.lane == configuration.workers
+            configuration.workers > 0, peer.lane == configuration.layout
         else { return nil }
         guard link.target != nil else { return PeerRoute(peer: peer.identity, attempt: peer.attempt) }
         return PeerRoute(peer: peer.identity, attempt: link.number, address: peers[index].dialled)
@@ -242,7 +244,8 @@ package final class PeerLinks {
             PeerStatus(
                 endpoint: peer.endpoint, liveness: heartbeats.status(of: peer.endpoint.node),
                 silence: heartbeats.silence(of: peer.endpoint.node),
-                linked: peer.link?.peer?.identity, traffic: peer.link?.traffic ?? PeerTraffic(), trouble: peer.trouble)
+                linked: peer.link?.peer?.identity, traffic: peer.link?.traffic ?? PeerTraffic(), trouble: peer.trouble,
+                failureTimeout: lastHeartbeat(of: peer.endpoint.node)?.failureTimeout)
         }
     }
 

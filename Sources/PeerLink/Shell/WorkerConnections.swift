@@ -27,12 +27,14 @@ package final class WorkerConnections {
         var unsent: [Bytes] = []
         var unsentBytes = 0
         var timeout: Scheduled<Void>?
+        var opening = ConnectionWatchdog()
         var redialDelay = WorkerConnections.redialDelay
 
         init(_ route: PeerRoute) { self.route = route }
     }
 
     let configuration: PeerLinkConfiguration
+    let heartbeats: HeartbeatService
     package weak var delegate: (any WorkerConnectionsDelegate)?
     private let worker: Int
     private let eventLoop: any EventLoop
@@ -41,7 +43,10 @@ package final class WorkerConnections {
     private var strangers: [PeerChannelHandler] = []
     private var isStopped = false
 
-    package init(worker: Int, configuration: PeerLinkConfiguration, eventLoop: any EventLoop) {
+    package init(
+        worker: Int, configuration: PeerLinkConfiguration, heartbeats: HeartbeatService, eventLoop: any EventLoop
+    ) {
+        self.heartbeats = heartbeats
         self.worker = worker
         self.configuration = configuration
         self.eventLoop = eventLoop
@@ -55,11 +60,22 @@ package final class WorkerConnections {
         guard let route, !isStopped else { return }
         let connection = Connection(route)
         connections.append(connection)
-        let limit = TimeAmount.nanoseconds(Int64(configuration.limits.handshakeTimeout.nanoseconds))
-        connection.timeout = eventLoop.assumeIsolated().scheduleTask(in: limit) { [weak self] in
-            self?.fail(connection, .workerUnreachable)
-        }
+        awaitOpening(connection)
         dial(connection)
+    }
+
+    /// Fails a connection that does not open although both nodes have the time for its handshake.
+    private func awaitOpening(_ connection: Connection) {
+        connection.timeout = eventLoop.assumeIsolated().scheduleTask(in: ConnectionWatchdog.delay) { [weak self] in
+            guard let self, connection.open == nil, connections.contains(where: { $0 === connection }) else { return }
+            if connection.opening.tick(
+                received: 0, isPeerResponsive: heartbeats.isResponsive(connection.route.peer.node))
+            {
+                fail(connection, .workerUnreachable)
+            } else {
+                awaitOpening(connection)
+            }
+        }
     }
 
     /// Takes over an accepted connection whose preamble has named this worker.
@@ -165,7 +181,7 @@ extension WorkerConnections: PeerConnectionOwner {
         guard let connection = connections.first(where: { $0.attempt === handler }) else { return }
         connection.attempt = nil
         eventLoop.assumeIsolated().scheduleTask(in: connection.redialDelay) { [weak self] in self?.dial(connection) }
-        connection.redialDelay = connection.redialDelay * 2
+        connection.redialDelay = min(connection.redialDelay * 2, ConnectionWatchdog.delay)
     }
 
     func linkOpened(_ handler: PeerChannelHandler, _ peer: AuthenticatedPeer, bootstrap: Bytes) {

@@ -219,7 +219,9 @@ extension ReplicationNode {
         links.delegate = self
         self.links = links
         link.limits.backedUpBytes = min(link.limits.backedUpBytes, configuration.shard.tickBytesLimit)
-        for (place, worker) in workers.enumerated() { worker.start(number: place + 1, links: link) }
+        for (place, worker) in workers.enumerated() {
+            worker.start(number: place + 1, links: link, heartbeats: links.heartbeats)
+        }
         do throws(SocketFailure) {
             try links.start { [workers] descriptor, number in workers[number - 1].adopt(descriptor) }
         } catch {

@@ -58,9 +58,10 @@ final class WorkerLoop: @unchecked Sendable {
     }
 
     /// Must be called before the first batch is posted.
-    func start(number: Int, links: PeerLinkConfiguration) {
+    func start(number: Int, links: PeerLinkConfiguration, heartbeats: HeartbeatService) {
         eventLoop.execute { [self] in
-            connections = WorkerConnections(worker: number, configuration: links, eventLoop: eventLoop)
+            connections = WorkerConnections(
+                worker: number, configuration: links, heartbeats: heartbeats, eventLoop: eventLoop)
             connections?.delegate = self
         }
     }
