@@ -39,6 +39,13 @@ import Testing
         #expect(returns.next == .distantFuture)
     }
 
+    @Test(arguments: [2, 3, 4, 8], 1...8)
+    func queuesThatAreAFixedStepApartSpreadOverTheShards(shards: Int, step: Int) {
+        let layout = ShardLayout(shards: shards)
+        let hosts = (0..<16 * shards).map { layout.shard(of: GroupID(UInt64(11 + $0 * step))) }
+        for shard in 1...shards { #expect((12...20).contains(hosts.count { $0 == shard })) }
+    }
+
     @Test func aLateCopyNeedsOnlyWhatWasCommittedWhenItsLeaderWasFirstHeard() {
         var late = LateCopies()
         let group = GroupID(5)

@@ -20,8 +20,12 @@ package struct ShardLayout: Hashable, Sendable {
     }
 
     /// Returns the number of the shard that hosts a group.
+    ///
+    /// Group numbers are indices of the metadata log, so an application's queues are often a fixed step apart.
+    /// Fibonacci hashing spreads such sequences evenly. Another function needs another `PeerLinkConfiguration.layout`.
     package func shard(of group: GroupID) -> Int {
-        workers == 0 || group == .topology ? 0 : 1 + Int(group.rawValue % UInt64(workers))
+        guard workers > 0, group != .topology else { return 0 }
+        return 1 + Int((group.rawValue &* 0x9E37_79B9_7F4A_7C15).multipliedFullWidth(by: UInt64(workers)).high)
     }
 
     /// Returns the number of the shard that has submitted a ticket to the node log.
