@@ -9,7 +9,8 @@ extension ClusterReport {
     package var text: String {
         let title = "Cluster \(overview["cluster_name"]?.text ?? ""), as seen by \(view.names[view.observer])"
         var sections = [title.printable, nodeTable]
-        let notes = readinessNotes + setAsideNotes + clockNotes + unstartedLinkNotes + failedLinkNotes
+        let notes = [readinessNotes, setAsideNotes, clockNotes, timeoutNotes, unstartedLinkNotes, failedLinkNotes]
+            .joined()
         sections += notes.map { $0.printable.wrapped(to: Self.width) }
         if let course = ClusterCourse.table(overview) { sections.append(course.text) }
         if !page.queues.isEmpty {
@@ -80,6 +81,19 @@ extension ClusterReport {
                 + "release or an import stored the definitions without effect. Review them with "
                 + "'warren \(command) list', then use 'warren \(command) resume' or 'warren \(command) delete'."
         }
+    }
+
+    private var timeoutNotes: [String] {
+        var timeouts: [String: Int64] = [:]
+        for link in nodes.flatMap({ $0["cluster_links"]?.array ?? [] }) {
+            if let timeout = link["failure_timeout"]?.integer { timeouts[link.nodeName] = timeout }
+        }
+        guard Set(timeouts.values).count > 1 else { return [] }
+        let values = timeouts.sorted { $0.key < $1.key }.map { "\($0.value) ms on \(view.names[$0.key])" }
+        return [
+            "cluster.failure_timeout differs between the nodes: \(values.joined(separator: ", ")). A failover can take "
+                + "as long as the highest value."
+        ]
     }
 
     /// Smaller differences between clocks have no noticeable effect.

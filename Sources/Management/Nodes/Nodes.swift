@@ -62,7 +62,8 @@ struct Nodes {
             NodeLink(
                 name: name(of: peer.endpoint.node, in: broker.topology), recv_bytes: peer.traffic.received,
                 send_bytes: peer.traffic.sent, pending_bytes: peer.traffic.buffered,
-                silence_microseconds: peer.silence.nanoseconds / 1_000)
+                silence_microseconds: peer.silence.nanoseconds / 1_000,
+                failure_timeout: peer.failureTimeout.map { $0.nanoseconds / 1_000_000 })
         }
     }
 
@@ -93,6 +94,8 @@ package struct NodeLink: Codable, Hashable, Sendable {
     package var pending_bytes: Int
     /// Since the other node was last heard.
     package var silence_microseconds: UInt64
+    /// The other node's `cluster.failure_timeout` in milliseconds; nil if its release does not report it.
+    package var failure_timeout: UInt64?
 }
 
 /// What only a node itself knows of it, in RabbitMQ's JSON.

@@ -305,6 +305,18 @@ extension ReplicationNode: PeerLinksDelegate {
             }
             shard.clock.receive(heartbeat.wall, sequence: heartbeat.sequence, from: peer, now: .now)
             shard.leaders.receive(digest: heartbeat.digest, from: peer, now: .now)
+            if let timeout = heartbeat.failureTimeout { compare(failureTimeout: timeout, of: peer) }
         }
+    }
+
+    private func compare(failureTimeout timeout: Interval, of peer: NodeID) {
+        let own = configuration.liveness.minimumSilence
+        guard peerTimeouts.updateValue(timeout, forKey: peer) != timeout, timeout != own else { return }
+        logger.warning(
+            "a peer has another cluster.failure_timeout; a failover can take as long as the highest value",
+            metadata: [
+                "node": "\(peer)", "own_ms": "\(own.nanoseconds / 1_000_000)",
+                "peer_ms": "\(timeout.nanoseconds / 1_000_000)",
+            ])
     }
 }
