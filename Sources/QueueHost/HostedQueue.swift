@@ -67,6 +67,7 @@ final class HostedQueue: HostedMachine {
     var refersToNothing: Bool { inPlace(&machine) { $0.isEmpty } }
     var nextTimeout: WallTime? { inPlace(&machine) { $0.nextTimeout } }
     var servesOtherNodes: Bool { true }
+    var hasClients: Bool { inPlace(&machine) { $0.sessionCount > 0 } }
     /// Consumers of a stream read from followers, which should learn of a commit at once.
     var isUrgent: Bool { stream != nil && inPlace(&machine) { $0.isStream } }
 

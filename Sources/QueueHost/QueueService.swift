@@ -112,6 +112,7 @@ package final class QueueService: MachineService {
         if !host.hasReplica(of: group) && host.topology.isDeleted(group) {
             answers.append((message.gateway, .groupGone))
         } else {
+            host.expediteElection(of: group)
             let leader = host.leaderHint(for: group)
             LeaderPort.disown(message, term: leader.term, hint: leader.node, into: &answers)
         }

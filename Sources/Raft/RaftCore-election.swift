@@ -215,6 +215,13 @@ extension RaftCore {
         }
     }
 
+    /// Whether `node` has not answered the current round of this replica's campaign.
+    public func awaitsVote(of node: NodeID) -> Bool {
+        guard let position = configuration.position(of: node) else { return false }
+        return role == .preCandidate && !preVotes.hasAnswer(of: position)
+            || role == .candidate && !votes.hasAnswer(of: position)
+    }
+
     /// Asks `node` again, when it has not answered the round that runs.
     mutating func repeatRequest(to node: NodeID, into ready: inout RaftReady) {
         guard let position = configuration.position(of: node) else { return }

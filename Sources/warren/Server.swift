@@ -173,6 +173,7 @@ struct Server: Service {
             secrets: try configuration.peerSecrets())
         result.mayHaveJoiners = endpoints.isEmpty && configuration.hasPeerSecret
         result.shard = configuration.shard
+        result.shard.fit(failureTimeout: configuration.failureTimeout)
         result.scrub = configuration.scrub
         result.liveness = LivenessConfiguration(timeout: configuration.failureTimeout)
         return result

@@ -22,11 +22,25 @@ import Topology
         nodes[1].balancer.handOver(now: nodes.now)
         nodes.advance(milliseconds: 50)
         nodes[1].balancer.revive(now: nodes.now)
-        nodes.advance(milliseconds: 500)
+        nodes.advance(milliseconds: 3_000)
         #expect(leader() != NodeID(1))
 
         nodes[1].balancer.reclaimLeaderships(now: nodes.now)
         nodes.advance(milliseconds: 500)
         #expect(leader() == NodeID(1))
+    }
+
+    /// No node fails or returns here, so only the preferred leader's own request can bring the queue back.
+    @Test func aLeadershipReturnsAfterAnElectionWithoutANodeFailure() throws {
+        var configuration = ShardConfiguration()
+        configuration.leaderReturnDelay = .milliseconds(100)
+        let nodes = ToyNodes.withHost(configuration)
+        let queue = try nodes.queue()
+        nodes.advance(milliseconds: 300)
+        nodes[1].nodeStalled(now: nodes.now)
+        nodes.advance(milliseconds: 200)
+        #expect([2, 3].contains(nodes.server(of: queue)))
+        nodes.advance(milliseconds: 1_500)
+        #expect(nodes.server(of: queue) == 1)
     }
 }

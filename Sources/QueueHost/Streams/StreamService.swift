@@ -84,6 +84,7 @@ package final class StreamService {
     }
 
     func refuse(_ question: StreamQuestion, group: GroupID) {
+        host.expediteElection(of: group)
         reply(.unavailable(leader: host.leaderHint(for: group).node), to: question, group: group)
     }
 

@@ -32,6 +32,10 @@ struct GroupRound {
         next = min(next, time)
     }
 
+    mutating func postpone(by delay: Interval) {
+        if !groups.isEmpty { next = next + delay }
+    }
+
     mutating func take(due now: Instant) -> [GroupID] {
         guard next <= now else { return [] }
         defer { self = GroupRound() }

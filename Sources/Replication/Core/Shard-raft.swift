@@ -176,18 +176,14 @@ extension Shard {
     }
 
     private func leaderChanged(_ replica: Replica, to leader: NodeID?) {
-        let isLaterTerm = replica.raft.term > replica.election.term
         if leader == nil, let last = replica.knownLeader { replica.election.lastLeader = (last, now) }
         leaders.setLeader(of: replica, from: replica.knownLeader, to: leader)
         if leader == nil { campaigns.noteLeaderless(replica) } else { campaigns.noteLed(replica) }
         if leader == nil {
-            if replica.election.campaignAt == nil {
-                campaigns.scheduleAfterLeaderLoss(replica, hasVoted: isLaterTerm && replica.raft.vote != nil)
-            }
+            if replica.election.campaignAt == nil { campaigns.scheduleAfterLeaderLoss(replica) }
         } else {
             if leader != node { replica.election.lastLeader = nil }
-            replica.election.campaignAt = nil
-            campaigns.end(replica.group)
+            balancer.leaderElected(replica)
             // Campaigns against a suspected leader that still answers keep backing off.
             if leader == node || !(leader.flatMap { peers[$0]?.isSuspected } ?? false) { replica.election.attempts = 0 }
         }
@@ -304,6 +300,7 @@ extension Shard {
         }
         step(replica, incoming: entries) { $0.receive(message, from: node, configurations: configurations, into: &$1) }
         if case .appendReply(let reply) = message, !reply.mayVote { membership.noteVoteless(node, replica) }
+        if replica.knownLeader == nil { campaigns.received(message, from: node, replica) }
     }
 
     /// A Raft message and the entries behind it, which must be those that it announces.

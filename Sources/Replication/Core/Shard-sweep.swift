@@ -1,6 +1,27 @@
 import Primitives
 import Raft
 
+/// The timeouts of one sweep. When thousands of groups are active, answers are late because the nodes are busy.
+/// Retransmissions and elections would add to that load, so the timeouts grow with the number of groups.
+private struct SweepTimeouts {
+    /// See `ShardConfiguration.stallLimit`.
+    let stall: Interval
+    /// For an append that a commit or a read is waiting for.
+    let quorumRetransmission: Interval
+    /// For an append that the quorum does not need.
+    let spareRetransmission: Interval
+    /// The addition to the time until the next sweep.
+    let pause: Interval
+
+    init(activeGroups: Int, _ configuration: ShardConfiguration) {
+        let load = UInt64(1 + activeGroups * configuration.shards / 256)
+        stall = configuration.stallLimit * min(load, 8)
+        quorumRetransmission = configuration.retransmitAfter * min(load, 8)
+        spareRetransmission = configuration.retransmitAfter * load
+        pause = configuration.sweepInterval * (load / 8)
+    }
+}
+
 // One timer serves all groups with recent activity. Idle groups cost nothing.
 extension Shard {
     /// Includes the replica in the next sweep.
@@ -11,10 +32,13 @@ extension Shard {
     }
 
     func sweep() {
-        for group in agenda.sweep.take(due: now) {
+        let groups = agenda.sweep.take(due: now)
+        let timeouts = SweepTimeouts(activeGroups: groups.count, configuration)
+        defer { agenda.sweep.postpone(by: timeouts.pause) }
+        for group in groups {
             guard let replica = replicas[group] else { continue }
             replica.listed.isActive = false
-            if let leadership = replica.leadership { sweepLeader(replica, leadership) }
+            if let leadership = replica.leadership { sweepLeader(replica, leadership, timeouts) }
             snapshotTaker.takeIfWorthwhile(replica)
             if !replica.damaged.isEmpty {
                 repair.requestEntries(replica)
@@ -25,15 +49,16 @@ extension Shard {
         }
     }
 
-    private func sweepLeader(_ replica: Replica, _ leadership: Leadership) {
+    private func sweepLeader(_ replica: Replica, _ leadership: Leadership, _ timeouts: SweepTimeouts) {
         balancer.abortIfTimedOut(replica)
         if leadership.awaitsSuccessor { balancer.handOver(replica) }
         membership.remindVotelessMembers(replica)
         if replica.raft.needsCommitBroadcast { step(replica) { $0.broadcastCommit(into: &$1) } }
-        if replica.raft.hasUncommitted || replica.raft.hasPendingReads {
+        let awaitsQuorum = replica.raft.hasUncommitted || replica.raft.hasPendingReads
+        if awaitsQuorum {
             stayActive(replica)
             // A sole voter keeps leading with a slow disk, because nobody could replace it.
-            guard now - leadership.lastProgress < configuration.stallLimit || replica.isAlone else {
+            guard now - leadership.lastProgress < timeouts.stall || replica.isAlone else {
                 step(replica) { $0.quorumLost(into: &$1) }
                 return
             }
@@ -53,7 +78,7 @@ extension Shard {
                 replica.followers.heard[peer] = now
                 continue
             }
-            if now - heard >= configuration.retransmitAfter {
+            if now - heard >= (awaitsQuorum ? timeouts.quorumRetransmission : timeouts.spareRetransmission) {
                 replica.followers.heard[peer] = now
                 retransmit(replica, to: peer)
             }

@@ -189,7 +189,6 @@ package final class Shard {
         guard let replica = replicas.removeValue(forKey: group) else { return }
         service(for: replica.founding.kind)?.replicaRemoved(group)
         readiness.replicaRemoved(group)
-        campaigns.end(group)
         membership.end(replica)
         leaders.setLeader(of: replica, from: replica.knownLeader, to: nil)
         campaigns.noteLed(replica)

@@ -77,6 +77,13 @@ package struct ShardConfiguration: Sendable {
     /// once, and its disk backlog also needs room for new entries.
     package var catchUpLimit: Int { shardShare(of: backlogLimit / 4) }
 
+    /// One shard's share of `campaignLimit`.
+    var shardCampaignLimit: Int { max(campaignLimit / shards, min(campaignLimit, 64)) }
+
+    /// Keeps leaders in place through a fault that is too short for a suspicion. TCP doubles its pauses, so a
+    /// connection can stay silent for twice as long as the network has failed.
+    package mutating func fit(failureTimeout: Interval) { stallLimit = max(stallLimit, failureTimeout * 2) }
+
     /// Divides a bound on the traffic to one peer among the shards, as long as each can still fill a fast network.
     private func shardShare(of bytes: Int) -> Int { max(bytes / shards, min(bytes, 2 << 20)) }
 

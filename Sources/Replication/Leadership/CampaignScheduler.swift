@@ -1,4 +1,4 @@
-import Primitives
+package import Primitives
 import Raft
 
 /// What `CampaignScheduler` needs of its shard.
@@ -10,24 +10,50 @@ protocol CampaignSchedulerHost: ShardContext {
     var balancer: LeadershipBalancer { get }
 
     func hearsMajority(_ replica: Replica) -> Bool
+    func reaches(_ other: NodeID) -> Bool
+    func reachableVoters(of replica: Replica) -> [NodeID]
     func step(_ replica: Replica, _ body: (inout RaftCore, inout RaftReady) -> Void)
     func note(_ event: JournalEvent)
 }
 
 /// Decides when the replicas without a leader ask for votes.
+///
+/// If more groups lack a leader than may campaign at once, the shard is in a *mass election*. Groups with clients then
+/// go first, idle groups use only a part of the window, and no request is repeated while it is waiting for its answer.
 package final class CampaignScheduler {
-    /// How long the other nodes get for an election before a draining node takes part.
-    private static let drainingDelay = Interval.seconds(1)
+    /// How long the other nodes get for an election before a draining node or a damaged former leader takes part.
+    private static let yieldDelay = Interval.seconds(1)
+    /// A request for a vote counts as lost after this time plus `loadDelay`.
+    private static let answerTimeout = Interval.seconds(1)
+    /// Groups on standby campaign when the other nodes have won no election for this long.
+    private static let standbyDelay = Interval.milliseconds(250)
+    /// No group stays on standby for longer than this.
+    private static let standbyLimit = Interval.seconds(15)
 
     private unowned let shard: any CampaignSchedulerHost
+    private let limit: Int
+    private let idleLimit: Int
     private var deadlines = DeadlineQueue<GroupID>()
-    private var window: CampaignWindow
+    // Due campaigns that wait for room in the window, by priority. Those that are no longer due are skipped.
+    private var urgent = Ring<GroupID>()
+    private var idle = Ring<GroupID>()
+    /// Idle groups that another node should lead.
+    private var standby = Ring<(group: GroupID, since: Instant)>()
+    private var standbyUntil = Instant.zero
+    private var window = CampaignWindow()
+    private var electionTime = ElectionTime()
     private var leaderless = LeaderlessGroups()
 
     init(_ shard: any CampaignSchedulerHost) {
         self.shard = shard
-        window = CampaignWindow(limit: shard.configuration.campaignLimit)
+        limit = shard.configuration.shardCampaignLimit
+        idleLimit = max(limit / 4, 1)
     }
+
+    var isMassElection: Bool { leaderless.count > idleLimit && shard.workers.isEmpty }
+
+    /// The additional time that a candidate gets while elections are slow.
+    private var loadDelay: Interval { electionTime.value(at: shard.now) * 2 }
 
     // MARK: Scheduling
 
@@ -39,20 +65,26 @@ package final class CampaignScheduler {
         let count = replica.descriptor.members.count
         let rank = UInt64((position + count - preferred) % count)
         schedule(
-            replica, campaignAfter: shard.configuration.startDelay + shard.configuration.rankStep * rank + jitter())
+            replica,
+            campaignAfter: shard.configuration.startDelay + (shard.configuration.rankStep + loadDelay) * rank + jitter()
+        )
     }
 
     /// Schedules the campaign of a replica that has lost its leader. The successor of rank k waits for k steps.
-    ///
-    /// - Parameter hasVoted: the replica has voted for a candidate, which is given time to win.
-    func scheduleAfterLeaderLoss(_ replica: Replica, hasVoted: Bool = false) {
+    func scheduleAfterLeaderLoss(_ replica: Replica) {
         guard replica.election.attempts == 0 else {
             schedule(replica, campaignAfter: retryDelay(replica))
             return
         }
+        // This leader may have stalled on an entry that it cannot read. Its longer log would win every election.
+        if !replica.damaged.isEmpty, !replica.isAlone, replica.election.lastLeader?.node == shard.node {
+            return schedule(replica, campaignAfter: Self.yieldDelay)
+        }
         let rank = min(UInt64(replica.raft.successorRank), UInt64(replica.descriptor.members.count))
-        // A replica that has much to apply before it can serve lets the others go first.
-        let courtesy = replica.isCatchingUp || hasVoted ? shard.configuration.rankStep * 4 : .zero
+        // A replica that has much to apply before it can serve lets the others go first. The target of a transfer has
+        // just asked for votes.
+        let isWaiting = replica.isCatchingUp || replica.raft.role == .candidate
+        let courtesy = isWaiting ? shard.configuration.rankStep * 4 + loadDelay : .zero
         schedule(
             replica, campaignAfter: courtesy + (rank == 0 ? .zero : shard.configuration.rankStep * rank + jitter()))
     }
@@ -69,32 +101,77 @@ package final class CampaignScheduler {
 
     /// Returns how long after an unsuccessful campaign the next one starts.
     private func retryDelay(_ replica: Replica) -> Interval {
-        let base = replica.election.attempts <= 3 ? shard.configuration.rankStep : shard.configuration.campaignRetry
-        return base + Interval(nanoseconds: shard.random.next(below: base.nanoseconds))
+        let attempts = replica.election.attempts
+        var base = attempts <= 3 ? shard.configuration.rankStep : shard.configuration.campaignRetry
+        if isMassElection, replica.group != .topology {
+            base = shard.configuration.campaignRetry * (1 << UInt64(min(attempts, isUrgent(replica) ? 2 : 5)))
+        }
+        return loadDelay + base + Interval(nanoseconds: shard.random.next(below: base.nanoseconds))
     }
 
-    // MARK: Campaigning
+    // MARK: Priorities
 
     /// When the next replica asks for votes.
     var nextDeadline: Instant {
-        guard window.isFull else { return deadlines.next }
-        return min(
-            max(deadlines.next, window.nextEnd),
-            shard.replicas[.topology]?.election.campaignAt ?? .distantFuture)
+        if urgent.isEmpty && idle.isEmpty && standby.isEmpty { return deadlines.next }
+        let room = max(window.nextRoom(below: urgent.isEmpty ? idleLimit : limit), shard.now)
+        return min(deadlines.next, urgent.isEmpty && idle.isEmpty ? max(room, standbyEnd) : room)
     }
 
     func runTimers() {
         window.expire(now: shard.now)
-        // The metadata group does not wait for room, because everything else depends on it.
-        if window.isFull, let metadata = shard.replicas[.topology] { run(metadata) }
-        while !window.isFull, let group = deadlines.pop(due: shard.now) {
-            if let replica = shard.replicas[group] { run(replica) }
+        while let group = deadlines.pop(due: shard.now) {
+            if let replica = dueReplica(group) { enqueue(replica) }
+        }
+        while window.count < limit, let group = urgent.popFirst() {
+            if let replica = dueReplica(group) { run(replica) }
+        }
+        while window.count < idleLimit, let group = idle.popFirst() {
+            guard let replica = dueReplica(group) else { continue }
+            if isFirstChoice(replica) {
+                run(replica)
+            } else {
+                if standby.isEmpty { extendStandby() }
+                standby.append((group, shard.now))
+            }
+        }
+        while window.count < idleLimit, standbyEnd <= shard.now, let next = standby.popFirst() {
+            if let replica = dueReplica(next.group) { run(replica) }
         }
     }
 
-    /// Asks for votes if the campaign is due and can succeed.
+    private func dueReplica(_ group: GroupID) -> Replica? {
+        shard.replicas[group].flatMap { $0.election.campaignAt ?? .distantFuture <= shard.now ? $0 : nil }
+    }
+
+    private func enqueue(_ replica: Replica) {
+        // The metadata group does not wait for room, because everything else depends on it.
+        guard replica.group != .topology else { return run(replica) }
+        if isMassElection, window.contains(replica.group), awaitsAnswer(replica) {
+            return schedule(replica, campaignAfter: retryDelay(replica))
+        }
+        window.end(replica.group)
+        if !isMassElection || isUrgent(replica) { urgent.append(replica.group) } else { idle.append(replica.group) }
+    }
+
+    private func isUrgent(_ replica: Replica) -> Bool { replica.election.isExpedited || replica.hasClients }
+
+    /// Whether this node should lead the group. Electing the preferred leader saves a second election for its return.
+    private func isFirstChoice(_ replica: Replica) -> Bool {
+        let preferred = replica.descriptor.preferredLeader
+        return shard.reaches(preferred) ? preferred == shard.node : replica.raft.successorRank == 0
+    }
+
+    private var standbyEnd: Instant {
+        standby.first.map { min(standbyUntil, $0.since + Self.standbyLimit) } ?? .distantFuture
+    }
+
+    private func extendStandby() { standbyUntil = shard.now + Self.standbyDelay + loadDelay }
+
+    // MARK: Campaigning
+
+    /// Asks for votes if the campaign can succeed.
     private func run(_ replica: Replica) {
-        guard let deadline = replica.election.campaignAt, deadline <= shard.now else { return }
         replica.election.campaignAt = nil
         guard replica.knownLeader == nil, replica.raft.canCampaign, !replica.reception.isInstalling else {
             return
@@ -108,16 +185,16 @@ package final class CampaignScheduler {
         // entries.
         if shard.balancer.isDraining, !replica.isAlone, replica.election.attempts == 0 {
             replica.election.attempts = 1
-            return schedule(replica, campaignAfter: Self.drainingDelay)
+            return schedule(replica, campaignAfter: Self.yieldDelay)
         }
         // Without a majority a campaign is useless. The next node that comes up schedules it again.
         guard shard.hearsMajority(replica) else { return }
         replica.election.attempts += 1
+        replica.election.roundBegan = shard.now
         shard.step(replica) { $0.campaign(into: &$1) }
         guard !replica.isLeader else { return }
-        let delay = retryDelay(replica)
-        window.begin(replica.group, until: shard.now + delay)
-        schedule(replica, campaignAfter: delay)
+        window.begin(replica.group, until: shard.now + Self.answerTimeout + loadDelay)
+        schedule(replica, campaignAfter: retryDelay(replica))
     }
 
     /// Lets the preferred leader of a new group campaign in the tick that creates it, so that its vote is synced
@@ -129,12 +206,43 @@ package final class CampaignScheduler {
             return schedule(replica, campaignAfter: .zero)
         }
         replica.election.attempts += 1
+        if !replica.isAlone { replica.election.roundBegan = shard.now }
         shard.step(replica) { $0.firstCampaign(into: &$1) }
         if !replica.isLeader { schedule(replica, campaignAfter: retryDelay(replica)) }
     }
 
-    /// Frees the group's room in the window, because it has a leader or was removed.
-    func end(_ group: GroupID) { window.end(group) }
+    /// Moves a group without a leader ahead of the idle ones, because a client is waiting for it.
+    package func expedite(_ group: GroupID) {
+        guard shard.hosts(group) else { return shard.workers.run(for: group) { $0.campaigns.expedite(group) } }
+        guard let replica = shard.replicas[group], replica.knownLeader == nil, !replica.election.isExpedited else {
+            return
+        }
+        replica.election.isExpedited = true
+        if dueReplica(group) != nil { urgent.append(group) }
+    }
+
+    /// Follows the election of a group without a leader, after its core has handled a message.
+    func received(_ message: RaftMessage, from node: NodeID, _ replica: Replica) {
+        switch message {
+        case .preVote(let request):
+            // The sender cannot win without this replica's entries, and may have clients.
+            if (request.lastTerm, request.lastIndex) < (replica.raft.lastTerm, replica.raft.lastIndex) {
+                expedite(replica.group)
+            }
+        case .vote(let request) where request.term == replica.raft.term && replica.raft.vote == node:
+            // The candidate gets time to win.
+            replica.election.roundBegan = shard.now
+            let delay = shard.configuration.rankStep * 4 + loadDelay + jitter()
+            if replica.election.campaignAt ?? .zero < shard.now + delay { schedule(replica, campaignAfter: delay) }
+        case .preVoteReply, .voteReply:
+            if window.contains(replica.group), !awaitsAnswer(replica) { window.end(replica.group) }
+        default: break
+        }
+    }
+
+    private func awaitsAnswer(_ replica: Replica) -> Bool {
+        shard.reachableVoters(of: replica).contains { replica.raft.awaitsVote(of: $0) }
+    }
 
     // MARK: Groups without a leader
 
@@ -150,7 +258,12 @@ package final class CampaignScheduler {
 
     /// The group knows its leader, or was removed.
     func noteLed(_ replica: Replica) {
+        window.end(replica.group)
+        replica.election.campaignAt = nil
+        replica.election.isExpedited = false
+        if let began = replica.election.roundBegan.take() { electionTime.record(shard.now - began, now: shard.now) }
         guard replica.election.isLeaderless else { return }
+        if !replica.isLeader { extendStandby() }
         replica.election.isLeaderless = false
         countGroup(isLeaderless: false)
     }

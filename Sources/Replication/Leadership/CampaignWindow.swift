@@ -1,26 +1,24 @@
 import Primitives
 
-/// Groups that ask for votes now. Where thousands have lost their leaders, the others wait for their turn: if all asked
-/// at once, votes would come later than the next attempt, and elect nobody, for ever.
+/// The groups whose elections are under way. Their number is limited: if thousands of groups asked for votes at once,
+/// the answers would arrive after the next attempts had begun, and nobody would be elected.
 struct CampaignWindow {
-    private let limit: Int
-    /// By when their campaigns count as lost.
+    /// When each election is given up.
     private var open: [GroupID: Instant] = [:]
     private var ends = DeadlineQueue<GroupID>()
 
-    init(limit: Int) { self.limit = limit }
+    var count: Int { open.count }
 
-    var isFull: Bool { open.count >= limit }
+    func contains(_ group: GroupID) -> Bool { open[group] != nil }
 
-    /// When there is room again, should nobody win.
-    var nextEnd: Instant { ends.next }
+    /// Returns when there may next be fewer than `limit` elections, unless one ends earlier.
+    func nextRoom(below limit: Int) -> Instant { count < limit ? .zero : ends.next }
 
     mutating func begin(_ group: GroupID, until end: Instant) {
         open[group] = end
         ends.insert(group, at: end)
     }
 
-    /// The group has a leader, or is gone.
     mutating func end(_ group: GroupID) {
         if !open.isEmpty { open[group] = nil }
     }

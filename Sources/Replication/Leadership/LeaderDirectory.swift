@@ -95,7 +95,9 @@ package final class LeaderDirectory {
     package func receive(digest: UInt64, from node: NodeID, now: Instant) {
         shard.now = now
         guard let peer = shard.peers[node], !peer.isForeign else { return }
-        let timeout = peer.isLinked ? Self.mismatchTimeout : Self.mismatchTimeout * 8
+        // A comparison visits every replica on both nodes, so it is rarer when there are many.
+        let size = UInt64(1 + (shard.replicas.count + shard.workers.leaders.replicaCount) / 5_000)
+        let timeout = Self.mismatchTimeout * max(size, peer.isLinked ? 1 : 8)
         let difference = digest ^ nodeDigests(for: node).believed
         if shard.peers[node]?.mismatch.lasts(difference, patience: timeout, now: now) ?? false {
             compareGroups(with: node)

@@ -30,6 +30,8 @@ package struct LeaderReturns {
     }
 
     var hasGroups: Bool { !groups.isEmpty }
+    /// Whether more than one round of groups is waiting. A search for further groups would find these again.
+    var isBusy: Bool { groups.count > LeaderReturns.atOnce }
 
     package mutating func add(_ due: [GroupID], now: Instant) {
         for group in due { groups.append(group) }

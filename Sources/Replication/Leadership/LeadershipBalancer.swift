@@ -27,17 +27,31 @@ package final class LeadershipBalancer {
 
     private unowned let shard: any LeadershipBalancerHost
     private var returns = LeaderReturns()
+    private var claims = LeadershipClaims()
     private var connectivity = Connectivity()
+    /// The leaderships that a draining node has yet to hand over, and the transfers that are under way.
+    private var undrained = Ring<GroupID>()
+    private var drainWindow = CampaignWindow()
     /// The node hands its leaderships over, and takes new ones only if no other node does.
     package private(set) var isDraining = false
 
     init(_ shard: any LeadershipBalancerHost) { self.shard = shard }
 
-    var nextDeadline: Instant { min(returns.next, connectivity.nextReview) }
+    var nextDeadline: Instant {
+        let next = min(returns.next, min(claims.next, connectivity.nextReview))
+        guard !undrained.isEmpty else { return next }
+        return min(next, max(drainWindow.nextRoom(below: shard.configuration.shardCampaignLimit), shard.now))
+    }
 
     /// Returns due leaderships to their preferred leaders, or moves them to better connected voters.
     func runTimers() {
+        continueDraining()
+        if claims.next <= shard.now { renewClaims() }
         while let peer = returns.popNode(due: shard.now) {
+            guard !returns.isBusy else {
+                returns.retry(peer, at: shard.now + Self.returnRetry)
+                continue
+            }
             let wanted = shard.allReplicas.filter { isPreferred(peer, by: $0) }
             let due = wanted.filter { isDue($0, for: peer) }
             returns.add(due.map(\.group), now: shard.now)
@@ -90,6 +104,7 @@ package final class LeadershipBalancer {
         shard.stayActive(replica)
         guard shard.now >= end else { return }
         replica.leadership?.transferEndsAt = nil
+        if let target = replica.raft.transferTarget, isPreferred(target, by: replica) { scheduleReturn(of: target) }
         replica.raft.abortTransfer()
         shard.enqueue(replica)
     }
@@ -112,7 +127,23 @@ package final class LeadershipBalancer {
         shard.now = now
         isDraining = true
         shard.workers.tell(.handOver)
-        for replica in shard.allReplicas where replica.isLeader { handOver(replica) }
+        claims.isSuspended = true
+        guard undrained.isEmpty else { return }
+        let led = shard.allReplicas.filter(\.isLeader)
+        for replica in led.filter(\.hasClients) + led.filter({ !$0.hasClients }) { undrained.append(replica.group) }
+        continueDraining()
+    }
+
+    /// Each transfer is an election, so only a limited number run at a time.
+    private func continueDraining() {
+        drainWindow.expire(now: shard.now)
+        while !undrained.isEmpty, drainWindow.count < shard.configuration.shardCampaignLimit {
+            guard let group = undrained.popFirst(), let replica = shard.replicas[group], replica.isLeader else {
+                continue
+            }
+            handOver(replica)
+            if let end = replica.leadership?.transferEndsAt { drainWindow.begin(group, until: end) }
+        }
     }
 
     func handOver(_ replica: Replica) {
@@ -123,11 +154,12 @@ package final class LeadershipBalancer {
         if let successor { transfer(replica, to: successor) }
     }
 
-    /// Ends the draining.
+    /// Ends the draining. The leaderships stay where they are until `reclaimLeaderships(now:)`.
     package func revive(now: Instant) {
         shard.now = now
         guard isDraining else { return }
         isDraining = false
+        undrained = Ring()
         shard.workers.tell(.revive)
         for replica in shard.allReplicas where replica.knownLeader == nil { shard.campaigns.scheduleFirst(replica) }
     }
@@ -140,9 +172,46 @@ package final class LeadershipBalancer {
     /// Asks the other nodes to return this node's preferred leaderships, as they would after a restart.
     package func reclaimLeaderships(now: Instant) {
         shard.now = now
+        claims.isSuspended = false
+        shard.workers.tell(.task { $0.balancer.claims.isSuspended = false })
+        requestLeaderships(from: shard.peerNodes)
+    }
+
+    /// A replica has learned of a new leader. Only the preferred leader knows whether it is being drained, so it is the
+    /// one that asks for a return.
+    func leaderElected(_ replica: Replica) {
+        drainWindow.end(replica.group)
+        if isMisplaced(replica) { claims.add(replica.group, now: shard.now) }
+    }
+
+    /// Whether this node is the preferred leader of a queue that it does not lead.
+    private func isMisplaced(_ replica: Replica) -> Bool {
+        guard !replica.isLeader, replica.group != .topology else { return false }
+        return shard.topology.queue(group: replica.group)?.preferredLeader == shard.node
+            // The metadata may still be replaying.
+            || replica.descriptor.preferredLeader == shard.node
+    }
+
+    private func renewClaims() {
+        var leaders: Set<NodeID> = []
+        claims.renew(until: shard.now + shard.configuration.leaderReturnDelay) { group in
+            guard let replica = shard.replicas[group], let leader = replica.knownLeader, isMisplaced(replica) else {
+                return false
+            }
+            leaders.insert(leader)
+            return true
+        }
+        // A node whose disk lags would hand the groups over again.
+        guard !claims.isSuspended, shard.barriers.oldestAge(at: shard.now) < shard.configuration.transferLimit else {
+            return
+        }
+        requestLeaderships(from: leaders.sorted())
+    }
+
+    private func requestLeaderships(from peers: [NodeID]) {
         // The request is an empty announcement, which older releases ignore.
         guard shard.topology.isEnabled(.membership) else { return }
-        for peer in shard.peerNodes where shard.peers[peer]?.isLinked ?? false {
+        for peer in peers where shard.isLinked(peer) {
             shard.peers.outboxes[peer]?.outbox.append(.leadershipNews, group: .topology) { _ in }
         }
     }
@@ -150,6 +219,25 @@ package final class LeadershipBalancer {
     /// Schedules the return of the leaderships that a node should have, after it has had time to settle.
     func scheduleReturn(of peer: NodeID) {
         returns.expect(peer, at: shard.now + shard.configuration.leaderReturnDelay)
+    }
+
+    /// Returns the leaderships that a node should have without the usual delay, at an operator's request.
+    package func returnLeaderships(to peer: NodeID, now: Instant) {
+        shard.now = now
+        shard.workers.tell(.task { $0.balancer.returnLeaderships(to: peer, now: $0.now) })
+        if peer != shard.node { returns.expect(peer, at: now) } else if !isDraining { claims.isSuspended = false }
+    }
+
+    /// Transfers one group to its preferred leader at an operator's request, if that node is ready.
+    package func returnLeadership(of group: GroupID, now: Instant) {
+        shard.now = now
+        shard.workers.run(for: group) { host in
+            guard let replica = host.replicas[group],
+                let preferred = host.topology.queue(group: group)?.preferredLeader,
+                host.balancer.isDue(replica, for: preferred)
+            else { return }
+            host.balancer.transfer(replica, to: preferred)
+        }
     }
 
     /// Transfers a group to its preferred leader, or tries again later if that node is not ready.

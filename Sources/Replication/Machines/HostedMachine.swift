@@ -18,6 +18,8 @@ package protocol HostedMachine: AnyObject {
     var isUrgent: Bool { get }
     /// Whether nodes without a replica send requests to the leader, and so have to be told who leads.
     var servesOtherNodes: Bool { get }
+    /// Whether clients may be using the group. When many groups need a new leader, such groups go first.
+    var hasClients: Bool { get }
 
     /// Applies the next committed entry.
     func apply(_ entry: Entry, now: Instant)
@@ -76,12 +78,13 @@ package enum PeerChange: Sendable {
     case ended
 }
 
-// The defaults suit a machine that has no clients of its own.
+// The defaults suit a machine that keeps no sessions of its own.
 extension HostedMachine {
     package var refersToNothing: Bool { state.liveIndices.isEmpty }
     package var nextTimeout: WallTime? { state.nextTimeout }
     package var isUrgent: Bool { false }
     package var servesOtherNodes: Bool { false }
+    package var hasClients: Bool { true }
 
     package func pinsLog() -> Bool { false }
     package func persist(then done: @escaping () -> Void) { done() }

@@ -53,6 +53,9 @@ package final class MachineHost {
         return (distant?.node, distant?.term ?? .zero)
     }
 
+    /// See `CampaignScheduler.expedite`.
+    package func expediteElection(of group: GroupID) { shard.campaigns.expedite(group) }
+
     /// See `Shard.progress(of:)`.
     package func progress(of group: GroupID) -> GroupProgress? { shard.progress(of: group) }
 

@@ -120,7 +120,7 @@ extension Shard {
         clock.forget(node)
         balancer.updateConnectivity()
         if isMain { absences.watch(node) }
-        let affected = allReplicas.sorted {
+        let affected = allReplicas.filter { $0.isLeader || $0.knownLeader == node }.sorted {
             ($1.election.lastActivity, $0.group) < ($0.election.lastActivity, $1.group)
         }
         for replica in affected {

@@ -141,6 +141,7 @@ final class Replica {
     /// Commands wait to become entries.
     var hasPending: Bool { !(leadership?.pending.isEmpty ?? true) }
     var knownLeader: NodeID? { election.leader }
+    var hasClients: Bool { machine?.hasClients ?? false }
     var quorum: Int { raft.configuration.quorum }
 
     /// The state needs no entry's body any more.
@@ -177,6 +178,10 @@ struct Election {
     var campaignedAt = Instant.zero
     /// Campaigns since the group lost its leader.
     var attempts = 0
+    /// A client or another member is waiting for this replica's campaign.
+    var isExpedited = false
+    /// When this replica last campaigned or voted; nil once it knows the leader.
+    var roundBegan: Instant?
 }
 
 /// Which of the shard's lists have a group, so that none has it twice. They keep it when its leadership ends.

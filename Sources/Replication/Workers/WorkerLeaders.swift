@@ -8,6 +8,8 @@ struct WorkerLeaders {
     private var hosted: Set<GroupID> = []
     private var leaders: [GroupID: (node: NodeID?, term: Term)] = [:]
 
+    var replicaCount: Int { hosted.count }
+
     mutating func add(_ groups: [GroupID]) { hosted.formUnion(groups) }
 
     mutating func forget(_ group: GroupID) { leaders[group] = nil }

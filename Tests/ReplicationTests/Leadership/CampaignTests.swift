@@ -8,31 +8,64 @@ import Topology
 @Suite struct CampaignTests {
     private static let queues = 24
 
-    @Test func groupsAskForVotesSomeAtATime() throws {
-        var configuration = ShardConfiguration()
-        configuration.campaignLimit = 4
-        let nodes = ToyNodes(configuration)
-        nodes.found()
-        nodes.advance(milliseconds: 50)
-        _ = nodes[1].propose(.putVirtualHost(VirtualHostRecord(name: "v")), now: nodes.now)
-        for number in 1...CampaignTests.queues { nodes.declareQueue("q\(number)") }
-        nodes.advance(milliseconds: 100)
-        let groups = nodes[2].topology.queues.map(\.group)
-        #expect(groups.count == CampaignTests.queues)
-        func asking() -> Int { groups.count { nodes[2].replicaState(of: $0)?.role == .preCandidate } }
+    private let nodes: ToyNodes
+    private let queues: [QueueRecord]
 
-        // Node 2 hears nobody's answer.
+    /// Node 1 leads all queues. Two idle groups may campaign at a time.
+    init() throws {
+        var configuration = ShardConfiguration()
+        configuration.campaignLimit = 8
+        let nodes = ToyNodes.withHost(configuration)
+        queues = try (1...CampaignTests.queues).map { try nodes.queue("q\($0)") }
+        self.nodes = nodes
+    }
+
+    private var asking: [GroupID] {
+        queues.map(\.group).filter { nodes[2].replicaState(of: $0)?.role == .preCandidate }
+    }
+
+    /// Node 2 loses the leader and gets no answers from node 3.
+    private func loseLeaderWithoutAnswers() {
         nodes.cut = [NodeID(1), NodeID(3)]
         nodes[2].nodeSuspected(NodeID(1), now: nodes.now)
-        nodes.advance(milliseconds: 1)
-        #expect((1...4).contains(asking()))
-        // Those that were not heard make room for the others.
-        nodes.advance(milliseconds: 2_000)
-        #expect(asking() == CampaignTests.queues)
+    }
+
+    @Test func aCampaignKeepsItsPlaceUntilItIsAnswered() {
+        loseLeaderWithoutAnswers()
+        nodes.advance(milliseconds: 900)
+        #expect((1...2).contains(asking.count))
+        // Requests that were lost make room for the others.
+        nodes.advance(milliseconds: 30_000)
+        #expect(asking.count == CampaignTests.queues)
 
         nodes.cut = [NodeID(1)]
         nodes[3].nodeSuspected(NodeID(1), now: nodes.now)
         nodes.advance(milliseconds: 2_000)
         #expect(nodes[2].campaigns.leaderlessGroups == 0 && nodes[3].campaigns.leaderlessGroups == 0)
+    }
+
+    @Test func queuesWithClientsOvertakeIdleOnes() throws {
+        nodes.fill(queues[10], messages: 1)
+        loseLeaderWithoutAnswers()
+        nodes.advance(milliseconds: 50)
+        #expect(asking.contains(queues[10].group))
+
+        let waiting = try #require(queues.first { !asking.contains($0.group) })
+        nodes[2].campaigns.expedite(waiting.group)
+        nodes.advance(milliseconds: 1)
+        #expect(asking.contains(waiting.group) && asking.count <= 4)
+    }
+
+    @Test func aStartElectsEachPreferredLeaderOnceDespiteASlowDisk() {
+        let terms = queues.map { nodes[1].leader(of: $0.group).term }
+        nodes.restart()
+        nodes.readAll()
+        for _ in 0..<40 {
+            nodes.stalled = [NodeID(1)]
+            nodes.advance(milliseconds: 50)
+            nodes.release(NodeID(1))
+        }
+        #expect(queues.allSatisfy { nodes.server(of: $0) == 1 })
+        #expect(queues.map { nodes[1].leader(of: $0.group).term } == terms.map(\.next))
     }
 }

@@ -1,0 +1,20 @@
+import Primitives
+
+/// How long elections take under the current load. Replicas wait longer than this before they compete with a candidate.
+struct ElectionTime {
+    /// A longer election was interrupted by a fault, and says nothing about the load.
+    private static let limit = Interval.seconds(2)
+    private static let memory = Interval.milliseconds(500)
+
+    private var estimate = Interval.zero
+    private var validUntil = Instant.zero
+
+    /// Zero if there was no election recently.
+    func value(at now: Instant) -> Interval { now < validUntil ? estimate : .zero }
+
+    mutating func record(_ duration: Interval, now: Instant) {
+        guard duration < Self.limit else { return }
+        estimate = (value(at: now) * 7 + duration) / 8
+        validUntil = now + Self.memory + estimate * 2
+    }
+}

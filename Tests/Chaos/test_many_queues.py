@@ -1,0 +1,75 @@
+"""A cluster with many idle queues returns to service after a start, a pause and expensive requests.
+
+MANY_QUEUES sets their number. With `pytest -s`, the test prints the elections and the longest wait for a confirm.
+"""
+import base64
+import json
+import os
+import re
+import time
+import urllib.request
+
+from conftest import CLUSTER, NODES, OFFSET, run, wait_for
+from test_chaos import drain, judge
+from test_members import Load
+
+COUNT = int(os.environ.get("MANY_QUEUES", "900"))
+TIMEOUT = 60 + COUNT // 100
+
+
+def fetch(node, path, body=None):
+    request = urllib.request.Request(f"http://127.0.0.1:{15671 + node + OFFSET}/{path}", body)
+    request.add_header("Authorization", "Basic " + base64.b64encode(b"guest:guest").decode())
+    with urllib.request.urlopen(request, timeout=TIMEOUT) as answer:
+        return answer.read().decode()
+
+
+def elections():
+    pattern = re.compile(r"^warren_election_duration_seconds_count\S* (\d+)", re.MULTILINE)
+    return sum(int(pattern.search(fetch(node, "metrics"))[1]) for node in NODES)
+
+
+def suspicions():
+    return sum((CLUSTER / f"node-{node}/log").read_text().count("is unreachable") for node in NODES)
+
+
+def await_preferred_leaders(expected):
+    def is_settled():
+        # Each poll visits every queue.
+        time.sleep(COUNT / 10_000)
+        return sorted(json.loads(fetch(2, "api/warren/leaders"))["leaders"].values()) == expected
+
+    wait_for(is_settled, seconds=TIMEOUT, what="every queue at its preferred leader")
+
+
+def test_many_queues_recover(alone):
+    shares = [[f"idle-{number}" for number in range(node - 1, COUNT, len(NODES))] for node in NODES]
+    for node, names in zip(NODES, shares, strict=True):
+        for first in range(0, len(names), 2000):
+            queues = [{"name": name, "vhost": "/", "durable": True, "auto_delete": False, "arguments": {}}
+                      for name in names[first:first + 2000]]
+            fetch(node, "api/definitions", json.dumps({"queues": queues}).encode())
+    expected = sorted(map(len, shares))
+    await_preferred_leaders(expected)
+    print(f"\ndeclaring {COUNT} queues: {elections()} elections")
+
+    run("Cluster/down")
+    began = time.monotonic()
+    run("Cluster/up", timeout=TIMEOUT)
+    ready = time.monotonic() - began
+    await_preferred_leaders(expected)
+    at_start = elections()
+    print(f"start of all nodes: ready after {ready:.1f} s, {at_start} elections")
+    assert at_start <= 2 * (COUNT + 1)
+
+    busy = shares[0][-1]
+    load = Load(2, [busy], b"m")
+    for name, disturb in [("/metrics", lambda: fetch(1, "metrics")), ("/api/queues", lambda: fetch(1, "api/queues")),
+                          ("pause of 500 ms", lambda: run("Chaos/pause-node", 1, "--for", 0.5))]:
+        confirmed, suspected = len(load.gaps), suspicions()
+        disturb()
+        later = len(load.gaps)
+        wait_for(lambda later=later: len(load.gaps) > later + 20, what="confirms")
+        await_preferred_leaders(expected)
+        print(f"{name}: {suspicions() - suspected} suspicions, longest confirm {max(load.gaps[confirmed:]):.2f} s")
+    judge(load.stop()[busy], drain(busy))
