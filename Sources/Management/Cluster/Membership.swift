@@ -25,16 +25,7 @@ struct Membership {
                 try Membership.members(of: queue, without: try Membership.node(named: name, broker))
             }
         }
-        group.post("queues/quorum/:vhost/:name/transfer") { request, context in
-            let name = try await request.json(context).text(of: "node")
-            return try await change(context) { broker, queue in
-                let node = try Membership.node(named: name, broker)
-                guard queue.members.contains(node) else {
-                    throw HTTPError(.badRequest, message: "\(name) has no replica of queue '\(queue.name)'")
-                }
-                return (queue.members, node)
-            }
-        }
+        group.post("queues/quorum/:vhost/:name/transfer") { request, context in try await transfer(request, context) }
         group.post("queues/quorum/replicas/on/:node/grow") { request, context in
             try await grow(on: try context.part("node"), try await request.json(context), context.principal)
         }
@@ -74,6 +65,26 @@ struct Membership {
             return Amendment(QueueSpread.Move(of: queue, to: nodes, preferredLeader: leader))
         }.check()
         return Response(status: .noContent)
+    }
+
+    private struct Pending: ResponseEncodable {
+        var pending = "the node's replica is not ready to lead yet, and takes over when it is"
+    }
+
+    private func transfer(_ request: Request, _ context: ManagementContext) async throws -> Response {
+        let target = try await request.json(context).text(of: "node")
+        let done = try await change(context) { broker, queue in
+            let node = try Membership.node(named: target, broker)
+            guard queue.members.contains(node) else {
+                throw HTTPError(.badRequest, message: "\(target) has no replica of queue '\(queue.name)'")
+            }
+            return (queue.members, node)
+        }
+        let vhost = try context.part("vhost")
+        let name = try context.part("name")
+        let group = try await view.look { try Membership.group(name, vhost: vhost, $0).group }
+        if try await LeaderTransfers(view: view).complete(group) { return done }
+        return try EditedResponse(status: .accepted, response: Pending()).response(from: request, context: context)
     }
 
     /// A replicated queue, or the MQTT store, whose replicas are managed like those of a queue.
@@ -136,15 +147,24 @@ struct Membership {
     }
 
     /// Makes the moves of a plan, and of another one where queues were deleted or got other members meanwhile.
-    private func perform(_ plan: @escaping @Sendable (NodeBroker) throws -> Plan) async throws -> Count {
+    ///
+    /// - Parameter returnsLeaders: also moves the leaderships that are not at their preferred leaders.
+    private func perform(
+        returnsLeaders: Bool = false, _ plan: @escaping @Sendable (NodeBroker) throws -> Plan
+    ) async throws -> Count {
         try await view.changeOrder.perform {
             var count = Count(queues: 0)
+            var planned: Set<UInt64> = []
             for _ in 1...Membership.plans {
                 let next = try await view.look(plan)
                 let made = try await make(next.moves)
                 count.queues += made
                 count.short = next.short
+                planned.formUnion(next.moves.map(\.queue))
                 if made == next.moves.count { break }
+            }
+            if returnsLeaders {
+                count.queues += try await LeaderTransfers(view: view).returnAll().count { !planned.contains($0) }
             }
             return count
         }
@@ -182,7 +202,7 @@ struct Membership {
     /// node that is down keeps its copies, as it may be back in a moment.
     private func rebalance(without avoided: [String], _ principal: Principal) async throws -> Count {
         try principal.checkAdministrator()
-        return try await perform { broker in
+        return try await perform(returnsLeaders: true) { broker in
             let left = try avoided.map { try Membership.node(named: $0, broker) }
             let nodes = broker.replication.shard.clusterMembers.filter { !left.contains($0) }
             let down = nodes.filter { !broker.isUp($0) }

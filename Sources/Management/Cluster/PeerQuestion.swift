@@ -30,6 +30,7 @@ private struct QuestionName: Decodable {
     private static let known: [any PeerQuestion.Type] = [
         ConnectionsQuestion.self, ChannelsQuestion.self, ConsumersQuestion.self, ClosingQuestion.self,
         NodeQuestion.self, QueuesQuestion.self, EventsQuestion.self, MembersQuestion.self, TotalsQuestion.self,
+        TransferRequest.self,
         TracesQuestion.self, HeldMessagesQuestion.self, ReportQuestion.self, HistoryPartQuestion.self,
         ConnectionHistoryQuestion.self, HeapQuestion.self, StreamsQuestion.self, StreamPublishersQuestion.self,
         LinksQuestion.self, LinkRestartQuestion.self,

@@ -48,7 +48,8 @@ extension QueueCommand {
         @OptionGroup var connection: NodeOptions
 
         func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
-            _ = try await client.post(queue.membersPath + ["transfer"], ["node": .string(node.node)])
+            let answer = try await client.post(queue.membersPath + ["transfer"], ["node": .string(node.node)])
+            if let reason = answer["pending"]?.string { complain(reason) }
             return true
         }
     }

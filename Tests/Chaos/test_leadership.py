@@ -1,0 +1,100 @@
+"""Leaders move when they should, and only then."""
+import os
+import subprocess
+
+import pytest
+from conftest import CLUSTER, NODES, OFFSET, ask, discard_cluster, run, wait_for
+from test_members import Load, fill, warren
+from test_shards import connections
+
+QUEUES = [f"led-{number}" for number in range(6)]
+
+needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="packet filters need root")
+
+
+@pytest.fixture
+def start(request, monkeypatch):
+    """Starts an empty cluster with these settings."""
+    def with_settings(**settings):
+        for key, value in settings.items():
+            monkeypatch.setenv(f"WARREN_{key.upper()}", str(value))
+        run("Cluster/up", "--fresh")
+
+    yield with_settings
+    discard_cluster(request)
+
+
+def terms():
+    return [max(member["Term"] for member in ask(f"queues/quorum/%2F/{queue}/status")) for queue in QUEUES]
+
+
+def leads():
+    """Returns the number of queues that each node leads."""
+    leaders = ask("warren/leaders")["leaders"]
+    return [sum(count for name, count in leaders.items() if name.startswith(f"warren-{node}")) for node in NODES]
+
+
+def log(node):
+    return (CLUSTER / f"node-{node}/log").read_text()
+
+
+@needs_root
+def test_an_idle_connection_that_a_firewall_forgets_is_replaced(start):
+    start(shards=4)
+    wait_for(lambda: len(connections(2, 3)) == 6, what="all connections")
+    listed = subprocess.run(
+        ["ss", "-HtniO", "state", "established", "src", "127.0.0.2", "dst", f"127.0.0.3:{25674 + OFFSET}"],
+        capture_output=True, text=True, check=True).stdout.splitlines()
+    # Without queues, a worker's connection has sent the least.
+    idle = min(listed, key=lambda line: int(line.split("bytes_sent:")[1].split()[0])).split()[2]
+    rules = [["INPUT", "-p", "tcp", host, "127.0.0.2", port, idle.split(":")[1], "-j", "DROP"]
+             for host, port in (("-s", "--sport"), ("-d", "--dport"))]
+    for rule in rules:
+        subprocess.run(["iptables", "-w", "-I", *rule], check=True)
+    try:
+        wait_for(lambda: len(connections(2, 3) - {idle}) == 6, what="new connections")
+        assert "delivered nothing although heartbeats arrived" in log(2) + log(3)
+    finally:
+        for rule in rules:
+            subprocess.run(["iptables", "-w", "-D", *rule], check=True)
+
+
+@needs_root
+def test_a_long_failure_timeout_holds_and_a_different_one_is_reported(start):
+    start(cluster_failure_timeout=10000)
+    fill(QUEUES, 6)
+    wait_for(lambda: leads() == [6, 0, 0], seconds=30, what="the preferred leaders")
+    before = terms()
+    load = Load(1, QUEUES, b"m")
+    run("Chaos/partition", 1, "--for", 2.5)
+    confirmed = len(load.gaps)
+    wait_for(lambda: len(load.gaps) > confirmed + 20, what="confirms")
+    load.stop()
+    assert terms() == before
+    assert "failure_timeout" not in warren("status").stdout
+
+    run("Cluster/node", 3, "stop")
+    run("Cluster/node", 3, "start", env={"WARREN_CLUSTER_FAILURE_TIMEOUT": "5000"})
+    wait_for(lambda: "5000 ms on warren-3" in " ".join(warren("status", check=False).stdout.split()), what="a note")
+    wait_for(lambda: "another cluster.failure_timeout" in log(1), what="a warning")
+
+
+def test_transfer_and_rebalance_move_the_real_leader(start):
+    start(shards=2, cluster_failure_timeout=2000)
+    fill(QUEUES, 6)
+    warren("cluster", "transfer", node=1)
+    wait_for(lambda: leads()[0] == 0, what="no leaders on node 1")
+    # Node 1 is still the preferred leader, so the metadata does not change.
+    warren("queue", "transfer", QUEUES[0], 1)
+    assert leads()[0] >= 1
+
+    warren("queue", "rebalance")
+    wait_for(lambda: leads() == [2, 2, 2], what="even leaders")
+    warren("cluster", "transfer", node=1)
+    wait_for(lambda: sum(leads()[1:]) == 6, what="no leaders on node 1")
+    assert "moving 2 queues" in warren("queue", "rebalance").stdout
+    wait_for(lambda: leads() == [2, 2, 2], what="even leaders")
+
+    run("Cluster/node", 3, "stop")
+    done = warren("queue", "transfer", QUEUES[0], 3, check=False)
+    assert done.returncode == 1 and "the node is unreachable" in done.stderr
