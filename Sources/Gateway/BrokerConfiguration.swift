@@ -85,8 +85,8 @@ package struct BrokerConfiguration: Sendable {
 
 /// The properties of a new queue whose declaration leaves them out.
 package struct QueueDefaults: Sendable {
-    /// The queue's type, unless its virtual host has a default.
-    package var type = QueueType.quorum
+    /// The queue's type, unless its virtual host has a default; nil if the operator has chosen none.
+    package var type: QueueType?
     /// The number of replicas of a quorum queue.
     package var groupSize = 3
     /// `adaptive_batching`: whether a steady stream of publishes may wait longer, to form fewer batches.

@@ -6,16 +6,20 @@ package import Topology
 /// What operators ask of a broker, besides the snapshots.
 extension BrokerLoop {
     /// The type of queues that are declared in a virtual host without one.
-    package func defaultQueueType(in vhost: String) -> QueueType {
+    package func defaultQueueType(in vhost: String) -> QueueType { configuredQueueType(in: vhost) ?? .quorum }
+
+    private func configuredQueueType(in vhost: String) -> QueueType? {
         node.topology.virtualHost(vhost).flatMap { QueueType(rawValue: $0.defaultQueueType) }
             ?? configuration.queueDefaults.type
     }
 
-    /// The type of a queue whose arguments do not name one. `x-max-priority` implies a classic queue, and an argument
-    /// that streams lack implies a queue even where the default is a stream.
-    func type(impliedBy arguments: FieldTable, in vhost: String) -> QueueType {
+    /// The type of a queue whose arguments do not name one; nil if nothing asks for a type. `x-max-priority` implies a
+    /// classic queue, and an argument that streams lack implies a queue even where the default is a stream.
+    func type(impliedBy arguments: FieldTable, in vhost: String) -> QueueType? {
         guard arguments["x-max-priority"] == nil else { return .classic }
-        let type = defaultQueueType(in: vhost)
+        guard let type = configuredQueueType(in: vhost) else {
+            return arguments.fields.contains { ArgumentRule.ofQuorumQueues.contains($0.name) } ? .quorum : nil
+        }
         let needsQueue =
             type == .stream && arguments.fields.contains { ArgumentRule.foreignToStreams.contains($0.name) }
         return needsQueue ? .quorum : type
@@ -23,17 +27,18 @@ extension BrokerLoop {
 
     /// The declaration of a queue from definitions, checked and placed as a client's is; nobody's rights are looked at.
     ///
-    /// - Parameter type: what is known of it besides the arguments.
+    /// - Parameters:
+    ///   - type: what is known of it besides the arguments.
+    ///   - hasClassicDefaults: the queue had no type where it was exported, and gets none here.
     /// - Throws: for a reserved name, and arguments that no queue can have.
     package func declaration(
-        _ request: QueueRequest, vhost: String, type: QueueType? = nil, user: String
+        _ request: QueueRequest, vhost: String, type: QueueType? = nil, hasClassicDefaults: Bool = false, user: String
     ) throws(Refusal) -> QueueDeclaration {
         try QueueRequest.check(name: request.name, vhost: vhost)
         // Whoever names no type takes the queue's where there is one.
         let isNew = node.topology.queue(request.name, vhost: vhost) == nil
-        let arguments = try QueueArguments(
-            request, vhost: vhost, defaultType: isNew ? type ?? self.type(impliedBy: request.arguments, in: vhost) : nil
-        )
+        let implied = isNew && !hasClassicDefaults ? type ?? self.type(impliedBy: request.arguments, in: vhost) : nil
+        let arguments = try QueueArguments(request, vhost: vhost, defaultType: implied)
         try arguments.checkSupport(in: node.topology)
         return declaration(request, arguments, vhost: vhost, user: user, connection: nil)
     }
@@ -50,6 +55,11 @@ extension BrokerLoop {
         var declaration = QueueDeclaration(
             vhost: vhost, name: request.name, durable: request.durable, autoDelete: request.autoDelete,
             arguments: arguments.arguments, placement: placement, user: user)
+        // During an upgrade, a queue gets the behaviour that the older nodes give it, and keeps it. A cluster at the
+        // first level is new, and its nodes have not all met yet.
+        declaration.wantsClassicDefaults =
+            arguments.wantsClassicDefaults
+            && (node.topology.isEnabled(.untypedQueueDefaults) || node.topology.featureLevel == .first)
         guard arguments.isStream else { return declaration }
         // Policies also decide where a stream is placed.
         let settings = node.topology.effectiveArguments(ofNew: declaration)

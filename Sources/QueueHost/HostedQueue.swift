@@ -240,7 +240,7 @@ final class HostedQueue: HostedMachine {
         }
         guard host.isMetadataCurrent, let record else { return }
         proposeStreamRole(of: record, leadership)
-        let rules = QueueRules(topology.effectiveArguments(of: record), of: record)
+        let rules = QueueRules(of: record, in: topology)
         guard leadership.proposedRules ?? machine.rules != rules else { return }
         leadership.proposedRules = rules
         propose { $0.configure(rules, asOf: topology.lastApplied) }

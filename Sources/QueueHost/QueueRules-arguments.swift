@@ -2,11 +2,11 @@ import QuorumQueue
 import Topology
 
 extension QueueRules {
-    /// What a queue's arguments and policies come to, by the names of the policies' keys. A value of the wrong type or
-    /// out of range counts as none: it was refused when it was declared.
-    /// - Parameter queue: a classic one has no delivery limit and no priorities unless it asks for them.
-    init(_ arguments: TopologyArguments, of queue: QueueRecord) {
+    /// The rules that follow from a queue's type, arguments and policies. A value of the wrong type or out of range is
+    /// ignored.
+    init(of queue: QueueRecord, in topology: Topology) {
         self.init()
+        let arguments = topology.effectiveArguments(of: queue)
         func number(_ name: String) -> UInt64? {
             if case .int(let value)? = arguments[name] { UInt64(exactly: value) } else { nil }
         }
@@ -28,6 +28,11 @@ extension QueueRules {
             isClassic = queue.followsType
             let highest = UInt8(clamping: number("max-priority") ?? 0)
             maxPriority = isClassic && highest == 0 ? nil : highest
+        } else if topology.hasClassicDefaults(queue) {
+            isClassic = true
+            deliveryLimit = nil
+            // With a limit from a policy, the default delay keeps a short outage from using it up.
+            if arguments["delivery-limit"] == nil { delayedRetry = .disabled }
         }
         if case .int(let limit)? = arguments["delivery-limit"] {
             deliveryLimit = limit < 0 ? nil : UInt32(clamping: limit)

@@ -153,6 +153,10 @@ package final class QueueService: MachineService {
         case .queueDeleted(let record) where host.hosts(.topology):
             output.leaderMessages.append((record.group, host.node, nil, .groupGone))
         case .policySet(let policy), .policyCleared(let policy): policiesChanged(in: policy.vhost)
+        case .queueDefaultsChanged(let record):
+            guard let queue = queues[record.group], queue.replica.isServing else { break }
+            queue.proposeVersionAndRules()
+            queue.renewLease()
         case .featureLevelRaised, .replaced: policiesChanged()
         case .nodeIncarnation(host.node, let incarnation) where incarnation == host.incarnation(of: host.node):
             policiesChanged()

@@ -43,7 +43,7 @@ def items(document, section):
     """The items of the file's virtual host in an order that does not depend on the document's, and without what a
     later version adds to them."""
     found = [
-        {key: value for key, value in item.items() if key != "type" or section != "queues"}
+        {key: value for key, value in item.items() if key not in ("type", "classic_defaults") or section != "queues"}
         for item in document[section] if item.get("vhost") == "shop" and "amq.gen-" not in json.dumps(item)]
     return sorted(found, key=lambda item: json.dumps(item, sort_keys=True))
 

@@ -40,8 +40,17 @@ def pytest_addoption(parser):
 
 def pytest_configure(config):
     config.addinivalue_line("markers", "differs(reason, rabbitmq, warren): what Warren means to do differently")
+    config.addinivalue_line("markers", "delivery: runs with a quorum queue and with a queue without a type")
+    config.addinivalue_line("markers", "quorum: a case about delivery that holds only for quorum queues")
     if not hasattr(config, "workerinput"):
         config.pluginmanager.register(Table(config), "conformance-table")
+
+
+def pytest_generate_tests(metafunc):
+    """Cases about delivery also run with a queue that names no type, unless they are about quorum queues."""
+    marker = metafunc.definition.get_closest_marker
+    if marker("delivery") and "queue_type" in metafunc.fixturenames and not (marker("quorum") or marker("differs")):
+        metafunc.parametrize("queue_type", ["quorum", None], ids=["quorum", "untyped"])
 
 
 def pytest_runtest_setup(item):
@@ -143,11 +152,21 @@ def name(fresh):
 
 
 @pytest.fixture
-def queue(broker, fresh):
-    """Declares a quorum queue: `queue(max_length=5)` has the argument `x-max-length`."""
+def queue_type():
+    return "quorum"
+
+
+@pytest.fixture
+def queue(broker, fresh, queue_type):
+    """Declares a durable queue: `queue(max_length=5)` has the argument `x-max-length`."""
     def declare(**arguments):
         name = fresh("queue")
-        broker.stage.queue_declare(name, durable=True, arguments=x(queue_type="quorum", **arguments))
+        if queue_type:
+            arguments["queue_type"] = queue_type
+        elif arguments.keys() & {"delivery_limit", "dead_letter_strategy"}:
+            # RabbitMQ accepts these arguments only for a quorum queue.
+            arguments["queue_type"] = "quorum"
+        broker.stage.queue_declare(name, durable=True, arguments=x(**arguments))
         return name
 
     return declare

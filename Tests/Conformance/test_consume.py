@@ -7,6 +7,8 @@ from broker import Consumer, bodies, closing, differs, get, is_empty, outcome, r
 from raw import Client
 from wire import long, method, short
 
+pytestmark = pytest.mark.delivery
+
 
 def numbers(count, start=0):
     return [b"%d" % number for number in range(start, start + count)]
@@ -267,6 +269,7 @@ def test_counters_after_nack(channel, queue, publish, expected):
     assert counters(get(channel, name)) == expected
 
 
+@pytest.mark.quorum
 def test_counters_after_reject(channel, queue, publish):
     name = queue()
     publish(name, b"x")
@@ -275,6 +278,7 @@ def test_counters_after_reject(channel, queue, publish):
     assert counters(get(channel, name)) == x(acquired_count=2, delivery_count=2)
 
 
+@pytest.mark.quorum
 def test_counters_after_a_closed_channel(connect, queue, publish):
     name, connection = queue(), connect()
     publish(name, b"x")
@@ -367,6 +371,7 @@ def test_a_new_active_consumer_gets_what_the_old_one_held(connect, queue, publis
     assert bodies(second.wait(3)) == numbers(3) and all(message.redelivered for message in second.messages)
 
 
+@pytest.mark.quorum
 def test_a_single_active_consumer_gives_way_to_one_of_higher_priority(connect, queue, publish):
     name = queue(single_active_consumer=True)
     low = Consumer(connect().channel(), name)

@@ -6,6 +6,8 @@ import pytest
 
 from broker import Consumer, bodies, differs, get, is_empty, take, wait_for, x
 
+pytestmark = pytest.mark.delivery
+
 
 def death(queue, reason, exchange="", keys=None, count=1, **more):
     """An entry of `x-death` without its time."""
@@ -109,6 +111,7 @@ def test_a_dead_letter_keeps_its_properties(channel, queue, letters, publish):
     assert message.headers["kept"] == [1, 2]
 
 
+@pytest.mark.quorum
 def test_a_dead_letter_keeps_the_counters_of_its_source(channel, queue, letters, publish):
     name = queue(dead_letter_exchange="", dead_letter_routing_key=letters)
     publish(name, b"x")
@@ -172,6 +175,7 @@ def test_a_second_death_in_another_queue_comes_first(channel, queue, letters, pu
         last_death_queue=second, last_death_reason="rejected", last_death_exchange="")
 
 
+@pytest.mark.quorum
 def test_the_retry_pattern_counts_its_rounds(channel, queue, publish, fresh):
     """A queue whose rejected messages wait in another until they expire, and come back."""
     work, wait = fresh("queue"), fresh("queue")
@@ -186,6 +190,7 @@ def test_the_retry_pattern_counts_its_rounds(channel, queue, publish, fresh):
         channel.basic_reject(message.tag, requeue=False)
 
 
+@pytest.mark.quorum
 def test_a_circle_of_expiry_alone_drops_the_message(channel, queue, publish, fresh, broker):
     one, two = fresh("queue"), fresh("queue")
     for name, target in ((one, two), (two, one)):
@@ -198,6 +203,7 @@ def test_a_circle_of_expiry_alone_drops_the_message(channel, queue, publish, fre
     assert is_empty(channel, one) and is_empty(channel, two)
 
 
+@pytest.mark.quorum
 def test_a_queue_can_be_its_own_dead_letter_target_for_rejects(channel, queue, publish, fresh):
     name = fresh("queue")
     channel.queue_declare(name, durable=True, arguments=x(queue_type="quorum", dead_letter_exchange=""))
@@ -271,6 +277,7 @@ def test_headers_of_a_death_that_the_publisher_made_up(channel, queue, letters, 
 
 
 @pytest.mark.parametrize("reason", ["rejected", "expired", "delivery_limit"])
+@pytest.mark.quorum
 def test_at_least_once_dead_letters_what_died_as(channel, queue, letters, publish, reason):
     die, arguments = REASONS[reason]
     name = queue(dead_letter_exchange="", dead_letter_routing_key=letters, dead_letter_strategy="at-least-once",
@@ -294,6 +301,7 @@ def kept(channel, http, queue, publish, overflow):
     return False
 
 
+@pytest.mark.quorum
 def test_at_least_once_keeps_what_no_queue_takes(channel, http, queue, publish):
     assert kept(channel, http, queue, publish, {"overflow": "reject-publish"})
 

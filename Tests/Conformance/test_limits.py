@@ -6,6 +6,8 @@ from pika.exceptions import NackError
 
 from broker import Consumer, bodies, differs, get, is_empty, take, wait_for, x
 
+pytestmark = pytest.mark.delivery
+
 
 def numbers(count, start=0):
     return [b"%d" % number for number in range(start, start + count)]
@@ -193,6 +195,7 @@ def deliveries(connection, name, give_back, most):
 
 
 @pytest.mark.parametrize("give_back", ["basic_reject", "close"])
+@pytest.mark.quorum
 def test_a_message_is_delivered_once_more_than_the_delivery_limit_after(connect, queue, publish, give_back):
     name = queue(delivery_limit=3)
     publish(name, b"x")
@@ -213,18 +216,21 @@ def test_deliveries_at_once_of_a_message_that_is_refused_again_and_again(connect
     assert deliveries(connect(), name, "basic_nack", 15) == expected
 
 
+@pytest.mark.quorum
 def test_the_delivery_limit_is_twenty_unless_told(connect, queue, publish):
     name = queue()
     publish(name, b"x")
     assert deliveries(connect(), name, "basic_reject", 30) == 21
 
 
+@pytest.mark.quorum
 def test_a_delivery_limit_below_nought_is_none(connect, queue, publish):
     name = queue(delivery_limit=-1)
     publish(name, b"x")
     assert deliveries(connect(), name, "basic_reject", 30) == 30
 
 
+@pytest.mark.quorum
 def test_a_delivery_limit_of_nought_allows_one_delivery(connect, queue, publish):
     name = queue(delivery_limit=0)
     publish(name, b"x")

@@ -3,6 +3,8 @@ import pytest
 
 from broker import bodies, closing, get, is_empty, refused, take, wait_for
 
+pytestmark = pytest.mark.delivery
+
 
 def test_publishes_arrive_with_the_commit(channel, queue, connect):
     name, other = queue(), connect().channel()

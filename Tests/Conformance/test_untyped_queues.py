@@ -1,6 +1,7 @@
 """Queues that are declared without a type: RabbitMQ makes classic queues of them, and their owners expect that."""
 import pytest
 from broker import Consumer, differs, get, outcome, path, refused, take, wait_for, x
+from raw import Client
 
 NOT_QUORUM = pytest.mark.parametrize(
     "options", [{"durable": True}, {"durable": True, "auto_delete": True}, {"durable": True, "kind": "classic"}],
@@ -78,14 +79,80 @@ def test_a_policy_for_classic_queues_applies(channel, declare, publish, policy, 
     assert get(channel, failed).body == b"m"
 
 
-@differs("a policy for quorum queues wins over one for classic queues", rabbitmq=1, warren=2)
-@pytest.mark.parametrize("scope, more", [("classic_queues", {}), ("queues", {"queue-mode": "lazy"})])
-def test_with_a_policy_for_each_type(broker, declare, publish, policy, expected, scope, more):
+@pytest.mark.parametrize("scope, more, priority", [
+    ("classic_queues", {}, 1), ("classic_queues", {}, -1), ("queues", {"queue-mode": "lazy"}, 1)])
+def test_with_a_policy_for_each_type(broker, declare, publish, policy, scope, more, priority):
     name = declare()
-    policy(name, {"max-length": 1, **more}, scope, priority=1)
+    policy(name, {"max-length": 1, **more}, scope, priority=priority)
+    policy(name, {"max-length": 2}, "quorum_queues")
+    publish(name, b"1", b"2", b"3")
+    wait_for(lambda: broker.count(name) == 1)
+
+
+@differs("policies for quorum queues apply to a queue without a type", rabbitmq=3, warren=2)
+def test_with_only_a_policy_for_quorum_queues(broker, declare, publish, policy, expected):
+    name = declare()
     policy(name, {"max-length": 2}, "quorum_queues")
     publish(name, b"1", b"2", b"3")
     wait_for(lambda: broker.count(name) == expected)
+
+
+@differs("a queue without a type can be redeclared as a quorum queue", rabbitmq=406, warren="ok")
+def test_a_redeclaration_as_a_quorum_queue(channel, broker, declare, publish, policy, expected):
+    name = declare()
+    policy(name, {"max-length": 1}, "classic_queues", priority=1)
+    policy(name, {"max-length": 2}, "quorum_queues")
+    assert outcome(channel.queue_declare, name, durable=True, arguments=x(queue_type="quorum")) == expected
+    publish(name, b"1", b"2", b"3")
+    wait_for(lambda: broker.count(name) == (2 if expected == "ok" else 1))
+
+
+@pytest.mark.parametrize("give_back", ["basic_nack", "basic_reject"])
+def test_a_requeued_message_is_never_delayed_or_removed(channel, declare, publish, give_back):
+    name = declare()
+    publish(name, b"1", b"2")
+    channel.basic_qos(prefetch_count=1)
+    consumer = Consumer(channel, name)
+    for count in range(1, 31):
+        message = consumer.wait(count)[-1]
+        assert message.body == b"1"
+        getattr(channel, give_back)(message.tag, requeue=True)
+
+
+def test_lost_connections_do_not_use_up_a_delivery_limit(broker, declare, publish):
+    name = declare()
+    publish(name, b"m")
+    for _ in range(23):
+        client = Client(broker).open().open_channel()
+        client.consume(name)
+        client.expect(60, 60)
+        client.socket.close()
+    wait_for(lambda: broker.count(name) == 1)
+
+
+def test_priorities_do_not_change_the_order(channel, declare, publish):
+    name = declare()
+    for priority in (1, 9, None, 3):
+        publish(name, b"m", priority=priority)
+    assert [message.properties.priority for message in take(channel, name, 4)] == [1, 9, None, 3]
+
+
+def test_a_single_active_consumer_does_not_yield(connect, declare, publish):
+    name = declare(single_active_consumer=True)
+    first = Consumer(connect().channel(), name)
+    publish(name, b"1")
+    first.ack(first.wait(1)[0])
+    Consumer(connect().channel(), name, arguments=x(priority=5))
+    publish(name, b"2")
+    assert first.wait(2)[1].body == b"2"
+
+
+@differs("a queue without a type counts redeliveries", rabbitmq={}, warren=x(acquired_count=1, delivery_count=1))
+def test_the_headers_of_a_redelivery(channel, declare, publish, expected):
+    name = declare()
+    publish(name, b"m")
+    channel.basic_reject(get(channel, name).tag)
+    assert get(channel, name).headers == expected
 
 
 @pytest.mark.parametrize("end", ["cancel", "channel", "connection", "get"])

@@ -88,7 +88,7 @@ extension GrowthRow {
                 }
             },
             GrowthRow("priorities", 100_000, reduced: 3_000) { bench, size in
-                let client = try publisher(bench)
+                let client = try publisher(bench, ["x-queue-type": "quorum"])
                 return {
                     try fill(client, count: size) { $0.priority = UInt8($1 % 10) }
                     let consumer = try subscribe(bench, consumers: 2, prefetch: .max)

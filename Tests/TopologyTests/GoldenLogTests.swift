@@ -52,6 +52,8 @@ import Topology
                 // Requests that are sent again take effect once.
                 let place = Int(random.next(below: UInt64(harness.entries.count)))
                 _ = harness.append(headers: harness.entries[place].headers)
+            } else if level > 11 && random.oneIn(4) {
+                harness.apply(untypedQueue(&random))
             } else if level > 9 && random.oneIn(4) {
                 harness.apply(conditional(&random, harness))
             } else if level > 4 && random.oneIn(4) {
@@ -65,6 +67,17 @@ import Topology
             _ = topology.apply(entry)
             return "\(topology.stateHash()) \(Data(entry.bytes.toArray()).base64EncodedString())\n"
         }.joined()
+    }
+
+    /// What came with level 12: queues with classic defaults, some of which are declared again as quorum queues.
+    private static func untypedQueue(_ random: inout SeededRandom) -> TopologyCommand {
+        var declaration = QueueDeclaration.quorum("untyped-\(random.next(below: 8))")
+        if random.oneIn(3) {
+            declaration.arguments = ["x-queue-type": .string("quorum")]
+        } else {
+            declaration.wantsClassicDefaults = true
+        }
+        return .declareQueue(declaration)
     }
 
     /// What came with level 10.

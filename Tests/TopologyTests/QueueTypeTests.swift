@@ -38,6 +38,36 @@ import Topology
         #expect(restored.queues == harness.topology.queues && restored.stateHash() == harness.topology.stateHash())
     }
 
+    @Test func classicDefaultsBeginWithTheirLevelAndEndWithADeclarationAsQuorum() throws {
+        var harness = harness(at: nil)
+        func withClassicDefaults() -> [String] {
+            harness.topology.queues.filter { harness.topology.hasClassicDefaults($0) }.map(\.name)
+        }
+        var untyped = QueueDeclaration.quorum("new", arguments: ["x-max-length": .int(1)])
+        untyped.wantsClassicDefaults = true
+        harness.apply(.declareQueue(untyped))
+        declare("old", nil, in: &harness)
+        #expect(withClassicDefaults().isEmpty)
+        harness.apply(.raiseFeatureLevel(ClusterFeature.untypedQueueDefaults.level))
+        var again = QueueDeclaration.quorum("old")
+        again.wantsClassicDefaults = true
+        harness.apply(.declareQueue(again))
+        #expect(withClassicDefaults() == ["new"])
+
+        var writer = ByteWriter()
+        harness.topology.encodeSnapshot(into: &writer)
+        let restored = try Topology(snapshot: writer.take())
+        #expect(restored.queue("new", vhost: "/")?.declaration == untyped)
+
+        // This declaration lacks the length limit, and is refused.
+        declare("new", "quorum", in: &harness)
+        #expect(withClassicDefaults() == ["new"])
+        let arguments = untyped.arguments.setting("x-queue-type", to: .string("quorum"))
+        harness.apply(.declareQueue(.quorum("new", arguments: arguments)))
+        harness.apply(.declareQueue(untyped))
+        #expect(withClassicDefaults().isEmpty)
+    }
+
     @Test func aNewClusterHasTheRulesFromItsFirstQueueOn() {
         var harness = harness(at: nil)
         for type in ["classic", "quorum"] { declare(type, type, in: &harness) }

@@ -154,12 +154,14 @@ package final class SubscriptionTable {
         return subscription
     }
 
-    /// The timeout of the queue or its policy, or else the node's, in milliseconds; 0 for none.
+    /// The timeout of the queue or its policy, in milliseconds; 0 for none. As in RabbitMQ 4.3, the node's timeout is
+    /// a default only for quorum queues.
     private func acknowledgementTimeout(of queue: QueueRecord) -> UInt64 {
         if case .int(let milliseconds)? = topology.effectiveArguments(of: queue)["consumer-timeout"], milliseconds >= 0
         {
             return UInt64(milliseconds)
         }
+        guard queue.effectiveType == .quorum, !topology.hasClassicDefaults(queue) else { return 0 }
         return broker.configuration.consumerTimeout.nanoseconds / 1_000_000
     }
 

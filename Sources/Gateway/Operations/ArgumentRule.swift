@@ -46,6 +46,13 @@ enum ArgumentRule {
         "x-stream-filter-size-bytes", "x-initial-cluster-size",
     ]
 
+    /// Arguments that RabbitMQ's classic queues lack. A program that names one was written for a quorum queue.
+    static let ofQuorumQueues: Set<String> = [
+        "x-delivery-limit", "x-delivery-limit-action", "x-nack-mode", "x-dead-letter-strategy", "x-delayed-retry-type",
+        "x-delayed-retry-min", "x-delayed-retry-max", "x-quorum-initial-group-size", "x-quorum-target-group-size",
+        "x-consumer-disconnected-timeout",
+    ]
+
     /// The arguments that only streams understand. Queues that are declared without a type ignore them.
     static let ofStreams: [String: ArgumentRule] = [
         "x-max-age": .age,

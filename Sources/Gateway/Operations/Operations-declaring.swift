@@ -77,7 +77,7 @@ extension Operations {
             // Another connection's queue may be gone already, unknown to this node: the cluster decides.
             guard let existing = topology.queue(request.name, vhost: vhost), access.isOpen(existing),
                 existing.isExclusive == request.exclusive, existing.isTransient == arguments.isTransient,
-                difference(of: existing, from: request) == nil
+                difference(of: existing, from: request) == nil, !existing.losesClassicDefaults(to: arguments.arguments)
             else { return make(request, arguments, answer) }
             describe(existing, answer) { make(request, arguments, answer) }
         }

@@ -14,6 +14,8 @@ struct QueueArguments {
     /// `x-dead-letter-exchange`.
     var deadLetterExchange: String?
     let isStream: Bool
+    /// The queue is durable and replicated, and nothing names or implies a type.
+    let wantsClassicDefaults: Bool
 
     /// Checks a declaration.
     ///
@@ -49,13 +51,13 @@ struct QueueArguments {
         }
         let declaredType = table["x-queue-type"]?.text.flatMap { QueueType(rawValue: $0) }
         isStream = declaredType.map { $0 == .stream } ?? (defaultType == .stream && request.durable && !isTransient)
+        wantsClassicDefaults = declaredType == nil && defaultType == nil && request.durable && !isTransient
         if isStream { try QueueArguments.checkStream(request, resource) }
         arguments = TopologyArguments(table)
         if let problem = arguments.problem { throw .invalid(problem) }
         // The type then shows in the arguments, as in RabbitMQ, and stays when the default changes.
         if let defaultType, declaredType == nil, isStream || (defaultType == .classic && !isTransient) {
-            let type = (name: "x-queue-type", value: TopologyValue.string(defaultType.rawValue))
-            arguments = TopologyArguments(arguments.fields.map { ($0.name, $0.value) } + [type])
+            arguments = arguments.setting("x-queue-type", to: .string(defaultType.rawValue))
         }
         groupSize = table["x-quorum-initial-group-size"]?.integer.map { Int(clamping: $0) }
         if let locator = table["x-queue-leader-locator"]?.text { isBalanced = locator != "client-local" }

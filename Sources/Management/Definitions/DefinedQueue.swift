@@ -11,6 +11,8 @@ package struct DefinedQueue: Hashable, Sendable {
     package var autoDelete = false
     /// As RabbitMQ writes it beside the arguments, which need not have it; nil where it does not say.
     package var type: QueueType?
+    /// The member `classic_defaults` of Warren's exports.
+    package var hasClassicDefaults = false
     package var arguments = FieldTable()
     package var user = ""
 }
@@ -24,7 +26,7 @@ extension DefinedQueue {
         func declare(_ arguments: FieldTable) throws(Refusal) -> QueueDeclaration {
             try loop.declaration(
                 QueueRequest(name, durable: durable, autoDelete: autoDelete, arguments: arguments), vhost: vhost,
-                type: durable && !autoDelete ? type : nil, user: user)
+                type: durable && !autoDelete ? type : nil, hasClassicDefaults: hasClassicDefaults, user: user)
         }
         let whole: Refusal
         do {

@@ -142,10 +142,12 @@ package enum DefinitionsDocument {
 
     private static func queues(_ vhost: String, _ topology: Topology) -> [JSON] {
         topology.queues(vhost: vhost).filter { !$0.isExclusive && !ExchangeRecord.isReserved($0.name) }.map {
-            [
+            var members: [String: JSON] = [
                 "vhost": .string(vhost), "name": .string($0.name), "type": .string($0.type.rawValue),
                 "durable": .bool($0.durable), "auto_delete": .bool($0.autoDelete), "arguments": JSON($0.arguments),
             ]
+            if $0.declaration.wantsClassicDefaults { members["classic_defaults"] = .bool(true) }
+            return .object(members)
         }
     }
 

@@ -129,7 +129,8 @@ extension DefinitionsReader {
                 DefinedQueue(
                     vhost: try host(item), name: name, durable: try item.flag("durable") ?? true,
                     autoDelete: try item.flag("auto_delete") ?? false,
-                    type: item["type"]?.string.flatMap { QueueType(rawValue: $0) }, arguments: arguments, user: user))
+                    type: item["type"]?.string.flatMap { QueueType(rawValue: $0) },
+                    hasClassicDefaults: item["classic_defaults"] == .bool(true), arguments: arguments, user: user))
         ]
     }
 

@@ -20,7 +20,9 @@ extension Checker {
             simulation.rounds.applied(applied)
         }
         topologyApplied = entry.index
-        if typesSince == nil && topology.isEnabled(.queueTypes) { typesSince = entry.index }
+        for feature in [ClusterFeature.queueTypes, .untypedQueueDefaults] where enabledAt[feature] == nil {
+            if topology.isEnabled(feature) { enabledAt[feature] = entry.index }
+        }
         if let difference = simulation.rounds.difference(in: topology) { fail("metadata", difference) }
     }
 
@@ -33,8 +35,10 @@ extension Checker {
 
     /// What a leader asks of a queue's machine is what the queue's type says, once the leader can know it.
     func checkType(_ model: QueueModel, of group: GroupID) {
-        guard let typesSince, let queue = topology.queue(group: group), queue.followsType,
-            model.rulesIndex >= max(typesSince, LogIndex(queue.id)), model.rules.isClassic != queue.hasClassicRules
+        guard let queue = topology.queue(group: group), queue.followsType,
+            let since = enabledAt[topology.hasClassicDefaults(queue) ? .untypedQueueDefaults : .queueTypes],
+            model.rulesIndex >= max(since, LogIndex(queue.id)),
+            model.rules.isClassic != (queue.hasClassicRules || topology.hasClassicDefaults(queue))
         else { return }
         fail("types of queues", "\(queue.name), a \(queue.type.rawValue) queue, has other rules")
     }

@@ -120,8 +120,8 @@ final class Checker {
     var models: [GroupID: QueueModel] = [:]
     var topology = Topology()
     var topologyApplied = LogIndex.zero
-    /// Since then new queues follow the rules of their type; nil before all nodes know them.
-    var typesSince: LogIndex?
+    /// The entries that enabled the features which decide about the rules of queues.
+    var enabledAt: [ClusterFeature: LogIndex] = [:]
     var totals = EventTotals()
     var bounds = BoundsCheck()
 

@@ -97,12 +97,17 @@ extension ExchangeType {
 }
 
 extension QueueDeclaration {
+    /// `wantsClassicDefaults` is stored as this argument, which older releases keep and ignore. A new cluster can
+    /// therefore declare such queues before its nodes have compared their feature levels.
+    private static let classicDefaultsKey = "warren.classic-defaults"
+
     func encode(into writer: inout ByteWriter) {
         writer.writeLengthPrefixed(vhost)
         writer.writeLengthPrefixed(name)
         writer.write(flag: durable)
         writer.write(flag: autoDelete)
-        writer.write(arguments: arguments)
+        writer.write(
+            arguments: wantsClassicDefaults ? arguments.setting(Self.classicDefaultsKey, to: .bool(true)) : arguments)
         placement.encode(into: &writer)
         writer.writeLengthPrefixed(user)
     }
@@ -112,6 +117,9 @@ extension QueueDeclaration {
             vhost: try reader.readText(), name: try reader.readText(), durable: try reader.readFlag(),
             autoDelete: try reader.readFlag(), arguments: try reader.readArguments(),
             placement: try QueuePlacement(decoding: &reader), user: try reader.readText())
+        guard arguments[Self.classicDefaultsKey] == .bool(true) else { return }
+        wantsClassicDefaults = true
+        arguments = arguments.setting(Self.classicDefaultsKey, to: nil)
     }
 }
 

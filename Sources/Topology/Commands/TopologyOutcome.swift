@@ -77,6 +77,8 @@ package enum TopologyChange: Hashable, Sendable {
     case exchangeDeleted(ExchangeRecord)
     /// Its members start its group.
     case queueCreated(QueueRecord)
+    /// A queue without a type was declared again as a quorum queue, and now has the defaults of one.
+    case queueDefaultsChanged(QueueRecord)
     /// Other nodes should have the queue, or another one lead it.
     case queueMembersChanged(QueueRecord)
     /// The queue's group goes on without these nodes: their copies are of no use any more.

@@ -42,7 +42,9 @@ extension Topology {
 
     /// The policy of this kind that applies to a queue.
     package func policy(_ kind: PolicyKind, of queue: QueueRecord) -> PolicyRecord? {
-        policies(queue.vhost)?.policy(kind, of: queue, includesClassic: isEnabled(.untypedQueuePolicies))
+        policies(queue.vhost)?.policy(
+            kind, of: queue, includesClassic: isEnabled(.untypedQueuePolicies),
+            prefersClassic: hasClassicDefaults(queue))
     }
 
     /// The policy of this kind that applies to an exchange.

@@ -46,9 +46,12 @@ struct PolicyTable: Sendable {
 
     /// The one policy of its kind that applies to a queue.
     ///
-    /// - Parameter includesClassic: a quorum queue that was declared without a type also takes policies for classic
-    ///   queues, since it would be one in RabbitMQ.
-    func policy(_ kind: PolicyKind, of queue: QueueRecord, includesClassic: Bool) -> PolicyRecord? {
+    /// - Parameters:
+    ///   - includesClassic: a quorum queue that was declared without a type also takes policies for classic queues,
+    ///     since it would be one in RabbitMQ.
+    ///   - prefersClassic: if such a queue matches one policy for each type, it takes the one for classic queues.
+    func policy(_ kind: PolicyKind, of queue: QueueRecord, includesClassic: Bool, prefersClassic: Bool) -> PolicyRecord?
+    {
         guard !queue.isHistory, !queue.isMQTTStore else { return nil }
         func first(_ isMeant: (PolicyRecord) -> Bool) -> PolicyRecord? {
             rows.first { $0.record.kind == kind && isMeant($0.record) && $0.pattern.matches(queue.name) }?.record
@@ -56,8 +59,10 @@ struct PolicyTable: Sendable {
         let type = queue.type
         guard includesClassic, type == .quorum, queue.declaredType == nil else { return first(type.isMeant) }
         let best = first(\.appliesToUntypedQueues)
-        // With one policy for each type, the operator has said what a quorum queue is to do.
-        guard let best, !type.isMeant(by: best), let own = first(type.isMeant), own.scope == .quorumQueues else {
+        let preferred: QueueType = prefersClassic ? .classic : .quorum
+        guard let best, !preferred.isMeant(by: best), let own = first(preferred.isMeant),
+            own.scope == (prefersClassic ? .classicQueues : .quorumQueues)
+        else {
             return best
         }
         return own

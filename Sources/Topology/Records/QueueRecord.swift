@@ -42,6 +42,9 @@ package struct QueueDeclaration: Hashable, Sendable {
     package var placement: QueuePlacement
     /// The user that declares it, for management.
     package var user: String
+    /// Nobody has asked for a quorum queue, so the queue has the defaults of a classic one. It is not compared when the
+    /// queue is declared again. See `Topology.hasClassicDefaults(_:)`.
+    package var wantsClassicDefaults = false
 
     /// Collects the parts of a declaration.
     package init(
@@ -64,7 +67,7 @@ package struct QueueRecord: Hashable, Sendable {
     /// predecessors created several.
     package let id: UInt64
     /// What created it.
-    package let declaration: QueueDeclaration
+    package internal(set) var declaration: QueueDeclaration
     /// The time of the entry that created it.
     package let createdAt: WallTime
     /// Whether the rules of its type are its own; otherwise it was declared when all durable queues had the same.

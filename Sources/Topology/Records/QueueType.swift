@@ -32,11 +32,38 @@ extension QueueRecord {
     /// `ClusterFeature.queueTypes` go on as quorum queues, whatever their type.
     package var hasClassicRules: Bool { isTransient || followsType && type == .classic }
 
+    /// Whether a declaration with these arguments asks a queue with classic defaults to be a quorum queue.
+    package func losesClassicDefaults(to arguments: TopologyArguments) -> Bool {
+        declaration.wantsClassicDefaults && arguments["x-queue-type"] == .string(QueueType.quorum.rawValue)
+    }
+
     /// The type whose rules the queue follows.
     package var effectiveType: QueueType { hasClassicRules ? .classic : type == .stream ? .stream : .quorum }
 }
 
+extension Topology {
+    /// Whether a quorum queue that names no type has the defaults of a classic queue: no delivery limit, retry delay,
+    /// consumer timeout or priorities.
+    package func hasClassicDefaults(_ queue: QueueRecord) -> Bool {
+        queue.declaration.wantsClassicDefaults && queue.declaredType == nil && isEnabled(.untypedQueueDefaults)
+    }
+}
+
 extension TopologyState {
+    /// Gives a queue with classic defaults those of a quorum queue if it is declared again as one.
+    mutating func redeclare(
+        _ queue: QueueRecord, as declaration: QueueDeclaration, _ changes: inout [TopologyChange]
+    ) -> QueueRecord {
+        guard featureLevel >= ClusterFeature.untypedQueueDefaults.level,
+            queue.losesClassicDefaults(to: declaration.arguments)
+        else { return queue }
+        var changed = queue
+        changed.declaration.wantsClassicDefaults = false
+        hosts[Bytes(queue.vhost)]?.update(changed)
+        changes.append(.queueDefaultsChanged(changed))
+        return changed
+    }
+
     /// All queues that there are follow the rules of their type from now on.
     mutating func followTypes() {
         for id in queueIDs {

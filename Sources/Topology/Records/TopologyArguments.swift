@@ -44,6 +44,13 @@ package struct TopologyArguments: Hashable, Sendable {
             ? nil : "arguments are nested more than \(TopologyLimit.depth) levels deep"
     }
 
+    /// Returns the arguments with one of them added or replaced, or removed if `value` is nil.
+    package func setting(_ name: String, to value: TopologyValue?) -> TopologyArguments {
+        var changed = fields.filter { !$0.name.hasSameBytes(as: name) }.map { ($0.name, $0.value) }
+        if let value { changed.append((name, value)) }
+        return TopologyArguments(changed)
+    }
+
     /// The value of `name`, by binary search.
     package subscript(name: String) -> TopologyValue? {
         let index = fields.indices.partitioningIndex { !fields[$0].name.precedesInBytes(name) }

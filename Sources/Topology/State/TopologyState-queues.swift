@@ -19,7 +19,7 @@ extension TopologyState {
                 return .locked(.queue(declaration.name, vhost: declaration.vhost))
             }
             if let difference = current.difference(from: declaration) { return .inequivalent(difference) }
-            return .queue(current, created: false)
+            return .queue(redeclare(current, as: declaration, &changes), created: false)
         }
         if let most = hosts[vhost]?.limits.most(.queues), Int64(hosts[vhost]?.queues.count ?? 0) >= most {
             return .invalid(
