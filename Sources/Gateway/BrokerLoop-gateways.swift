@@ -17,6 +17,8 @@ package struct GatewayMail {
     var requesterQueries: [UInt64: RequesterQuery] = [:]
     /// What other nodes were asked, by number.
     var questions: [UInt64: OpenQuestion] = [:]
+    /// When each node that is unreachable was suspected.
+    package internal(set) var silentSince: [NodeID: Instant] = [:]
     /// Answers what another node asks; the answer may be given later, on the event loop.
     package var onQuestion: ((Bytes, _ answer: @escaping (Bytes) -> Void) -> Void)?
 }

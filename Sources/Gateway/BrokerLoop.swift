@@ -101,7 +101,10 @@ package final class BrokerLoop {
         case .gatewayMessage(let payload, let sender, _): takeGateway(payload, from: sender)
         case .deadLettersWait(let group): deadLetters.serve(group)
         case .nodeUp(let node): nodeUp(node)
-        case .nodeDown(let node), .linkReset(let node): linkReset(node)
+        case .nodeDown(let node):
+            if mail.silentSince[node] == nil { mail.silentSince[node] = now }
+            linkReset(node)
+        case .linkReset(let node): linkReset(node)
         case .linkDrained: linkDrained()
         case .logSpaceChanged(let space): observe(logSpace: space)
         case .topologyStepped, .topologyExpired, .metadataAnswer, .metadataInquiry: break
@@ -132,6 +135,7 @@ package final class BrokerLoop {
     }
 
     private func nodeUp(_ node: NodeID) {
+        mail.silentSince[node] = nil
         for handle in handles {
             handle.client.nodeUp(node)
             askAnother(handle)

@@ -44,6 +44,8 @@ package protocol BrokerNode: AnyObject {
     func sendToMQTTStore(_ group: GroupID, _ frame: Bytes, from sender: NodeID) throws(DecodingFailure)
     /// Whether the node is up as far as this one knows; true for itself.
     func isUp(_ node: NodeID) -> Bool
+    /// Whether the process of another node is known to have ended. Only the main event loop learns that.
+    func hasEnded(_ node: NodeID) -> Bool
     /// Whether a link to another node stands, so that `NodeNews.linkReset` is yet to come.
     func isLinked(_ node: NodeID) -> Bool
     /// Asks for `BrokerLoop.flush()` at the end of this tick of the event loop.
@@ -64,6 +66,7 @@ package protocol BrokerNode: AnyObject {
 
 // For those that have no links of their own, and keep no journals.
 extension BrokerNode {
+    package func hasEnded(_ node: NodeID) -> Bool { false }
     package func isLinked(_ node: NodeID) -> Bool { isUp(node) }
     package func confirmMetadata(_ completion: @escaping (Bool) -> Void) { completion(true) }
     package func sendToMQTTStore(_ group: GroupID, _ frame: Bytes, from sender: NodeID) throws(DecodingFailure) {}

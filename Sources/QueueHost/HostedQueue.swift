@@ -18,6 +18,8 @@ final class QueueLeadership {
     var proposedStreamRole: StreamState.Role?
     /// The traffic whose departures have been counted, by this leader or an earlier one.
     var counted: QueueTraffic
+    /// For each silent node with consumers, the time from which other consumers may replace them.
+    var takeovers: [NodeID: Instant] = [:]
 
     init(term: Term, traffic: QueueTraffic) {
         counted = traffic
@@ -188,7 +190,15 @@ final class HostedQueue: HostedMachine {
         service.refreshRules(of: self)
         var answers: [(GatewayID, LeaderMessage)] = []
         let action = inPlace(&machine) { leadership.port.receive(message, machine: $0, into: &answers) }
-        if case .propose(let batch) = action { replica.propose(Proposal(batch)) } else { replica.setNeedsFlush() }
+        if case .propose(let batch) = action {
+            if leadership.takeovers.isEmpty {
+                replica.propose(Proposal(batch))
+            } else {
+                proposeWithoutTakeover(batch, leadership)
+            }
+        } else {
+            replica.setNeedsFlush()
+        }
         service.deliver(answers, group: replica.group)
         proposePortCommands(leadership)
     }

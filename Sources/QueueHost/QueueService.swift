@@ -205,7 +205,7 @@ package final class QueueService: MachineService {
     package func runTimers() {
         let now = host.now
         while timers.next <= now, let expiry = timers.sessions.pop(due: now) {
-            queues[expiry.group]?.expireSessions(of: expiry.node)
+            queues[expiry.group]?.sessionTimerFired(of: expiry.node)
         }
         while timers.next <= now, let group = timers.images.pop(due: now) { queues[group]?.imageTimerFired() }
         while timers.next <= now, let group = timers.streams.pop(due: now) { streams.timerFired(group) }

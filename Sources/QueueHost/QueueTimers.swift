@@ -3,7 +3,7 @@ import Replication
 
 /// The timers of all queues of a shard.
 struct QueueTimers {
-    /// When the suspended sessions of a node are closed.
+    /// When the sessions of a silent node are suspended or closed.
     var sessions = DeadlineQueue<(group: GroupID, node: NodeID)>() { didSet { update() } }
     /// When queues may expire or be deleted automatically.
     var leases = DeadlineQueue<GroupID>() { didSet { update() } }

@@ -152,9 +152,9 @@ import Topology
         let queue = try #require(nodes.declareQueue(placement: transient(3)))
         let other = try #require(nodes.declareQueue("other"))
         nodes.cut(NodeID(3))
-        nodes.advance(milliseconds: 2_000)
+        nodes.advance(seconds: 59)
         #expect(exists(queue, nodes))
-        nodes.advance(milliseconds: 2_000)
+        nodes.advance(seconds: 5)
         #expect(!exists(queue, nodes) && exists(other, nodes))
         // It was only cut off, and goes on.
         nodes.heal(NodeID(3))
@@ -162,6 +162,32 @@ import Topology
         #expect(!nodes[3].replicaGroups.contains(queue.group))
         let next = try #require(nodes.declareQueue(placement: transient(3)))
         #expect(nodes[3].replicaState(of: next.group)?.isServing == true)
+    }
+
+    @Test(arguments: [true, false])
+    func aQueueThatIsDeclaredAgainGoesSoonerIfNobodyHearsItsNode(isHeard: Bool) throws {
+        let nodes = founded(knowing: .newest)
+        let claimed = try #require(nodes.declareQueue(placement: transient(3)))
+        let other = try #require(nodes.declareQueue("other", placement: transient(3)))
+        if isHeard { nodes.cutLink(NodeID(1), NodeID(3)) } else { nodes.cut(NodeID(3)) }
+        nodes.advance(seconds: 4)
+        nodes.declareQueue(placement: transient(1))
+        nodes.advance(milliseconds: 500)
+        #expect(exists(claimed, nodes))
+        nodes.advance(seconds: 4)
+        #expect(exists(claimed, nodes) == isHeard && exists(other, nodes))
+    }
+
+    @Test func aClaimEndsWhenTheNodeReturns() throws {
+        let nodes = founded(knowing: .newest)
+        let queue = try #require(nodes.declareQueue(placement: transient(3)))
+        nodes.cut(NodeID(3))
+        nodes.declareQueue(placement: transient(1))
+        nodes.advance(milliseconds: 400)
+        nodes.heal(NodeID(3))
+        nodes.cut(NodeID(3))
+        nodes.advance(seconds: 10)
+        #expect(exists(queue, nodes))
     }
 
     // MARK: Queues that go by themselves

@@ -31,6 +31,14 @@ extension ToyNodes {
         return client
     }
 
+    /// Lets a long time pass, in steps of 20 ms.
+    func advance(seconds: Int) {
+        for _ in 0..<seconds * 50 {
+            now = now + .milliseconds(19)
+            advance(milliseconds: 1)
+        }
+    }
+
     /// The node that leads a group and serves it.
     func server(of queue: QueueRecord) -> UInt16? {
         shards.first { !cut.contains($0.node) && $0.replicaState(of: queue.group)?.isServing == true }?.node.rawValue

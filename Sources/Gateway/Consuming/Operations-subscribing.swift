@@ -1,4 +1,5 @@
 import AMQP
+import Primitives
 import Topology
 
 extension Operations {
@@ -9,13 +10,33 @@ extension Operations {
         to name: String, _ options: SubscriptionOptions, for subscriber: any Subscriber,
         _ answer: @escaping Answer<Subscription>
     ) {
+        subscribe(to: name, options, for: subscriber, retry: TakeoverRetry(), answer)
+    }
+
+    /// Whether some node fell silent so recently that queues still protect its consumers.
+    private var isTakeoverPending: Bool {
+        broker.mail.silentSince.values.contains { broker.now - $0 < TakeoverRetry.limit }
+    }
+
+    private func subscribe(
+        to name: String, _ options: SubscriptionOptions, for subscriber: any Subscriber, retry: TakeoverRetry,
+        _ answer: @escaping Answer<Subscription>
+    ) {
+        // A queue forbids a consumer only because of another one's exclusive use.
+        let attached: Answer<Subscription> = { result in
+            guard case .failure(.forbidden) = result, !retry.isExhausted, isTakeoverPending else {
+                return answer(result)
+            }
+            retry.schedule(for: self) { subscribe(to: name, options, for: subscriber, retry: $0, answer) }
+        }
         withQueue(name, .read, answer) { record, ifGone throws(Refusal) in
             guard let channel else { throw .invalid("consuming requires a channel") }
             let asksForOffset = options.arguments[StreamArguments.offsetName] != nil
             guard record.type == .stream || (asksForOffset && hasLog(record)) else {
                 // The policy may be so new that this node lacks it, and the consumer would then take live messages.
                 if asksForOffset && topology.isEnabled(.streams) { try checkCurrent() }
-                return try channel.subscriptions.subscribe(to: record, options, for: subscriber, answer, ifGone: ifGone)
+                return try channel.subscriptions.subscribe(
+                    to: record, options, for: subscriber, attached, ifGone: ifGone)
             }
             let arguments = try StreamArguments(options, for: record, now: broker.node.wallTime)
             read(name, from: arguments.position) { result in

@@ -77,13 +77,21 @@ extension Operations {
             // Another connection's queue may be gone already, unknown to this node: the cluster decides.
             guard let existing = topology.queue(request.name, vhost: vhost), access.isOpen(existing),
                 existing.isExclusive == request.exclusive, existing.isTransient == arguments.isTransient,
-                difference(of: existing, from: request) == nil, !existing.losesClassicDefaults(to: arguments.arguments)
+                difference(of: existing, from: request) == nil, !existing.losesClassicDefaults(to: arguments.arguments),
+                !isOnUnreachableNode(existing)
             else { return make(request, arguments, answer) }
             describe(existing, answer) { make(request, arguments, answer) }
         }
     }
 
-    private func make(_ request: QueueRequest, _ arguments: QueueArguments, _ answer: @escaping Answer<DeclaredQueue>) {
+    private func isOnUnreachableNode(_ queue: QueueRecord) -> Bool {
+        if case .transient(let owner, _, _) = queue.placement { !broker.node.isUp(owner) } else { false }
+    }
+
+    private func make(
+        _ request: QueueRequest, _ arguments: QueueArguments, retry: TakeoverRetry = TakeoverRetry(),
+        _ answer: @escaping Answer<DeclaredQueue>
+    ) {
         let owner = request.exclusive ? access.connection : nil
         owner?.ownsExclusiveQueues = true
         let declaration = broker.declaration(request, arguments, vhost: vhost, user: access.user, connection: owner?.id)
@@ -91,6 +99,9 @@ extension Operations {
         if let problem = command.problem { return answer(.failure(.conflict(problem))) }
         broker.node.propose(command) { result in
             guard isAwaited() else { return }
+            if case .success(let outcome) = result, !retry.isExhausted, isHeldByLostClient(outcome) {
+                return retry.schedule(for: self) { make(request, arguments, retry: $0, answer) }
+            }
             switch result {
             case .success(.inequivalent(let difference))
             where difference.argument == "x-queue-type" && request.arguments["x-queue-type"] == nil:
@@ -106,6 +117,14 @@ extension Operations {
             case .failure: answer(.failure(.noMetadata))
             }
         }
+    }
+
+    /// Whether a declaration has met a queue that is likely to be deleted soon, or has just been. The declaration
+    /// itself tells the metadata's leader that the name is wanted.
+    private func isHeldByLostClient(_ outcome: TopologyOutcome) -> Bool {
+        if let queue = topology.existingQueue(foundBy: outcome) { return isOnUnreachableNode(queue) }
+        if case .locked = outcome { return true }
+        return false
     }
 
     /// A declaration by somebody who could not make the queue. Where it is there already nothing has to be made, so

@@ -193,6 +193,7 @@ extension NodeBroker: BrokerNode {
     }
 
     package func isUp(_ node: NodeID) -> Bool { replication.isUp(node) }
+    package func hasEnded(_ node: NodeID) -> Bool { replication.shard.hasEnded(node) }
     package func isLinked(_ node: NodeID) -> Bool { replication.shard.isLinked(node) }
 
     package func setNeedsFlush() { replication.setNeedsFlush() }

@@ -164,10 +164,20 @@ package final class LinkSupervisor {
         let topology = node.topology
         let nodes = node.members.filter(node.isUp).compactMap { id in topology.incarnation(of: id).map { (id, $0) } }
         var next = placement
-        next.assign(slots.map(\.slot), to: nodes, now: node.wallTime) { slot in
+        next.assign(slots.map(\.slot).filter { !mayStillRun($0) }, to: nodes, now: node.wallTime) { slot in
             slots.first { $0.slot == slot }?.plan.localQueue(in: topology).flatMap { node.leader(of: $0.group).node }
         }
         if next != placement { propose(next) }
+    }
+
+    /// Whether a slot's node is silent, but may only be paused and still has its lease. Moving its links would
+    /// redeliver the messages that they hold.
+    private func mayStillRun(_ slot: Int) -> Bool {
+        guard let runner = placement[slot], let since = context.broker.mail.silentSince[runner.node] else {
+            return false
+        }
+        return context.now - since < LinkSupervisor.lease && !node.hasEnded(runner.node)
+            && !placement.isDrained(runner.node, runner.incarnation)
     }
 
     private func renewLease() {

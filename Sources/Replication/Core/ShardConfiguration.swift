@@ -46,11 +46,14 @@ package struct ShardConfiguration: Sendable {
     static let thriftPauseLimit = Interval.seconds(1)
     /// Interval of the sweep over active groups; followers learn the last commit index from it.
     package var sweepInterval = Interval.milliseconds(20)
-    /// A gateway's suspended sessions are closed after this (`consumer_disconnected_timeout`).
+    /// A silent node's sessions are closed, and its node-local queues deleted, after this time
+    /// (`consumer_disconnected_timeout`).
     package var sessionExpiry = Interval.seconds(60)
-    /// Queues that one node alone has go when it is not heard for this long and its connection is closed. A node whose
-    /// connection stands has `sessionExpiry`.
+    /// A silent node's MQTT clients count as disconnected after this time. So does a process that has closed its
+    /// connections, if no other node can confirm that it has ended.
     package var lossDelay = Interval.seconds(3)
+    /// How long a node must be silent before other clients can take over what its clients use exclusively.
+    package static let takeoverDelay = Interval.seconds(5)
     /// A leader that hands over goes on leading when its successor has not taken over in this time.
     package var transferLimit = Interval.milliseconds(500)
     /// A node that is back gets the queues that it should lead after this (`x-queue-leader-locator`, or an operator's

@@ -87,7 +87,7 @@ package final class MachineHost {
     package func downSince(_ peer: NodeID) -> Instant? { shard.peers[peer].flatMap { $0.isUp ? nil : $0.lostAt } }
 
     /// Whether the process of a peer has certainly ended.
-    package func hasEnded(_ peer: NodeID) -> Bool { shard.peers[peer]?.end == .certain }
+    package func hasEnded(_ peer: NodeID) -> Bool { shard.hasEnded(peer) }
 
     /// Sends a payload to the gateway of an event loop, on this node or another. It is lost if the link fails.
     package func sendToGateway(of receiver: NodeID, loop: UInt16, _ payload: Bytes) {

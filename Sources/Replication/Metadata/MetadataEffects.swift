@@ -34,6 +34,7 @@ struct MetadataEffects {
                 }
             }
             for change in applied.changes { perform(change, at: entry.index) }
+            shard.absences.noteClaim(applied.outcome)
             shard.output.topologyApplied.append(applied)
         }
         shard.metadataProposer.forwardDue()

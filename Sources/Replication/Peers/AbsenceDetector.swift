@@ -12,6 +12,9 @@ protocol AbsenceDetectorHost: ShardContext {
 ///
 /// One node's view is not enough, because only a link may be down, so the other nodes are asked first. A process that
 /// has ended is given up as soon as nobody hears it, so that its clients find everything free when they reconnect.
+///
+/// A silent node may only be paused, so its queues stay for `sessionExpiry`. But its clients may also have lost it and
+/// reconnected elsewhere, so a queue that a client declares again is deleted after `takeoverDelay`.
 package final class AbsenceDetector {
     /// A question to the other nodes whether they hear an absent one.
     private struct Inquiry {
@@ -31,6 +34,12 @@ package final class AbsenceDetector {
     /// When each absent node is checked next.
     private var due = DeadlineQueue<NodeID>()
     private var inquiries: [NodeID: Inquiry] = [:]
+    /// The ids of each absent node's queues that clients have declared again since it fell silent.
+    private var claims: [NodeID: (lostAt: Instant, queues: Set<UInt64>)] = [:]
+    /// When each absent node is due. Other entries in `due` have been superseded.
+    private var nextChecks: [NodeID: Instant] = [:]
+    /// The silence of a node that this process has never heard counts from this time.
+    private var firstWatch: Instant?
 
     init(_ shard: any AbsenceDetectorHost) { self.shard = shard }
 
@@ -39,39 +48,72 @@ package final class AbsenceDetector {
     /// Schedules the next check of a node that is not heard.
     func watch(_ peer: NodeID) {
         inquiries[peer] = nil
+        if firstWatch == nil { firstWatch = shard.now }
         let isFresh =
             shard.peers[peer].map { $0.end == .alleged && shard.now - $0.lostAt < shard.configuration.lossDelay }
             ?? false
-        due.insert(peer, at: shard.now + (isFresh ? Self.endInterval : shard.configuration.lossDelay))
+        schedule(peer, at: shard.now + (isFresh ? Self.endInterval : shard.configuration.lossDelay))
+    }
+
+    /// On the metadata's leader, notes a declaration that has found a node-local queue of an absent node.
+    func noteClaim(_ outcome: TopologyOutcome) {
+        guard let queue = shard.topology.existingQueue(foundBy: outcome),
+            case .transient(let owner, _, _) = queue.placement, let state = shard.peers[owner], !state.isUp,
+            queueOwner(owner) != nil
+        else { return }
+        if claims[owner]?.lostAt != state.lostAt { claims[owner] = (state.lostAt, []) }
+        claims[owner]?.queues.insert(queue.id)
+        schedule(owner, at: shard.now)
+    }
+
+    private func schedule(_ peer: NodeID, at time: Instant) {
+        nextChecks[peer] = time
+        due.insert(peer, at: time)
     }
 
     func runTimers() {
-        while let peer = due.pop(due: shard.now) { check(peer) }
+        while let peer = due.pop(due: shard.now) {
+            guard let time = nextChecks[peer], time <= shard.now else { continue }
+            nextChecks[peer] = nil
+            check(peer)
+        }
     }
 
     private func check(_ peer: NodeID) {
         guard let state = shard.peers[peer], !state.isUp, state.end == .alleged || queueOwner(peer) != nil else {
             inquiries[peer] = nil
+            claims[peer] = nil
             return
         }
-        // While the connection is open, the process may only be paused.
-        let silence = state.isLinked ? shard.configuration.sessionExpiry : shard.configuration.lossDelay
-        guard state.end != .open && !state.isLinked || shard.now - state.lostAt >= silence else {
-            return watch(peer)
-        }
+        let silence = shard.now - max(state.lostAt, firstWatch ?? shard.now)
+        // A closed link alone proves nothing, because this node closes the link to every silent one.
+        let isLost =
+            state.end != .open && !state.isLinked
+            || silence >= max(shard.configuration.sessionExpiry, shard.configuration.lossDelay)
+        let isClaimed = claims[peer]?.lostAt == state.lostAt && silence >= ShardConfiguration.takeoverDelay
+        guard isLost || isClaimed else { return watch(peer) }
         if state.end != .certain {
             guard let inquiry = inquiries[peer] else { return inquire(about: peer) }
             let isOpen = inquiry.open.contains { shard.isUp($0) } && shard.now - inquiry.askedAt < Self.answerTimeout
             if isOpen && !inquiry.isHeard {
-                return due.insert(peer, at: inquiry.askedAt + Self.answerTimeout)
+                return schedule(peer, at: inquiry.askedAt + Self.answerTimeout)
             }
-            if inquiry.isHeard || !inquiry.hasWitnesses && shard.now - state.lostAt < silence {
+            if inquiry.isHeard { claims[peer] = nil }
+            if inquiry.isHeard || !inquiry.hasWitnesses && silence < shard.configuration.lossDelay {
                 return watch(peer)
             }
-            if state.end == .alleged && inquiry.hasWitnesses { shard.nodeEnded(peer) }
+            if isLost && state.end == .alleged && inquiry.hasWitnesses { shard.nodeEnded(peer) }
         }
         guard let incarnation = queueOwner(peer) else { return }
-        _ = shard.propose(.nodeLost(peer, incarnation), now: shard.now)
+        let claimed = claims.removeValue(forKey: peer)?.queues ?? []
+        if isLost {
+            _ = shard.propose(.nodeLost(peer, incarnation), now: shard.now)
+        } else {
+            for queue in claimed.sorted().compactMap({ shard.topology.queue(group: GroupID($0)) }) {
+                _ = shard.propose(
+                    .deleteQueue(vhost: queue.vhost, name: queue.name, expected: queue.id), now: shard.now)
+            }
+        }
         watch(peer)
     }
 
@@ -94,7 +136,7 @@ package final class AbsenceDetector {
                 $0.write(UInt8(0))
             }
         }
-        due.insert(peer, at: others.isEmpty ? shard.now : shard.now + Self.answerTimeout)
+        schedule(peer, at: others.isEmpty ? shard.now : shard.now + Self.answerTimeout)
     }
 
     /// Decodes the node that a message is about, and whether the sender hears it.
@@ -118,6 +160,6 @@ package final class AbsenceDetector {
         let (peer, isHeard) = try Self.decodeAbsence(content)
         guard inquiries[peer]?.open.remove(witness) != nil else { return }
         if isHeard { inquiries[peer]?.isHeard = true }
-        due.insert(peer, at: shard.now)
+        schedule(peer, at: shard.now)
     }
 }

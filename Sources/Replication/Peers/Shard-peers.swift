@@ -6,6 +6,9 @@ extension Shard {
     /// Whether a node is heard; true for this one.
     package func isUp(_ other: NodeID) -> Bool { other == node || peers[other]?.isUp ?? false }
 
+    /// Whether the process of another node has certainly ended; see `AbsenceDetector`.
+    package func hasEnded(_ peer: NodeID) -> Bool { peers[peer]?.end == .certain }
+
     /// The nodes that are heard, this one included, ascending.
     package var liveNodes: [NodeID] { ([node] + peerNodes.filter { peers[$0]?.isUp ?? false }).sorted() }
 

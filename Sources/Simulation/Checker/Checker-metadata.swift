@@ -19,7 +19,6 @@ extension Checker {
             if isOnce && hasChanged { checkFirst(applied.request, entry.index) }
             simulation.rounds.applied(applied)
         }
-        topologyApplied = entry.index
         for feature in [ClusterFeature.queueTypes, .untypedQueueDefaults] where enabledAt[feature] == nil {
             if topology.isEnabled(feature) { enabledAt[feature] = entry.index }
         }

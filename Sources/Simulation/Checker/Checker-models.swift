@@ -14,6 +14,7 @@ extension Checker {
             ?? QueueModel(group, takesLetters: QueueHabits.takesLetters(topology.queue(group: group)?.name))
         let takesLetters = model.takesLetters
         if takesLetters { letterGroups.insert(group) }
+        takeovers.check(entry, model, in: simulation)
         model.apply(entry) { message($0, in: group, takesLetters: takesLetters) }
         if entry.index.rawValue % 256 == 0 { model.compareAll() }
         simulation.trace.tell(

@@ -119,11 +119,12 @@ final class Checker {
     var removed: Set<GroupID> = []
     var models: [GroupID: QueueModel] = [:]
     var topology = Topology()
-    var topologyApplied = LogIndex.zero
+    var topologyApplied: LogIndex { topology.lastApplied }
     /// The entries that enabled the features which decide about the rules of queues.
     var enabledAt: [ClusterFeature: LogIndex] = [:]
     var totals = EventTotals()
     var bounds = BoundsCheck()
+    var takeovers = TakeoverCheck()
 
     struct Published {
         var group: GroupID
@@ -161,6 +162,7 @@ final class Checker {
 
     /// A tick of a shard has ended with this output, of which nothing has happened yet.
     func observe(_ process: SimulatedProcess, _ shard: Shard, _ output: ShardOutput) {
+        takeovers.observe(process)
         guard isWatched(process, shard, output) else { return }
         var truncated: [GroupID: LogIndex] = [:]
         for record in output.records {

@@ -114,6 +114,7 @@ extension SimulatedBroker: BrokerNode {
     }
 
     func isUp(_ node: NodeID) -> Bool { process.shard.isUp(node) }
+    func hasEnded(_ node: NodeID) -> Bool { process.shard.hasEnded(node) }
     func isLinked(_ node: NodeID) -> Bool { process.shard.isLinked(node) }
     func setNeedsFlush() { process.setNeedsFlush() }
     var instant: Instant { process.now }

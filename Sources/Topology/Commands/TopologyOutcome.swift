@@ -144,3 +144,14 @@ package struct TopologyApplied: Hashable, Sendable {
         self.changes = changes
     }
 }
+
+extension Topology {
+    /// The queue that a declaration with this outcome has found under its name, if it still exists.
+    package func existingQueue(foundBy outcome: TopologyOutcome) -> QueueRecord? {
+        switch outcome {
+        case .locked(.queue(let name, let vhost)): queue(name, vhost: vhost)
+        case .queue(let record, created: false): queue(group: record.group)
+        default: nil
+        }
+    }
+}

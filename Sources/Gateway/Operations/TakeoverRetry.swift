@@ -1,0 +1,26 @@
+import Primitives
+import Replication
+
+/// Repeats a request for something that a client of an unreachable node holds, until the cluster has released it.
+///
+/// The request may come from that same client, which has reconnected to this node and must not be locked out by its own
+/// old connection.
+struct TakeoverRetry {
+    /// The margin leaves time for an election, and for asking the other nodes whether they hear the silent one.
+    static let limit = ShardConfiguration.takeoverDelay + Interval.seconds(2)
+
+    private var waited = Interval.zero
+
+    var isExhausted: Bool { waited >= TakeoverRetry.limit }
+
+    /// Runs the next attempt after a pause. The first pauses are short, because a process that has ended is given up
+    /// within a fraction of a second.
+    func schedule(for operations: Operations, _ attempt: @escaping (TakeoverRetry) -> Void) {
+        let pause = min(max(waited, .milliseconds(50)), .milliseconds(500))
+        var next = self
+        next.waited = waited + pause
+        operations.broker.node.schedule(after: pause) { [next] in
+            if operations.isAwaited() && operations.channel?.hasEnded != true { attempt(next) }
+        }
+    }
+}

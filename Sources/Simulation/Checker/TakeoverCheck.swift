@@ -1,0 +1,48 @@
+import PeerLink
+import Primitives
+import QuorumQueue
+import Replication
+import Topology
+
+/// Checks that a short pause of its node does not cost a single active consumer its place and its messages.
+struct TakeoverCheck {
+    private struct View: Hashable {
+        var observer: NodeID
+        var peer: NodeID
+    }
+
+    private var silentSince: [View: Instant] = [:]
+    /// When some node last had reason to give up each node.
+    private var givenUpAt: [NodeID: Instant] = [:]
+
+    /// Notes which peers a process does not hear at the end of a tick.
+    mutating func observe(_ process: SimulatedProcess) {
+        // The margin covers the time that a worker needs to learn what the main shard knows.
+        let limit = min(ShardConfiguration.takeoverDelay, process.simulation.plan.shard.sessionExpiry).nanoseconds / 2
+        for peer in process.shard.peerNodes {
+            let isUp = process.shard.isUp(peer)
+            if isUp && silentSince.isEmpty { continue }
+            let view = View(observer: process.node, peer: peer)
+            let since = silentSince[view] ?? process.now
+            silentSince[view] = isUp ? nil : since
+            if (process.now - since).nanoseconds >= limit || process.shard.hasEnded(peer) {
+                givenUpAt[peer] = process.now
+            } else if case .suspected(let reason) = process.liveness.status(of: peer), reason.isEnd {
+                givenUpAt[peer] = process.now
+            }
+        }
+    }
+
+    /// Checks an entry before the model applies it.
+    func check(_ entry: Entry, _ model: QueueModel, in simulation: Simulation) {
+        guard model.rules.singleActiveConsumer, entry.header.kind == .commands, let active = model.active.id,
+            model.consumers[active]?.isAttached == true, !model.suspended.contains(active.session)
+        else { return }
+        let node = active.session.gateway.node
+        guard entry.commands.contains(.gatewayDown(node)), let process = simulation.process(node),
+            process.shard.incarnation == active.session.incarnation, !simulation.checker.topology.isForgotten(node),
+            givenUpAt[node].map({ $0 < process.startedAt }) ?? true
+        else { return }
+        simulation.fail("short pauses", "\(active) of \(entry.group) is suspended, although no node missed it for long")
+    }
+}

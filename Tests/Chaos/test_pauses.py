@@ -1,0 +1,163 @@
+"""The clients of a paused node keep what they hold, and the clients of a lost node can take it over elsewhere."""
+import contextlib
+import json
+import os
+import re
+import signal
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import pika
+import pytest
+from conftest import CLUSTER, ask, connect, exchange, run, wait_for
+
+SINGLE = {"x-single-active-consumer": True}
+
+
+@contextlib.contextmanager
+def paused(node, at_most=60):
+    """Stops a node's process. The block begins when node 1 has suspected it."""
+    pid = int(run("Cluster/node", node, "pid").stdout)
+    before = suspicions(node)
+    timer = threading.Timer(at_most, os.kill, (pid, signal.SIGCONT))
+    os.kill(pid, signal.SIGSTOP)
+    timer.start()
+    try:
+        wait_for(lambda: suspicions(node) > before or timer.finished.is_set(), what="a suspicion")
+        yield
+    finally:
+        timer.cancel()
+        os.kill(pid, signal.SIGCONT)
+    wait_for(lambda: "stopped" not in ask("vhosts/%2F", 1)["cluster_state"].values(), what="the node's return")
+
+
+def suspicions(node):
+    """Reads the log, because a request to the HTTP API could wait for the paused node."""
+    return len(re.findall(rf"warren-{node}\S* is unreachable", (CLUSTER / "node-1/log").read_text(errors="replace")))
+
+
+class Consumer:
+    def __init__(self, node, queue, exclusive=False):
+        self.channel, self.received = connect(node).channel(), []
+        self.channel.basic_qos(prefetch_count=1)
+        self.channel.basic_consume(queue, lambda _, *delivery: self.received.append(delivery), exclusive=exclusive)
+
+    def next(self):
+        """Acknowledges the previous message, and returns the next body and whether it is a redelivery."""
+        count = len(self.received)
+        if count:
+            self.channel.basic_ack(self.received[-1][0].delivery_tag)
+        wait_for(lambda: self.channel.connection.process_data_events(0.05) or self.received[count:], what="a delivery")
+        method, _, body = self.received[count]
+        return body, method.redelivered
+
+
+@pytest.fixture
+def filled(queue):
+    """Declares a queue with the messages 1 and 2, which the given node leads."""
+    names = []
+
+    def declare(arguments=None, node=1):
+        names.append(f"{queue}-{len(names)}")
+        with connect(node) as connection:
+            channel = connection.channel()
+            channel.confirm_delivery()
+            channel.queue_declare(names[-1], durable=True, arguments=arguments)
+            for body in (b"1", b"2"):
+                channel.basic_publish("", names[-1], body)
+        return names[-1]
+
+    yield declare
+    for name in names:
+        exchange(1, f"queues/%2F/{name}", method="DELETE")
+
+
+def test_a_short_pause_does_not_replace_a_single_active_consumer(filled):
+    names = [filled(SINGLE, leader) for leader in (1, 2)]
+    active = [Consumer(2, name) for name in names]
+    assert [consumer.next() for consumer in active] == [(b"1", False)] * 2
+    waiting = [Consumer(3, name) for name in names]
+    publisher = connect(1).channel()
+    publisher.confirm_delivery()
+    with paused(2):
+        for name in names:
+            publisher.basic_publish("", name, b"3")
+    for consumer in waiting:
+        consumer.channel.connection.process_data_events(0.1)
+        assert not consumer.received
+    assert [consumer.next() for consumer in active] == [(b"2", False)] * 2
+
+
+@pytest.mark.parametrize("first_is_exclusive", [True, False])
+def test_a_short_pause_does_not_break_exclusive_use(filled, first_is_exclusive):
+    name = filled()
+    first = Consumer(2, name, exclusive=first_is_exclusive)
+    assert first.next() == (b"1", False)
+    with paused(2, at_most=2), pytest.raises(pika.exceptions.ChannelClosedByBroker, match="exclusive use"):
+        Consumer(1, name, exclusive=not first_is_exclusive)
+    assert first.next() == (b"2", False)
+
+
+def test_only_a_long_pause_moves_a_shovel(filled):
+    name = filled(node=2)
+    path = f"parameters/shovel/%2F/{name}"
+    value = {"src-uri": "amqp://", "src-queue": name, "dest-uri": "amqp://", "dest-queue": filled(node=2)}
+
+    def runners():
+        return [one["node"] for one in ask("shovels", 1) if one["name"] == name and one["state"] == "running"]
+
+    assert exchange(1, path, json.dumps({"value": value}).encode(), "PUT")[0] == 201
+    try:
+        before = wait_for(runners)
+        assert before[0].startswith("warren-2")
+        with paused(2, at_most=2):
+            # The metadata's leader reviews the placement ten times a second.
+            time.sleep(0.5)
+        assert wait_for(runners) == before
+        with paused(2):
+            wait_for(lambda: set(runners()) - set(before), what="another node's shovel")
+    finally:
+        exchange(1, path, method="DELETE")
+
+
+def test_a_pause_of_ten_seconds_keeps_exclusive_and_auto_delete_queues(cluster):
+    with connect(2) as connection:
+        channel = connection.channel()
+        channel.confirm_delivery()
+        names = [channel.queue_declare("", **{kind: True}).method.queue for kind in ("exclusive", "auto_delete")]
+        for name in names:
+            channel.basic_publish("", name, b"confirmed")
+        with paused(2):
+            time.sleep(10)
+        # This declaration follows whatever the other nodes have decided meanwhile.
+        channel.queue_declare("", exclusive=True)
+        for name in names:
+            assert channel.basic_get(name, auto_ack=True)[2] == b"confirmed"
+            channel.queue_delete(name)
+
+
+@contextlib.contextmanager
+def killed(node):
+    run("Chaos/kill-node", node)
+    yield
+    run("Cluster/node", node, "start")
+
+
+@pytest.mark.parametrize("fault", [paused, killed])
+def test_clients_that_reconnect_are_not_locked_out_by_their_old_connections(queue, filled, fault):
+    """To the other nodes, a pause looks the same as a loss of power."""
+    single, alone = filled(SINGLE), filled()
+    old = [Consumer(2, single), Consumer(2, alone, exclusive=True)]
+    assert [consumer.next() for consumer in old] == [(b"1", False)] * 2
+    for kind in ("exclusive", "auto_delete"):
+        old[0].channel.queue_declare(f"{queue}-{kind}", **{kind: True})
+    with fault(2), ThreadPoolExecutor() as pool:
+        consumers = [pool.submit(Consumer, 1, single), pool.submit(Consumer, 1, alone, exclusive=True)]
+        channel = connect(1).channel()
+        channel.confirm_delivery()
+        for kind in ("exclusive", "auto_delete"):
+            channel.queue_declare(f"{queue}-{kind}", **{kind: True})
+            channel.basic_publish("", f"{queue}-{kind}", b"new", mandatory=True)
+            assert channel.queue_delete(f"{queue}-{kind}").method.message_count == 1
+        assert [consumer.result().next() for consumer in consumers] == [(b"1", True)] * 2
