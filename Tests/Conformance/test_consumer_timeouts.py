@@ -1,7 +1,7 @@
 """Deliveries that nobody acknowledges in time."""
 import pytest
 
-from broker import Consumer, closing, get, is_empty, refused, wait_for, x
+from broker import Consumer, closing, get, is_empty, path, refused, wait_for, x
 from raw import Client
 
 
@@ -48,6 +48,13 @@ def test_a_consumer_that_acknowledges_in_time_stays(channel, queue, publish):
         consumer.ack(consumer.wait(count)[-1])
         consumer.rest(0.5)
     assert not consumer.cancelled
+
+
+def test_the_consumer_of_a_quorum_queue_has_half_an_hour_by_default(channel, http, queue):
+    name = queue()
+    Consumer(channel, name)
+    consumer, = wait_for(lambda: http.get(path("queues", "/", name)).get("consumer_details"))
+    assert consumer["consumer_timeout"] == 1_800_000
 
 
 def test_a_waiting_consumer_has_no_time_limit(channel, queue, publish):
