@@ -171,6 +171,27 @@ extension QueueClient {
         return sequence
     }
 
+    /// Reports the letters that the dead-letter consumer cannot publish at present.
+    public mutating func report(_ letters: BlockedLetters, of session: SessionID, consumer: UInt32) {
+        guard let place = open(session) else { return }
+        settleNow(place)
+        _ = begin(place, size: 2 * CommandLimits.tag)
+        encoder.blocked(consumer: consumer, letters)
+    }
+
+    /// Asks for copies of letters that the dead-letter consumer holds. They come as deliveries of consumer 0 before the
+    /// command is reported as applied, or not at all if the leader is lost meanwhile.
+    ///
+    /// - Parameter first: the delivery number of the first copy; above those of all earlier copies.
+    public mutating func reread(
+        _ session: SessionID, consumer: UInt32, _ numbers: ClosedRange<UInt64>, numberedFrom first: UInt64
+    ) -> UInt64 {
+        guard let place = open(session) else { return 0 }
+        let sequence = begin(place, size: 0)
+        encoder.reread(consumer: consumer, numbers, numberedFrom: first)
+        return sequence
+    }
+
     /// Takes one message; the outcome is `got` or `getEmpty`, and the message comes as a delivery of consumer 0. The
     /// caller settles it, at once when `autoAck`.
     @discardableResult

@@ -243,6 +243,7 @@ final class HostedQueue: HostedMachine {
             var newest: UInt32 =
                 topology.isEnabled(.deadLettersBeforeDeletion) ? 4 : topology.isEnabled(.sealedAutoDeletion) ? 3 : 2
             if topology.isEnabled(.queueBacklogBytes) { newest = 5 }
+            if topology.isEnabled(.orderedRetries) { newest = 6 }
             if max(machine.version, leadership.proposedVersion) < newest {
                 leadership.proposedVersion = newest
                 propose { $0.upgrade(to: newest) }

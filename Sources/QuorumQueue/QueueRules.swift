@@ -80,6 +80,18 @@ public struct QueueRules: Hashable, Sendable {
         return maxPriority.map { min(priority ?? 0, $0) } ?? ReadySet.usualPriority
     }
 
+    /// A message is a *suspect* once this many consumers were lost while they held it; nil without a delivery limit.
+    ///
+    /// Suspects are delivered one at a time, which is slow, so one crash must not cause that. The other half of the
+    /// limit remains for finding out which message is to blame.
+    var suspectThreshold: UInt8? { deliveryLimit.map { UInt8(clamping: $0 / 2 + 1) } }
+
+    func isSuspect(_ state: MessageState) -> Bool { suspectThreshold.map { state.losses >= $0 } ?? false }
+
+    /// The milliseconds for which a consumer that holds a suspect gets nothing else. Without a bound, a consumer that
+    /// acknowledges in batches would wait for ever.
+    package static let isolationTime: UInt64 = 60_000
+
     /// Longest time that counts, in milliseconds, so that sums cannot overflow: some 2,000 years.
     static let longestTime: UInt64 = 1 << 46
 }

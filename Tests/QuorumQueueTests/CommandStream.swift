@@ -99,6 +99,7 @@ struct CommandStream {
     private mutating func sessionCommand(_ id: SessionID) -> Command {
         let consumer = UInt32(1 + random.next(below: UInt64(consumers[id, default: 0] + 1)))
         if hasCredit && random.oneIn(3) { return creditCommand(consumer) }
+        if version >= 6 && random.oneIn(5) { return retryCommand(consumer) }
         switch random.next(below: 30) {
         case 0..<9:
             let options = options()
@@ -132,6 +133,18 @@ struct CommandStream {
                     ? .serve : .look(skipped: UInt32(random.next(below: 4)), count: UInt32(random.next(below: 9)))
             }
             return random.oneIn(3) ? .close : .enqueue(2)
+        }
+    }
+
+    private mutating func retryCommand(_ consumer: UInt32) -> Command {
+        switch random.next(below: 4) {
+        case 0:
+            let letters = BlockedLetters(
+                count: Int(random.next(below: 30)), bytes: Int(random.next(below: 60)),
+                queue: random.oneIn(2) ? "q" : nil, routingKey: random.oneIn(2) ? "" : nil)
+            return .blocked(consumer: consumer, letters)
+        case 1: return .reread(consumer: consumer, numberRange(), numberedFrom: time)
+        default: return .return(consumer: consumer, 1 + random.next(below: 3)...1_000, .lost)
         }
     }
 

@@ -42,13 +42,28 @@ import Testing
         #expect(machine.appliedIndex == LogIndex(UInt64(GoldenLogTests.length)))
     }
 
+    /// A back-off, a suspect and blocked letters, which random commands seldom reach.
+    private static var retries: [[Command]] {
+        var commands: [Command] = [.open, .attach(consumer: 1, ConsumerOptions(prefetch: 3))]
+        commands += [.enqueue(1)] + repeatElement(.return(consumer: 1, 1...99, .refused), count: 11)
+        commands += repeatElement(.enqueue(1), count: 3)
+        commands += repeatElement(.return(consumer: 1, 1...99, .lost), count: 23)
+        commands += [
+            .attach(consumer: 2, ConsumerOptions(prefetch: 1, takesDeadLetters: true)),
+            .blocked(consumer: 2, BlockedLetters(count: 1, bytes: 3, queue: "q", routingKey: "k")),
+            .reread(consumer: 2, 1...1, numberedFrom: 1), .reviveDeadLetters, .purge, .close,
+        ]
+        return commands.enumerated().map { [.session(session(1, node: 9), UInt64($0 + 1)), $1] }
+    }
+
     private static func write(_ version: UInt32) -> String {
         var machine = QueueMachine(settings: QueueSettings(version: version))
         var effects: [QueueEffect] = []
         var stream = CommandStream(seed: 1, hasRules: true, version: version)
         var text = ""
+        let opening = version >= 6 ? retries : []
         for index in 1...length {
-            let entry = entry(UInt64(index), stream.next())
+            let entry = entry(UInt64(index), index <= opening.count ? opening[index - 1] : stream.next())
             machine.apply(entry, into: &effects)
             text += "\(machine.stateHash()) \(Data(entry.bytes.toArray()).base64EncodedString())\n"
         }

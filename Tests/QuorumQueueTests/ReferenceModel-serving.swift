@@ -63,7 +63,10 @@ extension ReferenceModel {
 
     func isEligible(_ id: ConsumerID) -> Bool {
         guard let session = sessions[id.session], let consumer = session.consumers[id.number] else { return false }
-        return consumer.attached && !session.suspended && held(id) < consumer.prefetch
+        if let suspect = consumer.suspect, messages.contains(where: { $0.holder == id && $0.number == suspect }) {
+            return false
+        }
+        return consumer.attached && !session.suspended && held(id) < consumer.prefetch + consumer.blocked.count
             && consumer.next <= consumer.creditLimit ?? .max
     }
 
@@ -187,6 +190,9 @@ extension ReferenceModel {
     mutating func deliver(_ at: Int, to id: ConsumerID) {
         guard let number = sessions[id.session]?.consumers[id.number]?.next else { return }
         sessions[id.session]?.consumers[id.number]?.next += 1
+        if id != deadConsumer && isSuspect(messages[at]) {
+            sessions[id.session]?.consumers[id.number]?.suspect = number
+        }
         messages[at].holder = id
         messages[at].number = number
         holds[id, default: 0] += 1

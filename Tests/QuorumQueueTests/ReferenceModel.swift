@@ -17,6 +17,7 @@ struct ReferenceModel {
         var holder: ConsumerID?
         var number: UInt64 = 0
         var annotations: [Annotation] = []
+        var losses: UInt32 = 0
 
         var isReady: Bool { holder == nil && due == nil && history.death == nil }
     }
@@ -30,6 +31,9 @@ struct ReferenceModel {
         var next: UInt64 = 1
         /// The highest delivery number that it may get; nil unless it uses credit.
         var creditLimit: UInt64?
+        var blocked = BlockedLetters()
+        /// The delivery number of its last suspect.
+        var suspect: UInt64?
     }
     struct Session {
         var last: UInt64 = 1
@@ -171,66 +175,6 @@ struct ReferenceModel {
         for id in ids { sessions[id] = nil }
     }
 
-    /// Takes what consumers leave: of a run of deliveries only the oldest was worked on.
-    mutating func takeLeft(by isMeant: (ConsumerID) -> Bool) {
-        var oldest: [ConsumerID: UInt64] = [:]
-        for message in messages {
-            guard let holder = message.holder, isMeant(holder) else { continue }
-            oldest[holder] = min(oldest[holder] ?? .max, message.number)
-        }
-        let version = version
-        let undertakers = oldest.keys.filter {
-            sessions[$0.session]?.consumers[$0.number]?.takesDeadLetters ?? false
-        }
-        takeBack(.failed) { message in
-            guard let holder = message.holder, let first = oldest[holder] else { return false }
-            return version < 2
-                || !undertakers.contains(holder) && (holder.number == 0 || message.number == first)
-        }
-        takeBack(.unused) { message in message.holder.map { oldest[$0] != nil } ?? false }
-    }
-
-    /// Takes messages back from consumers, in the order in which each of them got them.
-    mutating func takeBack(_ reason: ReturnReason, until due: UInt64? = nil, where isMeant: (Message) -> Bool) {
-        var returned: [(holder: ConsumerID, number: UInt64, id: MessageID)] = []
-        for at in messages.indices where isMeant(messages[at]) {
-            guard let holder = messages[at].holder else { continue }
-            returned.append((holder, messages[at].number, messages[at].id))
-            holds[holder, default: 0] -= 1
-            messages[at].holder = nil
-            messages[at].isReturned = true
-            messages[at].history.redelivered = true
-            if version >= 4 && messages[at].history.death != nil { continue }
-            messages[at].history.acquiredCount += 1
-            if reason.isFailure { messages[at].history.deliveryCount += 1 }
-        }
-        returned.sort {
-            ($0.holder.session, $0.holder.number, $0.number) < ($1.holder.session, $1.holder.number, $1.number)
-        }
-        let isDead = Set(messages.filter { $0.history.death != nil }.map(\.id))
-        dead = returned.map(\.id).filter(isDead.contains) + dead
-        settleReturned(returned.map(\.id), reason, until: due)
-    }
-
-    /// What came back goes on: it dies, waits or is ready. In the order of delivery numbers, as consumers gave it back.
-    mutating func settleReturned(_ ids: [MessageID], _ reason: ReturnReason, until due: UInt64?) {
-        for id in ids {
-            guard let at = messages.firstIndex(where: { $0.id == id }), messages[at].history.death == nil else {
-                continue
-            }
-            let failures = messages[at].history.deliveryCount
-            if let limit = rules.deliveryLimit, failures > limit {
-                deadLetter(at, .deliveryLimit)
-            } else if let due {
-                if due > now { messages[at].due = due }
-            } else if rules.delayedRetry == .all || rules.delayedRetry == (reason.isFailure ? .failed : .returned) {
-                let delay = min(
-                    rules.delayedRetryMin * UInt64(max(1, failures)), rules.delayedRetryMax ?? rules.delayedRetryMin)
-                messages[at].due = now + delay
-            }
-        }
-    }
-
     mutating func deadLetter(_ at: Int, _ reason: DeathReason) {
         guard rules.hasDeadLetterExchange || reason == .deliveryLimit && !rules.dropsFailed else {
             messages.remove(at: at)
@@ -268,8 +212,9 @@ struct ReferenceModel {
     func hasRoom(for length: Int, _ options: PublishOptions) -> Bool {
         let countsLetters = version < 3 || rules.hasDeadLetterExchange && !(version >= 5 && options.isDeadLetter)
         let leaving = countsLetters ? dead : []
-        if let limit = rules.maxLength, readyCount + leaving.count + 1 > limit { return false }
-        let deadBytes = messages.reduce(0) { leaving.contains($1.id) ? $0 + $1.length : $0 }
+        let excess = countsLetters ? excessLetters : (count: 0, bytes: 0)
+        if let limit = rules.maxLength, readyCount + excess.count + leaving.count + 1 > limit { return false }
+        let deadBytes = messages.reduce(excess.bytes) { leaving.contains($1.id) ? $0 + $1.length : $0 }
         if let limit = rules.maxLengthBytes, length > 0, readyBytes + deadBytes + length > limit { return false }
         return true
     }
@@ -292,6 +237,11 @@ struct ReferenceModel {
         if rules.maxLengthBytes != nil { message.length = max(0, run.length - Int(run.options.headLength)) }
         if let delay = run.options.delay, delay > 0 {
             message.due = now + delay
+        } else if version >= 6, rules.overflow != .dropHead, run.options.isDeadLetter,
+            sessions[session]?.outcomes.max(by: { $0.key < $1.key })?.value == .rejected(.full)
+        {
+            record(.rejected(.full), session, sequence)
+            return false
         } else if rules.overflow != .dropHead && !hasRoom(for: message.length, run.options) {
             serve()
             if !hasRoom(for: message.length, run.options) {
@@ -405,6 +355,16 @@ struct ReferenceModel {
             messages.removeAll { numbers.contains($0.number) && $0.holder == consumer }
             holds[consumer, default: 0] -= before - messages.count
             released(consumer)
+        case .return(let number, let numbers, .lost):
+            let consumer = ConsumerID(session: id, number: number)
+            takeLeft(numbers) { $0 == consumer }
+            released(consumer)
+        case .blocked(let number, let letters):
+            if deadConsumer == ConsumerID(session: id, number: number) {
+                sessions[id]?.consumers[number]?.blocked = letters
+            }
+        case .reread(let number, let numbers, let first):
+            reread(numbers, of: ConsumerID(session: id, number: number), numberedFrom: first)
         case .return(let number, let numbers, let reason):
             let consumer = ConsumerID(session: id, number: number)
             takeBack(reason) { numbers.contains($0.number) && $0.holder == consumer }
@@ -423,15 +383,18 @@ struct ReferenceModel {
             messages.removeAll { $0.isReady || $0.due != nil }
             record(.purged(UInt64(before - messages.count)), id, sequence)
         case .reviveDeadLetters:
+            recallBlockedLetters()
             record(.purged(UInt64(dead.count)), id, sequence)
             for at in messages.indices where dead.contains(messages[at].id) {
                 if version >= 4, messages[at].history.death == .rejected { messages[at].history.redelivered = true }
                 messages[at].history.death = nil
                 messages[at].history.deliveryCount = 0
+                messages[at].losses = 0
                 messages[at].isReturned = true
             }
             dead = []
         case .purgeDeadLetters:
+            recallBlockedLetters()
             record(.purged(UInt64(dead.count)), id, sequence)
             messages.removeAll { dead.contains($0.id) }
             dead = []

@@ -55,6 +55,8 @@ extension CommandEncoder {
         case .annotate(let consumer, let numbers, let annotations): annotate(consumer: consumer, numbers, annotations)
         case .postpone(let consumer, let numbers, let reason, let time):
             postpone(consumer: consumer, numbers, reason, until: time)
+        case .blocked(let consumer, let letters): blocked(consumer: consumer, letters)
+        case .reread(let consumer, let numbers, let first): reread(consumer: consumer, numbers, numberedFrom: first)
         case .serve: serve()
         case .look(let skipped, let count): look(skipped: skipped, count: count)
         case .reviveDeadLetters: perform(.reviveDeadLetters)

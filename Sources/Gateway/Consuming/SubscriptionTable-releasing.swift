@@ -20,10 +20,10 @@ extension SubscriptionTable {
         for numbers in runs { subscription.apply(.requeue(.unused), to: numbers) }
     }
 
-    /// Requeues the unsettled deliveries of a channel that ends. The client was working on each message of a get and on
-    /// the oldest message of each consumer, so these count as failed deliveries.
+    /// Requeues the unsettled deliveries of a channel that ends. Each message of a get counts as a failed delivery.
+    /// The queue decides which of a consumer's messages does; while older nodes remain, it is the oldest one.
     ///
-    /// A consumer's other messages are requeued by one command. One command for each run would fill several log
+    /// A consumer's messages are requeued by one command. One command for each run would fill several log
     /// entries, and the queue would deliver the first ones to this channel again.
     ///
     /// - Parameter isOrderly: the client or an operator closed the channel. That is no failure in a queue whose owner
@@ -51,8 +51,12 @@ extension SubscriptionTable {
                 subscription.apply(.requeue(isForgiven(subscription) ? .unused : .failed), to: run.numbers)
             } else if handled.insert(run.slot).inserted {
                 let oldest = run.numbers.lowerBound
-                subscription.requeue(oldest...oldest, .failed)
-                subscription.requeue(oldest + 1...CommandLimits.number, .unused)
+                if topology.isEnabled(.orderedRetries) {
+                    subscription.requeue(oldest...CommandLimits.number, .lost)
+                } else {
+                    subscription.requeue(oldest...oldest, .failed)
+                    subscription.requeue(oldest + 1...CommandLimits.number, .unused)
+                }
             }
         }
     }

@@ -25,6 +25,8 @@ enum CommandTag: UInt8 {
     case credit = 20
     case annotate = 21
     case postpone = 22
+    case blocked = 23
+    case reread = 24
     case gatewayDown = 32
     case gatewayUp = 33
     case gatewayExpired = 34
@@ -44,6 +46,9 @@ public enum ReturnReason: UInt8, Hashable, Sendable {
     case failed = 1
     /// Its consumer could not handle it and wants it again (`basic.nack`).
     case refused = 2
+    /// Its consumer has ended, and the queue decides which of the messages have failed. It needs the feature
+    /// `queue_rules_6`.
+    case lost = 3
 
     /// Whether it counts towards the delivery limit.
     public var isFailure: Bool { self != .unused }
@@ -87,6 +92,11 @@ public enum Command: Hashable, Sendable {
     case annotate(consumer: UInt32, ClosedRange<UInt64>, [Annotation])
     /// As `return`, but the messages are ready again at a given time, whatever the queue's delayed retry says.
     case postpone(consumer: UInt32, ClosedRange<UInt64>, ReturnReason, until: WallTime)
+    /// The dead-letter consumer reports the letters that it cannot publish at present. This and the next command need
+    /// the feature `queue_rules_6`.
+    indirect case blocked(consumer: UInt32, BlockedLetters)
+    /// Sends copies of letters that the dead-letter consumer holds, as deliveries of consumer 0 that need no answer.
+    case reread(consumer: UInt32, ClosedRange<UInt64>, numberedFrom: UInt64)
     case gatewayDown(NodeID)
     case gatewayUp(NodeID, Incarnation)
     case gatewayExpired(NodeID)

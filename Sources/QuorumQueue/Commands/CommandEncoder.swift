@@ -168,6 +168,22 @@ public struct CommandEncoder: ~Copyable, Sendable {
         write(consumer, numbers)
     }
 
+    /// Reports the blocked letters of the dead-letter consumer. Each name must have at most 1,024 bytes.
+    public mutating func blocked(consumer: UInt32, _ letters: BlockedLetters) {
+        precondition(consumer != 0)
+        sessionCommand(.blocked)
+        headers.writeVarint(UInt64(consumer))
+        letters.encode(into: &headers)
+    }
+
+    /// Asks for copies of letters that the dead-letter consumer holds.
+    public mutating func reread(consumer: UInt32, _ numbers: ClosedRange<UInt64>, numberedFrom first: UInt64) {
+        precondition(consumer != 0 && first >= 1 && first <= CommandLimits.number)
+        sessionCommand(.reread)
+        write(consumer, numbers)
+        headers.writeVarint(first)
+    }
+
     /// Takes one message for the session's consumer 0.
     public mutating func get(autoAck: Bool) {
         sessionCommand(.get)

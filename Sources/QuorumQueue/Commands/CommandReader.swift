@@ -41,6 +41,7 @@ public struct CommandReader {
         case .discard:
             let consumer = try reader.readVarint32("consumer number")
             return .discard(consumer: consumer, try readNumbers())
+        case .blocked, .reread: return try readDeadLetterCommand(tag)
         case .get: return .get(autoAck: try readFlag())
         case .purge: return .purge
         case .gatewayDown: return .gatewayDown(NodeID(try reader.read()))
@@ -85,6 +86,16 @@ public struct CommandReader {
         let (consumer, numbers) = (try reader.readVarint32("consumer number"), try readNumbers())
         guard tag == .postpone else { return .return(consumer: consumer, numbers, reason) }
         return .postpone(consumer: consumer, numbers, reason, until: WallTime(milliseconds: try reader.readVarint()))
+    }
+
+    @inline(never)
+    private mutating func readDeadLetterCommand(_ tag: CommandTag) throws(DecodingFailure) -> Command {
+        let consumer = try readConsumer()
+        guard tag == .reread else { return .blocked(consumer: consumer, try BlockedLetters(decoding: &reader)) }
+        let numbers = try readNumbers()
+        let first = try reader.readVarint()
+        guard first >= 1 && first <= CommandLimits.number else { throw .invalid("delivery numbers") }
+        return .reread(consumer: consumer, numbers, numberedFrom: first)
     }
 
     private mutating func readEnqueue() throws(DecodingFailure) -> EnqueueRun {

@@ -5,6 +5,8 @@ extension QueueMachine {
     mutating func serveActive(into effects: inout [QueueEffect]) {
         replaceSuspended()
         while hasMessage(), let slot = activate(), consumers[slot].credit > 0, !isOutranked(slot) {
+            // Such a queue is meant to keep its order, whatever the prefetch count.
+            guard delayed.backOffCount == 0 else { break }
             assign(to: slot, limit: consumers[slot].credit, into: &effects)
         }
         // Consumers with credit are told who is active, so for them the choice cannot wait for a message.

@@ -21,10 +21,16 @@ extension QueueMachine {
             if let slot = sessions[place].slot(of: number) { settle(slot, numbers) }
         case .discard(let number, let numbers):
             if let slot = sessions[place].slot(of: number) { discard(slot, numbers) }
+        case .return(let number, let numbers, .lost):
+            if let slot = sessions[place].slot(of: number) {
+                takeLeft(numbers, from: slot)
+                putBackLeft()
+                tidy(slot)
+            }
         case .return(let number, let numbers, let reason):
             if let slot = sessions[place].slot(of: number) {
                 take(numbers, from: slot, reason)
-                putBack(reason)
+                putBack(reason, getter: number == 0 ? slot : nil)
                 tidy(slot)
             }
         case .postpone(let number, let numbers, let reason, let time):
@@ -38,6 +44,12 @@ extension QueueMachine {
             for run in consumers[slot].unsettled.runs(in: numbers) { annotations.add(new, to: run) }
         case .credit(let number, let limit, let drains):
             setCredit(limit, drains: drains, of: number, at: place, sequence: sequence, into: &effects)
+        case .blocked(let number, let letters):
+            guard let slot = sessions[place].slot(of: number), slot == deadLetterSlot else { break }
+            deadLetters.blocked = letters.count > 0 ? letters : BlockedLetters()
+        case .reread(let number, let numbers, let first):
+            guard let slot = sessions[place].slot(of: number), slot == deadLetterSlot else { break }
+            effects += consumers[slot].copies(of: numbers, numberedFrom: first).map { .deliver($0) }
         case .get(let autoAck):
             get(autoAck: autoAck, at: place, sequence: sequence, into: &effects)
         case .purge:
@@ -53,6 +65,7 @@ extension QueueMachine {
             notePurged(count)
             record(.purged(UInt64(count)), at: place, sequence: sequence, into: &effects)
         case .purgeDeadLetters, .reviveDeadLetters:
+            recallBlockedLetters(into: &effects)
             let count = deadLetters.count
             if command == .reviveDeadLetters {
                 reviveDeadLetters()
@@ -151,6 +164,7 @@ extension QueueMachine {
         consumers[slot].isAttached = false
         if deadLetterSlot == slot {
             deadLetterSlot = nil
+            deadLetters.blocked = BlockedLetters()
         } else {
             attachedConsumers -= 1
         }
@@ -180,6 +194,7 @@ extension QueueMachine {
 
     /// After messages have left a consumer: it may be served again, or be forgotten.
     private mutating func tidy(_ slot: Int) {
+        if consumers[slot].suspect != 0 { consumers[slot].reviewSuspect() }
         enlist(slot)
         let id = consumers[slot].id
         guard !consumers[slot].isAttached && id.number != 0 && consumers[slot].unsettled.count == 0 else { return }
@@ -223,7 +238,7 @@ extension QueueMachine {
     }
 
     /// Moves messages from a consumer to `scratch.returning`.
-    mutating func take(_ numbers: ClosedRange<UInt64>, from slot: Int, _ reason: ReturnReason) {
+    mutating func take(_ numbers: ClosedRange<UInt64>, from slot: Int, _ reason: ReturnReason, isLost: Bool = false) {
         guard consumers[slot].options.link == 0 else { return takeBack(numbers, fromLink: slot) }
         // A local array, since the closure may not reach into the machine while one of its consumers changes.
         var runs: [MessageRun] = []
@@ -231,16 +246,19 @@ extension QueueMachine {
         var taken = 0
         // What the broker itself tries again tells nothing of consumers.
         let countsLetters = version < 4
+        let threshold = isLost && version >= 6 ? rules.suspectThreshold : nil
         consumers[slot].unsettled.remove(numbers) { run in
             var messages = run.messages
             messages.state.redelivered = true
             let counts = countsLetters || messages.state.death == nil
             if counts, messages.state.acquiredCount < .max { messages.state.acquiredCount += 1 }
             if counts, reason.isFailure, messages.state.deliveryCount < .max { messages.state.deliveryCount += 1 }
+            if let threshold { messages.state.noteLoss(threshold: threshold) }
             runs.append(messages)
             taken += Int(run.count)
         }
         unsettledCount -= taken
+        if consumers[slot].suspect != 0 { consumers[slot].reviewSuspect() }
         swap(&runs, &scratch.returning)
     }
 
@@ -257,7 +275,9 @@ extension QueueMachine {
     }
 
     private mutating func get(autoAck: Bool, at place: Int, sequence: UInt64, into effects: inout [QueueEffect]) {
-        guard hasMessage() else {
+        let isPaused =
+            delayed.backOffCount > 0 && sessions[place].slot(of: 0).map { consumers[$0].pausedUntil != 0 } ?? false
+        guard hasMessage(), !isPaused else {
             traffic.emptyGets += 1
             return record(.getEmpty, at: place, sequence: sequence, into: &effects)
         }

@@ -42,9 +42,19 @@ extension QueueMachine {
 
     mutating func serveDeadLetters(into effects: inout [QueueEffect]) {
         guard let slot = deadLetterSlot else { return }
-        while consumers[slot].isEligible, let run = deadLetters.popFirst(limit: consumers[slot].credit) {
+        while !consumers[slot].isSuspended {
+            let credit = consumers[slot].credit(exempting: deadLetters.blocked.count)
+            guard credit > 0, let run = deadLetters.popFirst(limit: credit) else { return }
             give(run, to: slot, into: &effects)
         }
+    }
+
+    /// Ends the dead-letter consumer if it holds blocked letters, so that an operator's command includes them.
+    mutating func recallBlockedLetters(into effects: inout [QueueEffect]) {
+        guard let slot = deadLetterSlot, deadLetters.blocked.count > 0 else { return }
+        requeueAll(from: slot, .unused)
+        effects.append(.consumerGone(consumers[slot].id))
+        detach(slot)
     }
 
     /// Dead letters wait for consumers again, as if they had never failed.
@@ -54,6 +64,7 @@ extension QueueMachine {
             if version >= 4, run.state.death == .rejected { run.state.redelivered = true }
             run.state.death = nil
             run.state.deliveryCount = 0
+            run.state.losses = 0
             scratch.returning.append(run)
         }
         if !scratch.returning.isEmpty { ready.insert(&scratch.returning) }

@@ -2,18 +2,22 @@ import Primitives
 
 // What consumers that have ended leave behind, and who takes their places.
 extension QueueMachine {
-    /// Takes from a consumer that has ended, or whose node is given up, what it holds; `putBackLeft` has to follow. Of
-    /// what it was sent it worked on the oldest: that one has failed, and nobody has tried the others. Each `basic.get`
-    /// was for a message to work on.
-    mutating func takeLeft(from slot: Int) {
-        guard version >= 2 else { return takeAll(from: slot, .failed) }
-        guard !consumers[slot].options.takesDeadLetters else { return takeAll(from: slot, .unused) }
-        guard let oldest = consumers[slot].unsettled.first else { return }
-        let last = consumers[slot].id.number == 0 ? CommandLimits.number : oldest
+    /// Takes the messages of a consumer that is lost; `putBackLeft` has to follow.
+    ///
+    /// The loss counts as a failed delivery of its suspects or, if it has none, of its oldest message. Every message of
+    /// a `basic.get` has failed, because the client asked for each one in order to work on it.
+    mutating func takeLeft(_ numbers: ClosedRange<UInt64> = 1...CommandLimits.number, from slot: Int) {
+        guard version >= 2 else { return take(numbers, from: slot, .failed) }
+        guard !consumers[slot].options.takesDeadLetters else { return take(numbers, from: slot, .unused) }
+        let held = consumers[slot].unsettled.parts(in: numbers)
+        guard let oldest = held.first?.number else { return }
+        let isGetter = consumers[slot].id.number == 0
+        let suspects = held.filter { rules.isSuspect($0.messages.state) }.map { $0.number...$0.end - 1 }
+        let failed = isGetter ? [numbers] : suspects.isEmpty ? [oldest...oldest] : suspects
         swap(&scratch.failing, &scratch.returning)
-        take(oldest...last, from: slot, .failed)
+        for range in failed { take(range, from: slot, .failed, isLost: !isGetter) }
         swap(&scratch.failing, &scratch.returning)
-        takeAll(from: slot, .unused)
+        take(numbers, from: slot, .unused, isLost: true)
     }
 
     /// Puts back what was taken from one or more consumers.

@@ -26,10 +26,15 @@ extension QueueMachine {
         try restoreService(&reader)
         try restoreReady(&reader)
         try restoreWaiting(&reader)
+        guard ready.isEmpty || rules.singleActiveConsumer || service.levels.isEmpty || delayed.backOffCount > 0 else {
+            throw .invalid("messages and consumers in wait")
+        }
         try restorePublishers(&reader)
         if version >= 2 { isSealed = try reader.readFlags(below: 2) != 0 }
         try publishers.links.restore(&reader)
         try annotations.restore(&reader)
+        try deadLetters.blocked.restoreSection(&reader)
+        guard deadLetters.blocked.count == 0 || deadLetterSlot != nil else { throw .invalid("blocked letters") }
         try restoreStream(&reader)
         try checkPositions()
         guard summary == head else { throw .invalid("totals") }
@@ -120,6 +125,12 @@ extension QueueMachine {
             guard consumer.creditLimit <= CommandLimits.number else { throw .invalid("credit") }
         }
         consumer.isSuspended = session.isSuspended
+        if version >= 6 {
+            consumer.suspect = try reader.readVarint()
+            consumer.pausedUntil = try reader.readVarint()
+            guard consumer.suspect <= CommandLimits.number else { throw .invalid("suspect") }
+            service.notePause(until: consumer.pausedUntil)
+        }
         consumer.nextNumber = try reader.readVarint()
         guard consumer.nextNumber >= 1 && consumer.nextNumber <= 1 << 62 else { throw .invalid("delivery number") }
         try restoreUnsettled(of: &consumer, &reader)
@@ -241,9 +252,6 @@ extension QueueMachine {
             guard fresh.count > 0, fresh.count < 1 << 60, ready.count < 1 << 60 else { throw .invalid("total") }
             ready.restore(fresh, priority: priority)
         }
-        guard ready.isEmpty || rules.singleActiveConsumer || service.levels.isEmpty else {
-            throw .invalid("messages and consumers in wait")
-        }
     }
 
     private func restoreFresh(_ reader: inout ByteReader) throws(DecodingFailure) -> FreshRuns {
@@ -285,9 +293,10 @@ extension QueueMachine {
         var index: UInt64 = 0
         for _ in 0..<(try reader.readCount(ofSize: 1 + QueueMachine.runSize)) {
             let due = try reader.readVarint()
+            let isBackOff = version >= 6 ? try reader.readFlags(below: 2) != 0 : false
             let run = try restoreRun(behind: &index, &reader)
             guard run.state.death == nil else { throw .invalid("delayed message") }
-            delayed.insert(run, due: due)
+            delayed.insert(run, due: due, isBackOff: isBackOff)
         }
         for _ in 0..<(try reader.readCount(ofSize: QueueMachine.runSize)) {
             let run = try restoreRun(behind: &index, &reader)

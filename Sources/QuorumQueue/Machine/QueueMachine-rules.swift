@@ -54,6 +54,13 @@ extension QueueMachine {
             return true
         }
         var rest = MessageRun(first: first, count: UInt16(count), state: state)
+        // The sender has not heard yet that an earlier dead letter was refused, which these must not overtake.
+        if version >= 6, options.isDeadLetter, sessions[place].outcomes.last?.outcome == .rejected(.full) {
+            for sequence in turn.sequence - UInt64(count)..<turn.sequence {
+                record(.rejected(.full), at: place, sequence: sequence, into: &effects)
+            }
+            return false
+        }
         while rest.count > 0 {
             var fitting = room(for: state, isDeadLetter: options.isDeadLetter)
             if fitting == 0 {
@@ -84,7 +91,9 @@ extension QueueMachine {
     /// for the other for ever.
     private func room(for state: MessageState, isDeadLetter: Bool) -> Int {
         let areLeaving = (rules.hasDeadLetterExchange || version < 3) && !(isDeadLetter && version >= 5)
-        let (letters, letterBytes) = areLeaving ? (deadLetters.count, deadLetters.bytes) : (0, 0)
+        let blocked = deadLetters.blocked.excess(over: deadLetterSlot.map { Int(consumers[$0].prefetch) } ?? 0)
+        let letters = areLeaving ? deadLetters.count + blocked.count : 0
+        let letterBytes = areLeaving ? deadLetters.bytes + blocked.bytes : 0
         var room = Int.max
         if let limit = rules.maxLength { room = max(0, Int(clamping: limit) - ready.count - letters) }
         if let limit = rules.maxLengthBytes, state.length > 0 {
@@ -109,6 +118,7 @@ extension QueueMachine {
 
     /// What the time of a new entry brings about.
     mutating func wake() {
+        if time.milliseconds >= service.nextResume { resumeConsumers() }
         while let run = delayed.pop(due: time.milliseconds) { scratch.returning.append(run) }
         if !scratch.returning.isEmpty { ready.insert(&scratch.returning) }
         expire()
@@ -124,7 +134,7 @@ extension QueueMachine {
 
     /// When the queue has something to do although nobody says anything; the leader proposes a tick then.
     public var nextTimeout: WallTime? {
-        let next = min(ready.nextExpiry, delayed.nextDue)
+        let next = min(ready.nextExpiry, delayed.nextDue, service.nextResume)
         return next == MessageState.never ? nil : WallTime(milliseconds: next)
     }
 
@@ -150,8 +160,10 @@ extension QueueMachine {
     /// Puts the runs in `scratch.returning` back. Dead letters and messages that have failed too often go to the dead
     /// letters, and the others to their old positions, at once or after a delay.
     ///
-    /// - Parameter due: replaces the queue's delayed retry.
-    mutating func putBack(_ reason: ReturnReason, until due: WallTime? = nil) {
+    /// - Parameters:
+    ///   - due: replaces the queue's delayed retry.
+    ///   - getter: the slot of a session's gets. They have no prefetch, so they pause while the messages back off.
+    mutating func putBack(_ reason: ReturnReason, until due: WallTime? = nil, getter: Int? = nil) {
         let asked = due.map { $0.milliseconds - min($0.milliseconds, time.milliseconds) }
         var kept: [MessageRun] = []
         swap(&kept, &scratch.returning)
@@ -162,7 +174,12 @@ extension QueueMachine {
             } else if let limit = rules.deliveryLimit, run.state.deliveryCount > limit {
                 deadLetter(run, .deliveryLimit)
             } else if asked != 0, let delay = asked ?? retryDelay(run.state, reason) {
-                delayed.insert(run, due: after(delay))
+                let isBackOff = version >= 6 && due == nil && rules.delayedRetry == .refused
+                delayed.insert(run, due: after(delay), isBackOff: isBackOff)
+                if isBackOff, let getter {
+                    consumers[getter].pausedUntil = max(consumers[getter].pausedUntil, after(delay))
+                    service.notePause(until: consumers[getter].pausedUntil)
+                }
             } else {
                 return false
             }

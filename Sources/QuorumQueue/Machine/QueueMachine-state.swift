@@ -4,7 +4,7 @@ import StreamLog
 extension QueueMachine {
     /// The versions of the behaviour that this code has. A queue's goes up with an entry that its leader proposes once
     /// the cluster's feature level says that every node knows the version.
-    public static let versions: ClosedRange<UInt32> = 1...5
+    public static let versions: ClosedRange<UInt32> = 1...6
 
     /// A digest of the whole state, the same on every replica that applied the same entries, whether from the log or
     /// on top of a snapshot; costs time in proportion to the snapshot.
@@ -38,12 +38,13 @@ extension QueueMachine {
         }
         for session in sessions { encode(session, into: &writer) }
         encodeService(into: &writer)
-        encodeReady(into: &writer)
+        ready.encode(into: &writer)
         encodeWaiting(into: &writer)
-        encodePublishers(into: &writer)
+        publishers.encode(version: version, into: &writer)
         if version >= 2 { writer.write((isSealed ? 1 : 0) as UInt8) }
         publishers.links.encode(into: &writer)
         annotations.encode(into: &writer)
+        deadLetters.blocked.encodeSection(into: &writer)
         encodeStream(into: &writer)
     }
 
@@ -77,6 +78,10 @@ extension QueueMachine {
             if options.link != 0 { writer.write(options.link) }
             if options.usesCredit { writer.writeVarint(consumer.creditLimit) }
         }
+        if version >= 6 {
+            writer.writeVarint(consumer.suspect)
+            writer.writeVarint(consumer.pausedUntil)
+        }
         writer.writeVarint(consumer.nextNumber)
         writer.writeVarint(UInt64(consumer.unsettled.runCount))
         var number: UInt64 = 1
@@ -105,67 +110,16 @@ extension QueueMachine {
         }
     }
 
-    private func encodeReady(into writer: inout ByteWriter) {
-        var index: UInt64 = 0
-        writer.writeVarint(UInt64(ready.returned.countRuns()))
-        ready.returned.forEach { $0.encode(behind: &index, into: &writer) }
-        var levels: UInt64 = 0
-        ready.forEachLevel { _, _ in levels += 1 }
-        writer.writeVarint(levels)
-        ready.forEachLevel { priority, fresh in
-            writer.write(priority)
-            encode(fresh, into: &writer)
-        }
-    }
-
-    private func encode(_ fresh: FreshRuns, into writer: inout ByteWriter) {
-        var runs: UInt64 = 0
-        fresh.forEachRun { _, _, _ in runs += 1 }
-        writer.writeVarint(runs)
-        var index: UInt64 = 0
-        fresh.forEachRun { first, entries, count in
-            writer.writeVarint(first.index.rawValue - index)
-            index = first.index.rawValue + UInt64(entries) - 1
-            writer.writeVarint(UInt64(first.ordinal))
-            writer.writeVarint(UInt64(count))
-            writer.writeVarint(UInt64(entries))
-        }
-        writer.writeVarint(UInt64(fresh.states.runCount))
-        fresh.states.forEach { state, count in
-            writer.writeVarint(UInt64(count))
-            state.encode(into: &writer)
-        }
-    }
-
     private func encodeWaiting(into writer: inout ByteWriter) {
         var index: UInt64 = 0
         writer.writeVarint(UInt64(delayed.runCount))
         for waiting in delayed.sorted {
             writer.writeVarint(waiting.due)
+            if version >= 6 { writer.write((waiting.isBackOff ? 1 : 0) as UInt8) }
             waiting.run.encode(behind: &index, into: &writer)
         }
         writer.writeVarint(UInt64(deadLetters.runCount))
         deadLetters.forEach { $0.encode(behind: &index, into: &writer) }
-    }
-
-    private func encodePublishers(into writer: inout ByteWriter) {
-        writer.writeVarint(UInt64(publishers.records.count))
-        for record in publishers.records {
-            writer.write(record.publisher)
-            writer.writeVarint(record.first)
-            writer.writeVarint(record.last - record.first)
-            writer.writeVarint(record.used.rawValue)
-            guard version >= 2 else {
-                writer.writeVarint(record.missing.reduce(0) { $0 + UInt64($1.count) })
-                for range in record.missing { for number in range { writer.writeVarint(number) } }
-                continue
-            }
-            writer.writeVarint(UInt64(record.missing.count))
-            for range in record.missing {
-                writer.writeVarint(range.lowerBound)
-                writer.writeVarint(range.upperBound - range.lowerBound)
-            }
-        }
     }
 
     /// About how many bytes a snapshot has before it is compressed, within a factor of four: to decide when one pays.

@@ -7,7 +7,8 @@ package import StreamLog
 /// the machine. `apply` is total: what is malformed in an entry is ignored and counted, never a trap.
 ///
 /// Invariants: a message waits, for a consumer, for its time or as a dead letter, or is held by exactly one consumer; a
-/// consumer holds at most its prefetch; a session's commands are applied once each and in order.
+/// consumer holds at most its prefetch, besides blocked dead letters; a session's commands are applied once each and
+/// in order.
 public struct QueueMachine: Sendable {
     let settings: QueueSettings
     /// The version of the behaviour in force.
@@ -215,13 +216,15 @@ public struct QueueMachine: Sendable {
     /// several get one message each in turn.
     mutating func serve(into effects: inout [QueueEffect]) {
         if rules.singleActiveConsumer { return serveActive(into: &effects) }
-        while hasMessage(), let next = service.popFirst(planted) {
+        let mostUnsettled = delayed.backOffCount == 0 ? Int.max : unsettledCount + creditDuringBackOff
+        while hasMessage(), unsettledCount < mostUnsettled, let next = service.popFirst(planted) {
             let slot = Int(next.slot)
             guard consumers[slot].isEligible else {
                 consumers[slot].isQueued = false
                 continue
             }
-            assign(to: slot, limit: next.isAlone ? consumers[slot].credit : 1, into: &effects)
+            let limit = next.isAlone ? min(consumers[slot].credit, mostUnsettled - unsettledCount) : 1
+            assign(to: slot, limit: limit, into: &effects)
             if consumers[slot].credit > 0 {
                 service.append(next.slot, priority: consumers[slot].options.priority)
             } else {
@@ -238,7 +241,9 @@ public struct QueueMachine: Sendable {
 
     /// Gives up to `limit` messages of one run to a consumer.
     mutating func assign(to slot: Int, limit: Int, into effects: inout [QueueEffect]) {
-        if let run = ready.popFirst(limit: limit) { give(run, to: slot, into: &effects) }
+        guard var run = ready.popFirst(limit: limit) else { return }
+        if run.state.losses > 0 { run = isolateIfSuspect(run, at: slot) }
+        give(run, to: slot, into: &effects)
     }
 
     mutating func give(_ messages: MessageRun, to slot: Int, into effects: inout [QueueEffect]) {

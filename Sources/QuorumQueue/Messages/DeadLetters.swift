@@ -8,6 +8,8 @@ struct DeadLetters: Sendable {
     private(set) var count = 0
     /// Bytes that count towards a limit.
     private(set) var bytes = 0
+    /// The last report of the attached dead-letter consumer. It holds these letters, so they are not in `count`.
+    var blocked = BlockedLetters()
 
     private mutating func note(_ run: MessageRun, _ change: Int) {
         count += Int(run.count) * change
@@ -64,6 +66,8 @@ struct DelayedMessages: Sendable {
         /// Wall time in milliseconds.
         var due: UInt64
         var run: MessageRun
+        /// The delay is the default one after repeated refusals, which nobody has asked for.
+        var isBackOff: Bool
 
         static func < (a: Waiting, b: Waiting) -> Bool { (a.due, a.run.first) < (b.due, b.run.first) }
         static func == (a: Waiting, b: Waiting) -> Bool { a.due == b.due && a.run.first == b.run.first }
@@ -72,16 +76,20 @@ struct DelayedMessages: Sendable {
     private var heap = Heap<Waiting>()
     /// Messages.
     private(set) var count = 0
+    /// The messages whose delay is a back-off.
+    private(set) var backOffCount = 0
 
-    mutating func insert(_ run: MessageRun, due: UInt64) {
+    mutating func insert(_ run: MessageRun, due: UInt64, isBackOff: Bool = false) {
+        if isBackOff { backOffCount += Int(run.count) }
         count += Int(run.count)
-        heap.insert(Waiting(due: due, run: run))
+        heap.insert(Waiting(due: due, run: run, isBackOff: isBackOff))
     }
 
     /// Takes the earliest if its time has come.
     mutating func pop(due time: UInt64) -> MessageRun? {
         guard let first = heap.min, first.due <= time else { return nil }
         count -= Int(first.run.count)
+        if first.isBackOff { backOffCount -= Int(first.run.count) }
         return heap.removeMin().run
     }
 

@@ -109,3 +109,24 @@ struct FreshRuns: Sendable {
         }
     }
 }
+
+extension FreshRuns {
+    func encode(into writer: inout ByteWriter) {
+        var runs: UInt64 = 0
+        forEachRun { _, _, _ in runs += 1 }
+        writer.writeVarint(runs)
+        var index: UInt64 = 0
+        forEachRun { first, entries, count in
+            writer.writeVarint(first.index.rawValue - index)
+            index = first.index.rawValue + UInt64(entries) - 1
+            writer.writeVarint(UInt64(first.ordinal))
+            writer.writeVarint(UInt64(count))
+            writer.writeVarint(UInt64(entries))
+        }
+        writer.writeVarint(UInt64(states.runCount))
+        states.forEach { state, count in
+            writer.writeVarint(UInt64(count))
+            state.encode(into: &writer)
+        }
+    }
+}

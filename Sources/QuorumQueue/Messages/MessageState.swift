@@ -28,10 +28,18 @@ struct MessageState: Hashable, Sendable {
     var priority = ReadySet.usualPriority
     /// Set as soon as it is a dead letter.
     var death: DeathReason?
+    /// How many consumers were lost while they held it; see `QueueRules.suspectThreshold`.
+    var losses: UInt8 = 0
 
     static let never = UInt64.max
     /// Nothing is known of most messages.
     static let plain = MessageState()
+
+    /// Records that the message's consumer was lost. A suspect is now charged for the losses that made it one.
+    mutating func noteLoss(threshold: UInt8) {
+        if losses >= threshold { deliveryCount = max(deliveryCount, UInt32(threshold)) }
+        if losses < .max { losses += 1 }
+    }
 
     var history: MessageHistory {
         MessageHistory(
@@ -40,8 +48,8 @@ struct MessageState: Hashable, Sendable {
 }
 
 extension MessageState {
-    /// Writes flags (u8: 1 redelivered, 2 expiry, 4 length, 8 counts, 16 death, 32 priority) and what they announce:
-    /// varints, the last two u8.
+    /// Writes flags (u8: 1 redelivered, 2 expiry, 4 length, 8 counts, 16 death, 32 priority, 64 losses) and what they
+    /// announce: varints, the last three u8.
     func encode(into writer: inout ByteWriter) {
         let hasCounts = deliveryCount != 0 || acquiredCount != 0
         var flags: UInt8 = redelivered ? 1 : 0
@@ -50,6 +58,7 @@ extension MessageState {
         if hasCounts { flags |= 8 }
         if death != nil { flags |= 16 }
         if priority != ReadySet.usualPriority { flags |= 32 }
+        if losses != 0 { flags |= 64 }
         writer.write(flags)
         if expiry != MessageState.never { writer.writeVarint(expiry) }
         if length != 0 { writer.writeVarint(UInt64(length)) }
@@ -59,11 +68,12 @@ extension MessageState {
         }
         if let death { writer.write(death.rawValue) }
         if priority != ReadySet.usualPriority { writer.write(priority) }
+        if losses != 0 { writer.write(losses) }
     }
 
     init(decoding reader: inout ByteReader) throws(DecodingFailure) {
         let flags = try reader.read(UInt8.self)
-        guard flags < 64 else { throw .invalid("message's flags") }
+        guard flags < 128 else { throw .invalid("message's flags") }
         redelivered = flags & 1 != 0
         if flags & 2 != 0 { expiry = try reader.readVarint() }
         if flags & 4 != 0 { length = try reader.readVarint32("message's length") }
@@ -76,6 +86,7 @@ extension MessageState {
             death = reason
         }
         if flags & 32 != 0 { priority = try reader.read() }
+        if flags & 64 != 0 { losses = try reader.read() }
     }
 }
 

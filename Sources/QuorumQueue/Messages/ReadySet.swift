@@ -167,3 +167,18 @@ struct ReadySet: Sendable {
         self.delayedWait = delayedWait
     }
 }
+
+extension ReadySet {
+    func encode(into writer: inout ByteWriter) {
+        var index: UInt64 = 0
+        writer.writeVarint(UInt64(returned.countRuns()))
+        returned.forEach { $0.encode(behind: &index, into: &writer) }
+        var levels: UInt64 = 0
+        forEachLevel { _, _ in levels += 1 }
+        writer.writeVarint(levels)
+        forEachLevel { priority, fresh in
+            writer.write(priority)
+            fresh.encode(into: &writer)
+        }
+    }
+}

@@ -39,10 +39,7 @@ struct UnsettledRuns: Sendable {
     /// Runs, without the holes.
     var runCount: Int { runs.count - head - holes }
 
-    /// The lowest delivery number.
-    var first: UInt64? { runs[head...].first { $0.count > 0 }?.number }
-
-    /// The message with that number.
+    /// The message with the lowest delivery number.
     var firstPosition: Position? { runs[head...].first { $0.count > 0 }?.messages.first }
 
     /// Adds messages with higher numbers than any before.
@@ -74,11 +71,14 @@ struct UnsettledRuns: Sendable {
     }
 
     /// Returns the messages with these delivery numbers, as far as they are here.
-    func runs(in numbers: ClosedRange<UInt64>) -> [MessageRun] {
+    func runs(in numbers: ClosedRange<UInt64>) -> [MessageRun] { parts(in: numbers).map(\.messages) }
+
+    /// As `runs(in:)`, with the delivery numbers.
+    func parts(in numbers: ClosedRange<UInt64>) -> [UnsettledRun] {
         let end = numbers.upperBound + 1
         return runs[lastRun(upTo: numbers.lowerBound)...].prefix { $0.number < end }
             .filter { $0.count > 0 && $0.end > numbers.lowerBound }
-            .map { $0.part(max($0.number, numbers.lowerBound)..<min($0.end, end)).messages }
+            .map { $0.part(max($0.number, numbers.lowerBound)..<min($0.end, end)) }
     }
 
     /// Cuts `taken` out of the run at `at`; the next place to look at.

@@ -158,3 +158,25 @@ struct Publishers: Sendable {
     /// Adds the next record of a snapshot.
     mutating func restore(_ record: Record) { records.append(record) }
 }
+
+extension Publishers {
+    func encode(version: UInt32, into writer: inout ByteWriter) {
+        writer.writeVarint(UInt64(records.count))
+        for record in records {
+            writer.write(record.publisher)
+            writer.writeVarint(record.first)
+            writer.writeVarint(record.last - record.first)
+            writer.writeVarint(record.used.rawValue)
+            guard version >= 2 else {
+                writer.writeVarint(record.missing.reduce(0) { $0 + UInt64($1.count) })
+                for range in record.missing { for number in range { writer.writeVarint(number) } }
+                continue
+            }
+            writer.writeVarint(UInt64(record.missing.count))
+            for range in record.missing {
+                writer.writeVarint(range.lowerBound)
+                writer.writeVarint(range.upperBound - range.lowerBound)
+            }
+        }
+    }
+}

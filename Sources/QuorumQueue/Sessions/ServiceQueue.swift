@@ -12,6 +12,13 @@ struct ServiceQueue: Sendable {
 
     /// Descending by priority. An empty one stays while its consumers may come back to it.
     private(set) var levels: [Level] = []
+    /// No consumer's pause ends before this time. It is derived, and not part of the state.
+    var nextResume = MessageState.never
+
+    /// - Parameter time: 0 for no pause.
+    mutating func notePause(until time: UInt64) {
+        if time != 0 { nextResume = min(nextResume, time) }
+    }
 
     /// Puts a consumer last among those of its priority.
     mutating func append(_ slot: UInt32, priority: Int32) {

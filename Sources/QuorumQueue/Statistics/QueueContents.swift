@@ -12,6 +12,8 @@ public struct QueueContents: Sendable {
     public var active: (id: ConsumerID, tag: String)?
     /// The tag of the consumer that has exclusive use.
     public var exclusiveTag: String?
+    /// The dead letters that wait for a target.
+    public var blockedLetters = BlockedLetters()
 }
 
 extension QueueMachine {
@@ -27,6 +29,7 @@ extension QueueMachine {
         contents.head = heads.compactMap(\.self).min().map { MessageID(index: $0.index, ordinal: UInt16($0.ordinal)) }
         contents.active = nextActiveSlot.map { (consumers[$0].id, consumers[$0].options.tag) }
         contents.exclusiveTag = exclusiveSlot.map { consumers[$0].options.tag }
+        contents.blockedLetters = deadLetters.blocked
         return contents
     }
 }

@@ -62,7 +62,7 @@ extension QueueSnapshotSummary {
 
 extension ByteReader {
     /// A varint that counts what is not in memory for it; below 2⁶⁰, so that sums cannot overflow.
-    fileprivate mutating func readTotal() throws(DecodingFailure) -> Int {
+    mutating func readTotal() throws(DecodingFailure) -> Int {
         let total = try readVarint()
         guard total < 1 << 60 else { throw .invalid("total") }
         return Int(total)

@@ -55,6 +55,9 @@ struct EntryNews {
             case .activity(let id, let isActive): activity.append((id, isActive))
             case .sessionClosed(let session): closed.append(session)
             case .applied(let session, _): heard.insert(session)
+            case .deliver(let delivery) where delivery.consumer.number == 0 && delivery.history.death != nil:
+                // A copy of a blocked dead letter changes nothing.
+                break
             case .deliver(let delivery):
                 if place < end {
                     early.append((gets.count + drains.count, delivery))

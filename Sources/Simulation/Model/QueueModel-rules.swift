@@ -23,6 +23,8 @@ extension QueueModel {
             } else {
                 message.due =
                     due.map { max(time, $0.milliseconds) } ?? time + retryDelay(after: message.failures, reason)
+                message.isBackedOff = version >= 6 && due == nil && rules.delayedRetry == .refused
+                if message.isBackedOff { retries.backOffEnd = max(retries.backOffEnd, message.due) }
             }
         }
         live[position] = message
@@ -191,6 +193,7 @@ extension QueueModel {
                 return fail("exclusive assignment", "\(id) was given message \(message.stamp.message) of \(holder)")
             }
             check(message, delivery.history)
+            if id.number != 0 && !consumer.takesDeadLetters { checkRetry(of: message, number: number, to: id) }
             if let death = delivery.history.death {
                 message.death = death
             } else if !order.give(message, at: position, isLast: isLast) {
@@ -212,7 +215,8 @@ extension QueueModel {
         if let limit = consumer.creditLimit, consumer.nextNumber + UInt64(delivery.count) - 1 > limit {
             fail("link credit", "\(id) was given messages beyond the delivery number \(limit)")
         }
-        if let consumer = consumers[id], id.number != 0, consumer.held.count > Int(consumer.prefetch) {
+        if let consumer = consumers[id], id.number != 0, consumer.held.count > Int(consumer.prefetch) + consumer.blocked
+        {
             fail("credit", "\(id) holds \(consumer.held.count) messages, its prefetch limit is \(consumer.prefetch)")
         }
     }

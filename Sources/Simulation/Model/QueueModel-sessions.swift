@@ -110,6 +110,10 @@ extension QueueModel {
             }
         case .discard(let number, let numbers):
             for position in take(numbers, from: ConsumerID(session: session, number: number)) { discard(position) }
+        case .return(let number, let numbers, .lost):
+            requeueRemaining(numbers, by: ConsumerID(session: session, number: number))
+        case .blocked(let number, let letters):
+            consumers[ConsumerID(session: session, number: number)]?.blocked = letters.count
         case .return(let number, let numbers, let reason):
             for position in take(numbers, from: ConsumerID(session: session, number: number)) {
                 requeue(position, reason)
@@ -197,15 +201,17 @@ extension QueueModel {
         return held.compactMap { consumers[consumer]?.held.removeValue(forKey: $0) }
     }
 
-    /// A consumer that ended has failed at the oldest of its messages; each `basic.get` was a try.
-    private mutating func requeueRemaining(by consumer: ConsumerID) {
+    /// A lost consumer has failed at its suspects, or else at its oldest message. Each `basic.get` was a try.
+    private mutating func requeueRemaining(_ numbers: ClosedRange<UInt64> = 1...UInt64.max, by consumer: ConsumerID) {
         if version >= 2, consumers[consumer]?.takesDeadLetters ?? false { return requeueAll(of: consumer, .unused) }
-        guard version >= 2, consumer.number != 0, let held = consumers[consumer]?.held, let oldest = held.keys.min()
-        else { return requeueAll(of: consumer, .failed) }
-        for (number, position) in held.sorted(by: { $0.value < $1.value }) {
-            requeue(position, number == oldest ? .failed : .unused)
+        let held = take(numbers, from: consumer)
+        let suspects = Set(held.filter { live[$0].map(isSuspect) ?? false })
+        let hasTriedAll = version < 2 || consumer.number == 0
+        for position in held {
+            if !hasTriedAll { noteLoss(of: position) }
+            let hasFailed = hasTriedAll || (suspects.isEmpty ? position == held.first : suspects.contains(position))
+            requeue(position, hasFailed ? .failed : .unused)
         }
-        consumers[consumer]?.held = [:]
     }
 
     private mutating func requeueAll(of consumer: ConsumerID, _ reason: ReturnReason) {

@@ -23,6 +23,10 @@ struct QueueModel {
         var due: UInt64 = 0
         /// Deliveries that count as failed.
         var failures: UInt32 = 0
+        /// Consumers that were lost while they held it.
+        var losses: UInt32 = 0
+        /// Its delay is the default one after repeated refusals.
+        var isBackedOff = false
         /// A consumer did not want it, for good.
         var isRejected = false
         /// It failed too often.
@@ -48,6 +52,10 @@ struct QueueModel {
         var tag = ""
         /// The highest delivery number that it may get; nil unless it uses credit.
         var creditLimit: UInt64?
+        /// The dead letters that it has reported as blocked.
+        var blocked = 0
+        /// The delivery number of the last suspect for which it was paused, and the end of that pause.
+        var suspect: (number: UInt64, until: UInt64)?
 
         /// How many more messages it may get now.
         var room: Int { min(Int(prefetch) - held.count, creditLimit.map { Int($0) + 1 - Int(nextNumber) } ?? .max) }
@@ -100,6 +108,7 @@ struct QueueModel {
     /// Whether clients have asked for priorities, expirations, delays or deduplication.
     var hasOptions = false
     var credit = CreditRecords()
+    var retries = RetryRecords()
     var order = ReadyOrder()
     var active = ActiveConsumer()
     /// The queue is being deleted, and takes nothing any more.
@@ -176,16 +185,19 @@ struct QueueModel {
             var ordinal = 0
             while let command = try? reader.next() {
                 switch command {
-                case .session(let id, let first, _): turn = Turn(session: id, sequence: first)
+                case .session(let id, let first, let lowWater):
+                    turn = Turn(session: id, sequence: first)
+                    retries.noteHeard(by: id, through: lowWater)
                 case .enqueue(let run):
                     let accepted = accept(command, &turn, &news.closed)
                     for place in run.count - accepted..<run.count {
                         guard let location = table[ordinal + place], let session = turn.session else { continue }
                         let sequence = turn.sequence - UInt64(run.count - place)
+                        let isRefused = news.refused.contains(CommandName(session: session, sequence: sequence))
+                        let isBehindRefusal = checkLetterOrder(run.options, session, sequence, isRefused: isRefused)
                         enqueue(
                             QueueModel.position(entry.index, ordinal + place), bodies[location.range], run.options,
-                            isRefused: news.refused.contains(CommandName(session: session, sequence: sequence)),
-                            identify: identify)
+                            isRefused: isRefused, isBehindRefusal: isBehindRefusal, identify: identify)
                     }
                     ordinal += run.count
                     // A message that waits for its time needs no room.
@@ -261,7 +273,7 @@ struct QueueModel {
     private func isPossible(_ delivery: Delivery) -> Bool {
         guard let consumer = consumers[delivery.consumer], consumer.isAttached,
             !suspended.contains(delivery.consumer.session),
-            Int(delivery.count) <= consumer.room,
+            Int(delivery.count) <= consumer.room, objection(toGiving: Int(delivery.count), to: consumer) == nil,
             !rules.singleActiveConsumer || active.yields(to: delivery.consumer, of: consumer.priority, rules, consumers)
         else { return false }
         return delivery.ordinals.allSatisfy {
@@ -285,7 +297,7 @@ struct QueueModel {
     // MARK: Messages
 
     private mutating func enqueue(
-        _ position: UInt64, _ body: Bytes, _ options: PublishOptions, isRefused: Bool,
+        _ position: UInt64, _ body: Bytes, _ options: PublishOptions, isRefused: Bool, isBehindRefusal: Bool,
         identify: (MessageStamp) -> UInt64?
     ) {
         if options.priority != nil || options.expiration != nil || options.delay != nil || options.publishingID != nil {
@@ -324,7 +336,7 @@ struct QueueModel {
             if rules.overflow == .dropHead || rules.maxLength == nil && rules.maxLengthBytes == nil {
                 fail("length limits", "message \(stamp.message) was refused by a queue that should accept it")
             }
-            if options.isDeadLetter { checkRefusal(ofLetter: stamp) }
+            if options.isDeadLetter && !isBehindRefusal { checkRefusal(ofLetter: stamp) }
             guard rules.overflow == .rejectPublishDeadLetter && rules.hasDeadLetterExchange else {
                 fates[stamp.message] = .some(.refused)
                 return

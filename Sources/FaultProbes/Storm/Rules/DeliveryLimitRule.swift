@@ -1,5 +1,5 @@
 /// Messages that always fail are delivered once more often than the limit says, and then die of it; others do not. With
-/// a connection a rejection may be lost, and of what a consumer held only the oldest message has failed.
+/// a connection a rejection may be lost, and a message that the consumer held may count as failed.
 package struct DeliveryLimitRule: StormRule {
     private let limit: UInt64
     /// Deliveries of messages that always fail, and the losses before the first.

@@ -1,0 +1,73 @@
+import Primitives
+import QuorumQueue
+
+/// What a queue's log says about refused messages.
+struct RetryRecords {
+    /// No message backs off after this time.
+    var backOffEnd: UInt64 = 0
+    /// The last refused dead letter of each session, until the session has heard of the refusal.
+    var refusedLetters: [SessionID: UInt64] = [:]
+
+    mutating func noteHeard(by session: SessionID, through sequence: UInt64) {
+        if let refused = refusedLetters[session], refused <= sequence { refusedLetters[session] = nil }
+    }
+}
+
+// The invariants of retries from version 6 on: they keep their order, and a poison message ends.
+extension QueueModel {
+    func isSuspect(_ message: Message) -> Bool { rules.deliveryLimit.map { message.losses > $0 / 2 } ?? false }
+
+    mutating func noteLoss(of position: UInt64) {
+        guard version >= 6, let limit = rules.deliveryLimit, var message = live[position] else { return }
+        if isSuspect(message) { message.failures = max(message.failures, limit / 2) }
+        message.losses += 1
+        live[position] = message
+    }
+
+    private func isPaused(_ consumer: Consumer) -> Bool {
+        consumer.suspect.map { $0.until > time && consumer.held[$0.number] != nil } ?? false
+    }
+
+    /// The invariant that forbids giving so many messages to a consumer that has room for them.
+    func objection(toGiving count: Int, to consumer: Consumer) -> String? {
+        if isPaused(consumer) { return "one suspect at a time" }
+        guard retries.backOffEnd > time else { return nil }
+        let waiting = live.values.count { $0.isBackedOff && $0.due > time }
+        let served = consumers.filter { id, other in
+            id.number != 0 && other.isAttached && !other.takesDeadLetters && !suspended.contains(id.session)
+                && !isPaused(other)
+        }
+        let room = rules.singleActiveConsumer ? 0 : served.values.reduce(0) { $0 + max(0, $1.room) }
+        return waiting > 0 && waiting + count > room ? "ordered retries" : nil
+    }
+
+    /// Checks one message that a consumer is about to get.
+    mutating func checkRetry(of message: Message, number: UInt64, to id: ConsumerID) {
+        guard let consumer = consumers[id] else { return }
+        if let invariant = objection(toGiving: 1, to: consumer) {
+            fail(invariant, "\(id) was given message \(message.stamp.message) while it had to wait")
+        }
+        if let limit = rules.deliveryLimit, Int(message.losses) >= Int(limit) + 2 {
+            fail("poison messages", "message \(message.stamp.message) outlived \(message.losses) consumers")
+        }
+        if isSuspect(message), consumer.suspect.flatMap({ consumer.held[$0.number] }) == nil {
+            consumers[id]?.suspect = (number, time + QueueRules.isolationTime)
+        }
+    }
+
+    /// Checks that a dead letter does not overtake a refused one.
+    ///
+    /// - Returns: whether it had to be refused for that reason.
+    mutating func checkLetterOrder(
+        _ options: PublishOptions, _ session: SessionID, _ sequence: UInt64, isRefused: Bool
+    ) -> Bool {
+        guard options.isDeadLetter, rules.overflow == .rejectPublish else { return false }
+        let isBehindRefusal = version >= 6 && retries.refusedLetters[session] != nil
+        if isRefused {
+            retries.refusedLetters[session] = sequence
+        } else if isBehindRefusal {
+            fail("ordered retries", "a dead letter of \(session) overtook a refused one")
+        }
+        return isBehindRefusal
+    }
+}

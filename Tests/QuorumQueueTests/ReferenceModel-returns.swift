@@ -1,0 +1,100 @@
+import Primitives
+import QuorumQueue
+
+// Messages that come back from consumers, and dead letters that their consumer cannot publish.
+extension ReferenceModel {
+    func isSuspect(_ message: Message) -> Bool { rules.deliveryLimit.map { message.losses > $0 / 2 } ?? false }
+
+    /// Takes what lost consumers leave. Their suspects have failed, or else the oldest message of each.
+    mutating func takeLeft(_ numbers: ClosedRange<UInt64> = 0...UInt64.max, by isMeant: (ConsumerID) -> Bool) {
+        let left = messages.filter { $0.holder.map(isMeant) == true && numbers.contains($0.number) }
+        var failed: Set<MessageID> = []
+        for (holder, held) in Dictionary(grouping: left, by: \.holder) {
+            if version < 2 || holder?.number == 0 {
+                failed.formUnion(held.map(\.id))
+            } else if let oldest = held.min(by: { $0.number < $1.number }), oldest.history.death == nil {
+                failed.formUnion(held.contains(where: isSuspect) ? held.filter(isSuspect).map(\.id) : [oldest.id])
+                noteLoss(of: Set(held.map(\.id)))
+            }
+        }
+        let all = Set(left.map(\.id))
+        takeBack(.failed) { failed.contains($0.id) }
+        takeBack(.unused) { all.contains($0.id) }
+    }
+
+    private mutating func noteLoss(of ids: Set<MessageID>) {
+        guard version >= 6, let limit = rules.deliveryLimit else { return }
+        for at in messages.indices where ids.contains(messages[at].id) {
+            if isSuspect(messages[at]) {
+                messages[at].history.deliveryCount = max(messages[at].history.deliveryCount, limit / 2)
+            }
+            messages[at].losses += 1
+        }
+    }
+
+    /// Takes messages back from consumers, in the order in which each of them got them.
+    mutating func takeBack(_ reason: ReturnReason, until due: UInt64? = nil, where isMeant: (Message) -> Bool) {
+        var returned: [(holder: ConsumerID, number: UInt64, id: MessageID)] = []
+        for at in messages.indices where isMeant(messages[at]) {
+            guard let holder = messages[at].holder else { continue }
+            returned.append((holder, messages[at].number, messages[at].id))
+            holds[holder, default: 0] -= 1
+            messages[at].holder = nil
+            messages[at].isReturned = true
+            messages[at].history.redelivered = true
+            if version >= 4 && messages[at].history.death != nil { continue }
+            messages[at].history.acquiredCount += 1
+            if reason.isFailure { messages[at].history.deliveryCount += 1 }
+        }
+        returned.sort {
+            ($0.holder.session, $0.holder.number, $0.number) < ($1.holder.session, $1.holder.number, $1.number)
+        }
+        let isDead = Set(messages.filter { $0.history.death != nil }.map(\.id))
+        dead = returned.map(\.id).filter(isDead.contains) + dead
+        settleReturned(returned.map(\.id), reason, until: due)
+    }
+
+    /// What came back goes on: it dies, waits or is ready. In the order of delivery numbers, as consumers gave it back.
+    mutating func settleReturned(_ ids: [MessageID], _ reason: ReturnReason, until due: UInt64?) {
+        for id in ids {
+            guard let at = messages.firstIndex(where: { $0.id == id }), messages[at].history.death == nil else {
+                continue
+            }
+            let failures = messages[at].history.deliveryCount
+            if let limit = rules.deliveryLimit, failures > limit {
+                deadLetter(at, .deliveryLimit)
+            } else if let due {
+                if due > now { messages[at].due = due }
+            } else if rules.delayedRetry == .all || rules.delayedRetry == (reason.isFailure ? .failed : .returned) {
+                let delay = min(
+                    rules.delayedRetryMin * UInt64(max(1, failures)), rules.delayedRetryMax ?? rules.delayedRetryMin)
+                messages[at].due = now + delay
+            }
+        }
+    }
+
+    /// The blocked letters beyond their consumer's prefetch.
+    var excessLetters: (count: Int, bytes: Int) {
+        guard let id = deadConsumer, let consumer = sessions[id.session]?.consumers[id.number] else { return (0, 0) }
+        let count = max(0, consumer.blocked.count - consumer.prefetch)
+        return (count, consumer.blocked.bytes / max(1, consumer.blocked.count) * count)
+    }
+
+    mutating func recallBlockedLetters() {
+        guard let id = deadConsumer, sessions[id.session]?.consumers[id.number]?.blocked.count != 0 else { return }
+        takeBack(.unused) { $0.holder == id }
+        effects.append(.consumerGone(id))
+        detach(id)
+    }
+
+    mutating func reread(_ numbers: ClosedRange<UInt64>, of id: ConsumerID, numberedFrom first: UInt64) {
+        let held = messages.filter { id == deadConsumer && $0.holder == id && numbers.contains($0.number) }
+        for letter in held.sorted(by: { $0.number < $1.number }) {
+            let copy = Delivery(
+                consumer: ConsumerID(session: id.session, number: 0),
+                firstNumber: first + letter.number - numbers.lowerBound, index: letter.id.index,
+                firstOrdinal: letter.id.ordinal, count: 1, history: letter.history)
+            effects.append(.deliver(copy))
+        }
+    }
+}

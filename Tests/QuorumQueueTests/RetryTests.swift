@@ -1,0 +1,136 @@
+import Primitives
+import QuorumQueue
+import Testing
+
+/// A queue with one session. It is restored from its snapshot after every entry, so the tests also cover the format.
+private struct Workbench {
+    private var queue = Dialogue(settings: QueueSettings(version: 5))
+    private var sequence: UInt64 = 1
+    /// The deliveries that the test has not taken yet. A message is named by its ordinal.
+    var inbox: [(numbers: ClosedRange<UInt64>, message: Int)] = []
+    var machine: QueueMachine { queue.machine }
+
+    /// The messages are stored before the queue is upgraded.
+    init(messages: Int, version: UInt32 = 6, _ change: (inout QueueRules) -> Void = { _ in }) throws {
+        var rules = QueueRules()
+        change(&rules)
+        try say(.open, .enqueue(messages), .configure(rules, asOf: .zero), .upgrade(version))
+    }
+
+    mutating func say(_ commands: Command...) throws {
+        for case .deliver(let one) in ModelTests.single(queue.say([.session(session(1), sequence)] + commands)) {
+            inbox.append((one.firstNumber...one.firstNumber, Int(one.firstOrdinal)))
+        }
+        for command in commands where !command.isLeaders { sequence += UInt64(command.count) }
+        var writer = ByteWriter()
+        machine.encodeSnapshot(into: &writer)
+        queue.machine = try QueueMachine(snapshot: writer.take(), settings: QueueSettings())
+    }
+
+    mutating func awaitTimeout() throws {
+        queue.index = try #require(machine.nextTimeout).milliseconds - 1
+        try say(.tick)
+    }
+
+    /// Refuses the first message until it backs off.
+    mutating func refuseFirst(by consumer: UInt32 = 1) throws {
+        for _ in 0..<11 {
+            if consumer == 0 { try say(.get(autoAck: false)) }
+            let place = try #require(inbox.firstIndex { $0.message == 0 })
+            try say(.return(consumer: consumer, inbox.remove(at: place).numbers, .refused))
+        }
+    }
+
+    /// Acknowledges messages for as long as more arrive.
+    mutating func acknowledgeAll() throws -> [Int] {
+        var done: [Int] = []
+        while let next = inbox.first {
+            done.append(inbox.removeFirst().message)
+            try say(.settle(consumer: 1, next.numbers))
+        }
+        return done
+    }
+}
+
+struct RetryTests {
+    @Test(arguments: 0..<UInt64(12)) func aConsumerWithAPrefetchOfOneSeesTheQueuesOrder(seed: UInt64) throws {
+        var random = SeededRandom(seed: seed)
+        var queue = try Workbench(messages: 6) { $0.singleActiveConsumer = seed % 2 == 0 }
+        try queue.say(.attach(consumer: 1, ConsumerOptions(prefetch: 1)))
+        var backOffs = 0
+        for message in 0..<6 {
+            for left in (0...8 + random.next(below: 13)).reversed() {
+                if queue.inbox.isEmpty {
+                    backOffs += 1
+                    if random.oneIn(3) {
+                        try queue.say(.detach(consumer: 1), .attach(consumer: 1, ConsumerOptions(prefetch: 1)))
+                    }
+                    try queue.awaitTimeout()
+                }
+                try #require(queue.inbox.map(\.message) == [message])
+                let numbers = queue.inbox.removeFirst().numbers
+                try queue.say(left == 0 ? .settle(consumer: 1, numbers) : .return(consumer: 1, numbers, .refused))
+            }
+        }
+        #expect(backOffs > 0 && queue.machine.isEmpty)
+    }
+
+    @Test(arguments: [false, true]) func aLargerPrefetchLetsOthersPassUnlessOneConsumerIsActive(isSingle: Bool) throws {
+        var queue = try Workbench(messages: 5) { $0.singleActiveConsumer = isSingle }
+        try queue.say(.attach(consumer: 1, ConsumerOptions(prefetch: 2)))
+        try queue.refuseFirst()
+        #expect(queue.inbox.count == 1)
+        #expect(try queue.acknowledgeAll() == (isSingle ? [1] : [1, 2, 3, 4]))
+        try queue.awaitTimeout()
+        #expect(try queue.acknowledgeAll() == (isSingle ? [0, 2, 3, 4] : [0]))
+    }
+
+    @Test func aSessionThatPollsWaitsForWhatItRefused() throws {
+        var queue = try Workbench(messages: 2)
+        try queue.refuseFirst(by: 0)
+        try queue.say(.get(autoAck: false))
+        try queue.awaitTimeout()
+        try queue.say(.get(autoAck: false))
+        #expect(queue.inbox.map(\.message) == [0])
+    }
+
+    /// Runs a worker that starts all its messages at once and dies as soon as it has the poison.
+    private func run(poison: Int, limit: UInt32, version: UInt32 = 6) throws -> (deaths: UInt32, dead: Int) {
+        var queue = try Workbench(messages: 14, version: version) { $0.deliveryLimit = limit }
+        let attach = Command.attach(consumer: 1, ConsumerOptions(prefetch: 10))
+        var deaths: UInt32 = 0
+        try queue.say(attach)
+        while !queue.inbox.isEmpty {
+            if queue.inbox.contains(where: { $0.message == poison }) {
+                deaths += 1
+                queue.inbox = []
+                try queue.say(.return(consumer: 1, 1...99, .lost), .detach(consumer: 1), attach)
+            } else {
+                try queue.say(.settle(consumer: 1, queue.inbox.removeFirst().numbers))
+            }
+        }
+        #expect(queue.machine.messagesReady == 0)
+        return (deaths, queue.machine.messagesDead)
+    }
+
+    @Test(arguments: [0, 3, 9, 13], [1, 2, 5, 20] as [UInt32])
+    func onlyThePoisonDiesWithinTheLimitPlusTwo(poison: Int, limit: UInt32) throws {
+        let (deaths, dead) = try run(poison: poison, limit: limit)
+        #expect(deaths == limit + (poison == 0 ? 1 : 2) && dead == 1)
+    }
+
+    @Test func versionFiveBlamesOnlyTheOldestMessage() throws {
+        let (deaths, dead) = try run(poison: 3, limit: 2, version: 5)
+        #expect(deaths == 12 && dead == 4)
+    }
+
+    @Test func aConsumerThatKeepsASuspectGetsTheOthersLater() throws {
+        var queue = try Workbench(messages: 4) { $0.deliveryLimit = 1 }
+        try queue.say(.attach(consumer: 1, ConsumerOptions()))
+        queue.inbox = []
+        try queue.say(.return(consumer: 1, 1...4, .lost))
+        #expect(queue.inbox.count == 1)
+        try queue.awaitTimeout()
+        #expect(queue.inbox.map(\.message) == [0, 1, 2, 3])
+    }
+}
