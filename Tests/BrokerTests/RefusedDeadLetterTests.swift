@@ -19,11 +19,11 @@ import Topology
     }
 
     /// Declares a queue whose dead letters go to the exchange `x`, with `key` as their routing key.
-    private func declare(_ name: String, key: String, isUpgraded: Bool = true, _ rules: (inout QueueRules) -> Void) {
-        let arguments: FieldTable = [
-            "x-dead-letter-exchange": "x", "x-dead-letter-routing-key": .string(key),
-            "x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish",
+    private func declare(_ name: String, key: String?, isUpgraded: Bool = true, _ rules: (inout QueueRules) -> Void) {
+        var arguments: FieldTable = [
+            "x-dead-letter-exchange": "x", "x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish",
         ]
+        arguments["x-dead-letter-routing-key"] = key.map { .string($0) }
         client.send(.queueDeclare(QueueDeclare(queue: name, durable: true, arguments: arguments)))
         client.send(.queueBind(QueueBind(queue: name, exchange: "x", routingKey: name)))
         if isUpgraded { cluster.upgrade(name) }
@@ -40,6 +40,7 @@ import Topology
         let arguments: FieldTable = bytes.map { ["x-max-length-bytes": .int64(Int64($0))] } ?? [:]
         client.send(.queueDeclare(QueueDeclare(queue: name, durable: true, arguments: arguments)))
         client.send(.queueBind(QueueBind(queue: name, exchange: "x", routingKey: name)))
+        cluster.upgrade(name)
         cluster.configure(name) { ($0.overflow, $0.maxLength, $0.maxLengthBytes) = (.rejectPublish, length, bytes) }
         return try #require(cluster.queue(name))
     }
@@ -55,6 +56,73 @@ import Topology
         consumer.hear().filter { $0.hasPrefix("deliver") }.compactMap {
             $0.dropLast().split(separator: "[").last.map { String($0) }
         }
+    }
+
+    /// Declares a queue whose messages become dead letters at once, and keep their routing keys.
+    private func declareDelay() throws -> FakeCluster.Queue {
+        declare("delay", key: nil) { $0.messageTTL = 0 }
+        client.send(.queueBind(QueueBind(queue: "delay", exchange: "amq.fanout", routingKey: "")))
+        return try #require(cluster.queue("delay"))
+    }
+
+    private func delay(_ numbers: ClosedRange<Int>, key: String) {
+        for number in numbers { client.publish("\(number)", exchange: "amq.fanout", key: key) }
+    }
+
+    @Test(arguments: ["missing", "full", "leaderless"]) func blockedLettersDelayNoOthers(trouble: String) throws {
+        let source = try declareDelay()
+        _ = try declareTarget("healthy")
+        if trouble != "missing" { _ = try declareTarget("sick", length: trouble == "full" ? 0 : nil) }
+        if trouble == "leaderless" { cluster.depose(try #require(cluster.group("sick"))) }
+        delay(1...1_100, key: "sick")
+        delay(1...1, key: "healthy")
+        #expect(consume("healthy") == ["1"])
+        let blocked = source.machine.contents.blockedLetters
+        #expect(blocked.count == 1_100 && (trouble == "missing" ? blocked.routingKey : blocked.queue) == "sick")
+
+        switch trouble {
+        case "missing": _ = try declareTarget("sick")
+        case "full": cluster.configure("sick") { $0.maxLength = nil }
+        default: cluster.elect(NodeID(1), try #require(cluster.group("sick")))
+        }
+        delay(1_101...1_110, key: "sick")
+        #expect(consume("sick") == (1...1_110).map { "\($0)" })
+        #expect(source.machine.isEmpty && source.machine.contents.blockedLetters.count == 0)
+    }
+
+    /// Targets fill and empty, the source changes its leader, and the topology changes.
+    @Test(arguments: 0..<UInt64(8)) func everyTargetGetsItsLettersOnceAndInOrder(seed: UInt64) throws {
+        var random = SeededRandom(seed: seed)
+        let source = try declareDelay()
+        let group = try #require(cluster.group("delay"))
+        for name in ["a", "b"] {
+            _ = try declareTarget(name, length: 0)
+            client.send(.queueBind(QueueBind(queue: name, exchange: "x", routingKey: "ab")))
+        }
+        var keys: [String] = []
+        for step in 0..<300 {
+            if step == 200 { _ = try declareTarget("c") }
+            switch random.next(below: 16) {
+            case 0, 1, 2: cluster.tick(random.next(below: 700))
+            case 3, 4:
+                cluster.configure(random.oneIn(2) ? "a" : "b") { $0.maxLength? += random.next(below: 8) }
+            case 5: client.send(.queueBind(QueueBind(queue: "a", exchange: "x", routingKey: "\(step)")))
+            case 6:
+                source.losesAnswers = true
+                cluster.tick(300)
+                source.losesAnswers = false
+                cluster.depose(group)
+                cluster.elect(NodeID(1), group)
+            default:
+                let key = ["a", "b", "ab", "c"][Int(random.next(below: 4))]
+                delay(keys.count...keys.count, key: key)
+                keys.append(key)
+            }
+        }
+        for name: Character in ["a", "b", "c"] {
+            #expect(consume("\(name)") == keys.indices.filter { keys[$0].contains(name) }.map { "\($0)" })
+        }
+        #expect(source.machine.isEmpty)
     }
 
     @Test func aFullQueueIsOfferedOneLetterASecond() throws {

@@ -7,33 +7,40 @@ import Topology
 ///
 /// After a refusal it waits and then offers a single letter. Each letter that the queue stores lets one more be in
 /// flight. A full queue therefore costs one log entry a second, however many letters wait for it.
+///
+/// While the queue is full or does not answer, its letters wait in the backlogs of their sources instead of here.
 final class DeadLetterOutbox {
     /// A letter that this queue is to get.
     private struct Item {
         let letter: DeadLetterID
-        /// The letter's trace, until it has been sent once.
+        /// The letter's trace, unless it was routed before.
         var trace: String?
+        /// Its share of `fetchedBytes`.
+        let weight: Int
     }
 
     /// The most letters in flight.
     private static let windowLimit = 1_024
     /// The wait after a refusal doubles within this range.
     private static let backoff = Interval.milliseconds(50)...Interval.milliseconds(950)
+    /// A queue that has not answered for this long is treated as unavailable.
+    private static let stallTimeout = Interval.seconds(1)
 
     private let group: GroupID
     private unowned let publisher: DeadLetterPublisher
     private var broker: BrokerLoop { publisher.broker }
 
     private var waiting = Ring<Item>()
-    /// Refused letters, in order. They go back to the front of `waiting` when nothing is in flight any more.
-    private var refused: [Item] = []
-    private var inFlight = 0
+    private var inFlight = Ring<Item>()
+    /// A letter was refused or the queue is unavailable. Nothing is sent until all letters in flight are answered.
+    private var isHalted = false
+    /// The size of the letters here that come from a backlog, which no prefetch limits.
+    private var fetchedBytes = 0
     private var window = DeadLetterOutbox.windowLimit
     private var backoff = DeadLetterOutbox.backoff.lowerBound
     /// Nothing is sent before this time.
     private var nextOffer = Instant.zero
-    /// The generation of the topology by which the oldest letter here may have been routed.
-    private var routedIn: UInt64 = 0
+    /// The time of the last answer, or at which a letter was sent while none was in flight.
     private var lastUse: Instant
 
     init(_ group: GroupID, publisher: DeadLetterPublisher) {
@@ -42,67 +49,112 @@ final class DeadLetterOutbox {
         lastUse = publisher.broker.now
     }
 
-    private var isEmpty: Bool { waiting.isEmpty && inFlight == 0 }
+    private var isOpen: Bool { !isHalted && broker.now >= nextOffer }
+
+    /// How many blocked letters are worth fetching now.
+    var demand: Int { isOpen && fetchedBytes == 0 ? window : 0 }
+
+    /// Whether the queue is storing letters from a backlog.
+    var isDraining: Bool { fetchedBytes > 0 && !isHalted }
 
     /// Whether it has been empty for so long that its backoff may be forgotten.
-    func isIdle(_ now: Instant) -> Bool { isEmpty && now - lastUse >= PublishTargets.idleLimit }
+    func isIdle(_ now: Instant) -> Bool {
+        waiting.isEmpty && inFlight.isEmpty && now - lastUse >= PublishTargets.idleLimit
+    }
 
     /// Adds a letter. The publisher gets exactly one answer for it, unless the letter's source ends.
-    func add(_ letter: DeadLetterID, trace: String?) {
-        if isEmpty { routedIn = broker.node.topology.generation }
-        lastUse = broker.now
-        waiting.append(Item(letter: letter, trace: trace))
+    func add(_ letter: DeadLetterID, size: Int, isFetched: Bool, trace: String?) {
+        guard isOpen, !isFetched || fetchedBytes < DeadLetterBacklog.fetchBytes else {
+            return publisher.postpone(letter, for: group)
+        }
+        let weight = isFetched ? max(size, DeadLetterBacklog.smallSize) : 0
+        fetchedBytes += weight
+        waiting.append(Item(letter: letter, trace: trace, weight: weight))
         send()
     }
 
+    func tick() {
+        guard !inFlight.isEmpty, broker.now - lastUse >= DeadLetterOutbox.stallTimeout else { return send() }
+        lastUse = broker.now
+        halt()
+        // These cannot be taken back, but they must not keep the letters for other queues waiting.
+        for place in 0..<inFlight.count where inFlight[place].letter.unsettled != nil {
+            let letter = inFlight[place].letter
+            letter.source.block(letter.number)
+            letter.source.backlog.lastObstacle = group
+        }
+    }
+
     /// Sends as many letters as the window and the queue's client allow.
-    func send() {
-        while refused.isEmpty, inFlight < window, broker.now >= nextOffer, let item = waiting.first {
-            guard broker.node.topology.queue(group: group) != nil else { return recall() }
+    private func send() {
+        while inFlight.count < window, let item = waiting.first {
+            guard broker.node.topology.queue(group: group) != nil else { return halt() }
             let target = publisher.targets.target(group, broker)
             // One letter always goes, so that busy publishers cannot starve the dead letters.
-            if inFlight > 0 && target.isBlocked { return }
+            if !inFlight.isEmpty && target.isBlocked { return }
+            // A letter that is sent now could overtake the refused one.
+            if target.hasUnreportedRefusal { return }
             waiting.popFirst()
             send(item, to: target)
         }
     }
 
     private func send(_ item: Item, to target: PublishTarget) {
-        guard let letter = item.letter.unsettled, let routed = letter.routed else { return }
+        guard let letter = item.letter.unsettled, let routed = letter.routed else { return fetchedBytes -= item.weight }
         var options = PublishOptions(priority: routed.priority)
         options.isDeadLetter = broker.node.topology.isEnabled(.queueBacklogBytes)
         var head = EnvelopeHead()
         head.restore(routed.head, addressEnd: routed.addressEnd)
-        let (id, size) = (item.letter, routed.bodyLength)
+        let size = routed.bodyLength
         let isSent = letter.message.withUnsafeBytes { message in
             let body = UnsafeRawBufferPointer(rebasing: message[(message.count - size)...])
             return target.publish(head, body, options, trace: item.trace) { [self] outcome in
-                answered(id, size: size, isStored: outcome == .stored)
+                answered(item, size: size, isStored: outcome == .stored)
             }
         }
-        if isSent { inFlight += 1 } else { publisher.routeAgain(id) }
+        guard isSent else {
+            fetchedBytes -= item.weight
+            return refused(item.letter, size: size)
+        }
+        if inFlight.isEmpty { lastUse = broker.now }
+        inFlight.append(item)
     }
 
-    private func answered(_ letter: DeadLetterID, size: Int, isStored: Bool) {
-        precondition(inFlight > 0, "each letter in flight is answered once")
-        inFlight -= 1
+    private func answered(_ item: Item, size: Int, isStored: Bool) {
+        precondition(!inFlight.isEmpty, "each letter in flight is answered once")
+        inFlight.popFirst()
+        fetchedBytes -= item.weight
         lastUse = broker.now
         if isStored {
             window = min(window + 1, DeadLetterOutbox.windowLimit)
             backoff = DeadLetterOutbox.backoff.lowerBound
-            publisher.answered(letter, by: group)
+            publisher.stored(item.letter, by: group)
         } else if canEverFit(size) {
-            if refused.isEmpty { backOff(size: size) }
-            refused.append(Item(letter: letter))
+            refused(item.letter, size: size)
         } else {
-            publisher.notTaken(letter)
+            publisher.notTaken(item.letter, by: group)
         }
-        if inFlight == 0 && !refused.isEmpty {
-            for item in refused.reversed() { waiting.prepend(item) }
-            refused = []
-            window = 1
-        }
+        if inFlight.isEmpty { isHalted = false }
         send()
+        if item.weight > 0 && fetchedBytes == 0 || !isStored && inFlight.isEmpty {
+            publisher.fetcher.run(for: publisher)
+        }
+    }
+
+    private func refused(_ letter: DeadLetterID, size: Int) {
+        if !isHalted { backOff(size: size) }
+        window = 1
+        publisher.postpone(letter, for: group)
+        halt()
+    }
+
+    /// Returns the unsent letters to their sources.
+    private func halt() {
+        isHalted = !inFlight.isEmpty
+        while let item = waiting.popFirst() {
+            fetchedBytes -= item.weight
+            publisher.postpone(item.letter, for: group)
+        }
     }
 
     /// Every offer writes the letter to the queue's log, so the longest wait grows with the letter's size.
@@ -119,14 +171,5 @@ final class DeadLetterOutbox {
             case .int(let limit)? = topology.effectiveArguments(of: record)["max-length-bytes"]
         else { return true }
         return size <= limit
-    }
-
-    /// Has the waiting letters routed again if the queue is refusing them and the topology has changed.
-    func recallIfOutdated() {
-        if inFlight == 0 && routedIn != broker.node.topology.generation { recall() }
-    }
-
-    private func recall() {
-        while let item = waiting.popFirst() { publisher.routeAgain(item.letter) }
     }
 }

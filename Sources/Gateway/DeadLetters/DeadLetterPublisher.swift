@@ -11,8 +11,8 @@ import Topology
 /// each when all queues that it was routed to have it. So none is lost; after a failover some may come twice. What only
 /// some of its queues took is published to the others again.
 final class DeadLetterPublisher {
-    /// Letters that found no taker are looked at this often.
-    private static let retry = Interval.seconds(1)
+    /// How often idle sources and targets are ended.
+    private static let sweepInterval = Interval.seconds(1)
     /// So many letters are routed before the event loop gets a break of `routingBreak`.
     private static let routingTurn = 1_024
     private static let routingBreak = Interval.milliseconds(1)
@@ -28,16 +28,19 @@ final class DeadLetterPublisher {
 
     unowned let broker: BrokerLoop
     let targets = PublishTargets()
+    let fetcher = BacklogFetcher()
     private var sources: [GroupID: DeadLetterSource] = [:]
     private var outboxes: [GroupID: DeadLetterOutbox] = [:]
-    /// The size of the letters of all sources.
-    private var bytes = 0
+    /// The sum of the `bytes` of all sources.
+    var bytes = 0
+    /// The generation of the topology whose changes the backlogs have been told.
+    private var notedGeneration: UInt64 = 0
     /// The sources with letters to route, in turn.
     private var busy = Ring<DeadLetterSource>()
     /// Letters that may be routed before the next break; 0 during a break.
     private var allowance = DeadLetterPublisher.routingTurn
     private var isRouting = false
-    private var lastRetry = Instant.zero
+    private var lastSweep = Instant.zero
     private var nextCircle = Instant.zero
     private var nextUnreadable = Instant.zero
 
@@ -64,21 +67,20 @@ final class DeadLetterPublisher {
         source.lastUse = broker.now
         source.adaptPrefetch(to: bodies.map(\.count).max() ?? 0)
         for (offset, body) in bodies.enumerated() { source.add(body, number: first + UInt64(offset), history) }
-        bytes += bodies.bytes.count
         regulate(source)
         enlist(source)
     }
 
     private func isCurrent(_ source: DeadLetterSource) -> Bool { sources[source.handle.group] === source }
 
-    private func regulate(_ source: DeadLetterSource) {
+    func regulate(_ source: DeadLetterSource) {
         source.regulate(isNodeFull: bytes >= DeadLetterPublisher.byteLimit)
     }
 
     // MARK: Routing
 
     /// Routes the letters that a source has lined up, now or after a break.
-    private func enlist(_ source: DeadLetterSource) {
+    func enlist(_ source: DeadLetterSource) {
         guard !source.isListed, !source.unrouted.isEmpty || !source.sure.isEmpty else { return }
         source.isListed = true
         busy.append(source)
@@ -88,20 +90,28 @@ final class DeadLetterPublisher {
     private func routeSome() {
         guard !isRouting, allowance > 0 else { return }
         isRouting = true
+        var hasEndedFetch = false
         while allowance > 0, let source = busy.first {
             let isSure = !source.sure.isEmpty
             guard let number = isSure ? source.sure.popFirst() : source.unrouted.popFirst() else {
                 source.isListed = false
+                source.reportBacklog()
                 busy.popFirst()
                 continue
             }
             allowance -= 1
             let letter = DeadLetterID(source: source, number: number)
+            let wasFetching = source.fetch != nil
             publish(letter, isSure: isSure)
             answered(letter)
+            if wasFetching && source.fetch == nil { hasEndedFetch = true }
         }
         isRouting = false
-        guard allowance == 0 else { return }
+        if allowance == 0 { takeBreak() }
+        if hasEndedFetch { fetcher.run(for: self) }
+    }
+
+    private func takeBreak() {
         if let source = busy.popFirst() { busy.append(source) }
         broker.node.schedule(after: DeadLetterPublisher.routingBreak) { [weak self] in
             self?.allowance = DeadLetterPublisher.routingTurn
@@ -116,7 +126,7 @@ final class DeadLetterPublisher {
         let source = id.source
         guard let known = id.unsettled, let reason = known.history.death else { return }
         // The metadata may be behind the queue.
-        guard let record = broker.node.topology.queue(group: source.handle.group) else { return noteIncomplete(id) }
+        guard let record = broker.node.topology.queue(group: source.handle.group) else { return noteUnknownRoute(id) }
         let arguments = broker.node.topology.effectiveArguments(of: record)
         // Letters that are not to be published any more stay where they are.
         guard case .string(let exchange)? = arguments["dead-letter-exchange"] else { return end(source) }
@@ -134,15 +144,19 @@ final class DeadLetterPublisher {
             // What no message can carry was stored before it was refused.
             guard exchange.utf8.count <= 255, keys[0].count <= 255 else { return noteIncomplete(id) }
             let way = route(letter, of: envelope, keys, to: exchange, vhost: record.vhost)
-            if known.takers.isEmpty {
+            let isNowhere = known.takers.isEmpty && known.pending.isEmpty
+            if isNowhere {
                 guard isSure || !way.queues.isEmpty && source.unsure.isEmpty else { return publishWhenSure(id) }
-                if source.mayMove(topology: broker.node.topology.generation) { return noteIncomplete(id) }
                 if way.queues.isEmpty, case .string("at-least-once")? = arguments["dead-letter-strategy"] {
-                    return noteIncomplete(id)
+                    noteIncomplete(id)
+                    source.backlog.unroutable = source.backlog.unroutable ?? (id.number, String(decoding: keys[0]))
+                    return
                 }
             }
-            if let circle = way.circle, !known.hasCircled {
-                source.letters[id.number]?.hasCircled = true
+            let isFirstRoute = isNowhere && source.backlog.targets(of: id.number).isEmpty
+            source.noteRouted(id.number, isIncomplete: false)
+            if way.circle != nil { source.letters[id.number]?.hasCircled = true }
+            if let circle = way.circle, isFirstRoute {
                 broker.statistics.deadLetters.circled += 1
                 tellCircle(from: letter.queue, to: circle, vhost: record.vhost)
             }
@@ -156,7 +170,7 @@ final class DeadLetterPublisher {
                 }
             }
             letter.encodedProperties(from: envelope).withUnsafeBytes { head.finish(properties: $0) }
-            let trace = envelope.trace.flatMap { source.isNew($0, id.number) ? $0 : nil }
+            let trace = envelope.trace.flatMap { isFirstRoute && source.isNew($0, id.number) ? $0 : nil }
             if let trace {
                 note(.deadLettered, of: trace, at: record)
                 if way.queues.isEmpty { note(.unrouted, of: trace, at: record) }
@@ -164,12 +178,13 @@ final class DeadLetterPublisher {
             source.letters[id.number]?.routed = RoutedLetter(
                 head: head.withUnsafeBytes { Bytes(copying: $0) }, addressEnd: head.addressEnd,
                 bodyLength: envelope.body.count, priority: letter.properties.priority, histories: way.histories)
-            for queue in way.queues where !known.takers.contains(queue) {
+            let isFetched = source.backlog.numbers.contains(id.number)
+            for queue in way.queues where !known.takers.contains(queue) && !known.pending.contains(queue) {
                 if queue == DeadLetterPublisher.bridge {
                     // Repeating a refused letter would repeat it for all other subscribers too.
-                    source.letters[id.number]?.open += 1
+                    source.letters[id.number]?.expectAnswer(of: queue)
                     broker.publishToBridge(head, envelope.body, in: record.vhost, from: nil) { [self] _ in
-                        answered(id, by: queue)
+                        stored(id, by: queue)
                     }
                     continue
                 }
@@ -177,13 +192,37 @@ final class DeadLetterPublisher {
                     targets.target(queue, broker).publish(head, envelope.body)
                     continue
                 }
-                source.letters[id.number]?.open += 1
-                outbox(for: queue).add(id, trace: trace)
+                source.letters[id.number]?.expectAnswer(of: queue)
+                if isNext(id.number, of: source, for: queue) {
+                    outbox(for: queue).add(id, size: known.message.count, isFetched: isFetched, trace: trace)
+                } else {
+                    postpone(id, for: queue)
+                }
             }
         }
     }
 
-    private func outbox(for queue: GroupID) -> DeadLetterOutbox {
+    /// Whether a letter can go to a queue without overtaking a blocked one.
+    func isNext(_ number: UInt64, of source: DeadLetterSource, for queue: GroupID) -> Bool {
+        // The topology may change shortly before the changes are announced.
+        source.backlog.isEmpty
+            || notedGeneration == broker.node.topology.generation && source.backlog.isNext(number, for: queue)
+    }
+
+    func topologyChanged(_ changes: [TopologyChange]) {
+        let topology = broker.node.topology
+        notedGeneration = topology.generation
+        for source in fetcher.sources where !source.backlog.isEmpty {
+            guard let vhost = topology.queue(group: source.handle.group)?.vhost else { continue }
+            for change in changes {
+                if let gain = change.gain(in: vhost, of: topology) { source.backlog.scan.note(gain) }
+            }
+        }
+    }
+
+    var drainingOutboxCount: Int { outboxes.values.count { $0.isDraining } }
+
+    func outbox(for queue: GroupID) -> DeadLetterOutbox {
         if let known = outboxes[queue] { return known }
         let outbox = DeadLetterOutbox(queue, publisher: self)
         outboxes[queue] = outbox
@@ -207,7 +246,9 @@ final class DeadLetterPublisher {
                 if isKnown {
                     source.sure.append(number)
                 } else {
-                    routeAgain(DeadLetterID(source: source, number: number))
+                    let letter = DeadLetterID(source: source, number: number)
+                    noteUnknownRoute(letter)
+                    answered(letter)
                 }
             }
             source.unsure.removeFirst(asked.count)
@@ -259,17 +300,17 @@ final class DeadLetterPublisher {
 
     // MARK: Answers
 
-    /// One queue has the letter, or its routing is over. With the last answer it is settled or put aside.
-    func answered(_ letter: DeadLetterID, by queue: GroupID? = nil) {
+    /// A queue has answered, or the letter's routing is over. With the last answer it is settled or blocked.
+    private func answered(_ letter: DeadLetterID, by queue: GroupID? = nil) {
         let source = letter.source
         guard var known = letter.unsettled else { return }
         precondition(known.open > 0, "a letter gets one answer from each of its queues")
         known.open -= 1
-        if let queue { known.takers.append(queue) }
+        known.pending.removeAll { $0 == queue }
         source.letters[letter.number] = known
         guard known.open == 0 else { return }
-        if let generation = known.incompleteIn {
-            return source.keep(letter.number, hasTakers: !known.takers.isEmpty, topology: generation)
+        guard !known.isIncomplete, source.backlog.targets(of: letter.number).isEmpty else {
+            return source.block(letter.number)
         }
         if !known.takers.isEmpty {
             broker.statistics.deadLetters.deadLettered += 1
@@ -278,62 +319,69 @@ final class DeadLetterPublisher {
         }
         known.routed?.storeInHistories(known.message, broker.notices)
         source.settled(letter.number)
-        bytes -= known.message.count
         regulate(source)
         source.handle.client.settle(
             source.session, consumer: DeadLetterSource.consumer, letter.number...letter.number)
         source.handle.markDirty()
     }
 
+    func stored(_ letter: DeadLetterID, by queue: GroupID) {
+        letter.source.letters[letter.number]?.takers.append(queue)
+        if letter.source.backlog.lastObstacle == queue { letter.source.backlog.lastObstacle = nil }
+        answered(letter, by: queue)
+    }
+
+    /// A queue cannot take the letter now. It is fetched again when the queue's outbox has room.
+    func postpone(_ letter: DeadLetterID, for queue: GroupID) {
+        guard let known = letter.unsettled else { return }
+        // Its bytes count until its other queues have answered, or their outboxes would be unbounded.
+        letter.source.backlog.wait(letter.number, for: queue, known)
+        fetcher.add(letter.source)
+        answered(letter, by: queue)
+    }
+
     /// A queue cannot take the letter unless the topology changes.
-    func notTaken(_ letter: DeadLetterID) {
+    func notTaken(_ letter: DeadLetterID, by queue: GroupID) {
+        letter.source.letters[letter.number]?.isIncomplete = true
+        letter.source.backlog.lastObstacle = queue
+        answered(letter, by: queue)
+    }
+
+    private func noteIncomplete(_ letter: DeadLetterID) { letter.source.noteRouted(letter.number, isIncomplete: true) }
+
+    /// The letter may be for any queue, so later letters wait until the next scan has routed it.
+    private func noteUnknownRoute(_ letter: DeadLetterID) {
         noteIncomplete(letter)
-        answered(letter)
-    }
-
-    /// The letter's route is out of date or unknown. It is routed again within a second.
-    func routeAgain(_ letter: DeadLetterID) {
-        letter.source.letters[letter.number]?.incompleteIn = 0
-        answered(letter)
-    }
-
-    private func noteIncomplete(_ letter: DeadLetterID) {
-        let generation = letter.unsettled?.incompleteIn ?? broker.node.topology.generation
-        letter.source.letters[letter.number]?.incompleteIn = generation
+        letter.source.backlog.scan.note(.anyQueue)
     }
 
     // MARK: Time
 
-    /// Offers letters to full queues, tries again those that may have a new route, and ends what is not used. The
-    /// letters stay here meanwhile, because if they were given back they would come again behind later ones.
+    /// Retries blocked letters, and ends what is not used.
     func tick(now: Instant) {
-        guard !sources.isEmpty || !outboxes.isEmpty || !targets.isEmpty else { return }
-        let ordered = outboxes.sorted { $0.key < $1.key }.map(\.value)
-        if now - lastRetry >= DeadLetterPublisher.retry {
-            lastRetry = now
-            for outbox in ordered { outbox.recallIfOutdated() }
-            outboxes = outboxes.filter { !$0.value.isIdle(now) }
-            retry(now: now)
-            targets.endIdle(now: now)
-        }
-        for outbox in ordered { outbox.send() }
+        guard !sources.isEmpty || !outboxes.isEmpty || !targets.isEmpty || !fetcher.sources.isEmpty else { return }
+        notedGeneration = broker.node.topology.generation
+        if now - lastSweep >= DeadLetterPublisher.sweepInterval { sweep(now: now) }
+        for (_, outbox) in outboxes.sorted(by: { $0.key < $1.key }) { outbox.tick() }
+        fetcher.run(for: self)
     }
 
-    private func retry(now: Instant) {
+    private func sweep(now: Instant) {
+        lastSweep = now
+        outboxes = outboxes.filter { !$0.value.isIdle(now) }
         for source in sources.values.sorted(by: { $0.handle.group < $1.handle.group }) where isCurrent(source) {
             regulate(source)
-            source.retry(topology: broker.node.topology.generation)
-            enlist(source)
-            if source.letters.isEmpty && now - source.lastUse >= PublishTargets.idleLimit { end(source) }
+            let isEmpty = source.letters.isEmpty && source.backlog.isEmpty
+            if isEmpty && now - source.lastUse >= PublishTargets.idleLimit { end(source) }
         }
+        targets.endIdle(now: now)
     }
 
     /// Takes no more letters of the queue; those that are not settled stay there.
     func end(_ source: DeadLetterSource) {
         if isCurrent(source) { sources[source.handle.group] = nil }
-        bytes -= source.bytes
-        precondition(bytes >= 0 && (bytes == 0 || !sources.isEmpty), "the bytes are those of the sources")
         source.removeAll()
+        precondition(bytes >= 0 && (bytes == 0 || !sources.isEmpty), "the bytes are those of the sources")
         source.handle.close(source.session)
     }
 }

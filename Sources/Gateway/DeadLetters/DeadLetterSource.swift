@@ -1,4 +1,3 @@
-import Messages
 import Primitives
 import QueueClient
 import QuorumQueue
@@ -15,27 +14,19 @@ final class DeadLetterSource {
     private static let bytesUnderWay = 16 << 20
     /// The bytes at which deliveries are paused. The leader may send as much again before it sees the pause.
     private static let pauseBytes = bytesUnderWay / 2
-    /// A letter below this size is copied, because as a slice it would keep its whole log entry in memory.
-    private static let copiedSize = 512 << 10
 
     let handle: QueueHandle
     let session: SessionID
-    /// Letters that are not settled, by number.
+    /// The letters in memory, by number. A blocked letter is here only while it is being routed or sent.
     var letters: [UInt64: UnsettledLetter] = [:]
-    /// The size of all `letters`.
-    private(set) var bytes = 0
+    /// The size of the `letters` that have `usesWindow` set.
+    private(set) var bytes = 0 { didSet { publisher.bytes += bytes - oldValue } }
     /// Letters that are to be routed, in order.
     var unrouted = Ring<UInt64>()
     /// Letters that are to be routed by metadata that are known to be current. They go before `unrouted`.
     var sure = Ring<UInt64>()
     /// Whether the publisher has it among the sources with letters to route.
     var isListed = false
-    /// Letters that found no taker and are tried again.
-    private var stuck: [UInt64] = []
-    /// Letters that only some of their queues have taken.
-    private var unfinished: [UInt64] = []
-    /// The oldest `incompleteIn` among `stuck` and `unfinished`.
-    private var keptIn: UInt64 = 0
     /// Letters of which it is not sure yet whether they have a way, in their order.
     var unsure: [UInt64] = []
     /// Traced letters that are not settled, with their numbers: of those that are tried again nothing more is said.
@@ -46,6 +37,18 @@ final class DeadLetterSource {
     /// Bytes of the largest so far.
     private var largest = 1
     private var isPaused = false
+
+    var backlog = DeadLetterBacklog()
+    /// What the queue was last told about the backlog.
+    private var reported = BlockedLetters()
+    private(set) var fetch: BacklogFetch?
+    /// No fetch starts before this time.
+    private(set) var nextFetch = Instant.zero
+    /// The delivery number for the next copy.
+    private var nextCopy: UInt64 = 1
+    /// Whether the `BacklogFetcher` lists it, and the target for which that fetched last.
+    var isAtFetcher = false
+    var lastTurn = GroupID.topology
 
     init(handle: QueueHandle, session: SessionID, now: Instant) {
         self.handle = handle
@@ -58,9 +61,7 @@ final class DeadLetterSource {
 
     /// Keeps a letter that the queue has delivered, and lines it up for routing.
     func add(_ message: Bytes, number: UInt64, _ history: MessageHistory) {
-        let kept =
-            message.count < DeadLetterSource.copiedSize ? message.withUnsafeBytes { Bytes(copying: $0) } : message
-        let known = letters.updateValue(UnsettledLetter(message: kept, history: history), forKey: number)
+        let known = letters.updateValue(UnsettledLetter(message, history), forKey: number)
         precondition(known == nil, "the queue client lets each delivery through once")
         bytes += message.count
         unrouted.append(number)
@@ -89,35 +90,21 @@ final class DeadLetterSource {
         handle.markDirty()
     }
 
-    /// Puts a letter aside that did not reach all its queues in this generation of the topology.
-    func keep(_ number: UInt64, hasTakers: Bool, topology: UInt64) {
-        keptIn = stuck.isEmpty && unfinished.isEmpty ? topology : min(keptIn, topology)
-        if hasTakers { unfinished.append(number) } else { stuck.append(number) }
-    }
-
-    /// Lines up the letters that were put aside, ahead of newer ones, if routing them may give another result now.
-    /// Those without a taker wait for those that are being looked up, which would overtake them on a new route.
-    func retry(topology: UInt64) {
-        guard keptIn != topology else { return }
-        var numbers = unfinished
-        unfinished.removeAll()
-        if unsure.isEmpty && sure.isEmpty {
-            numbers += stuck
-            stuck.removeAll()
-        }
-        for number in numbers.sorted(by: >) {
-            precondition(letters[number]?.open == 0, "a letter is put aside only when all its queues have answered")
-            letters[number]?.open = 1
-            letters[number]?.incompleteIn = nil
-            unrouted.prepend(number)
-        }
-    }
-
-    /// Whether letters that wait may have a way by now: others must not overtake them.
-    func mayMove(topology: UInt64) -> Bool { !stuck.isEmpty && keptIn != topology }
-
     func settled(_ number: UInt64) {
-        bytes -= letters.removeValue(forKey: number)?.message.count ?? 0
+        guard let letter = letters[number] else { return }
+        backlog.remove(number, letter)
+        releaseWindow(of: number)
+        forget(number)
+    }
+
+    private func releaseWindow(of number: UInt64) {
+        guard let letter = letters[number], letter.usesWindow else { return }
+        letters[number]?.usesWindow = false
+        bytes -= letter.message.count
+    }
+
+    private func forget(_ number: UInt64) {
+        letters[number] = nil
         precondition(bytes >= 0 && (bytes == 0 || !letters.isEmpty), "the bytes are those of the letters")
         if letters.isEmpty && letters.capacity > 64 { letters = [:] }
         if !traces.isEmpty { traces = traces.filter { $0.value != number } }
@@ -125,9 +112,100 @@ final class DeadLetterSource {
 
     /// Forgets all letters. Their queue still has them.
     func removeAll() {
-        (letters, bytes, stuck, unfinished) = ([:], 0, [], [])
+        letters = [:]
+        bytes = 0
+        backlog = DeadLetterBacklog()
+        reported = BlockedLetters()
+        fetch = nil
         unrouted.removeAll()
         sure.removeAll()
+    }
+
+    // MARK: Blocked letters
+
+    /// Until all nodes can send a letter again, blocked letters stay in memory and count against the prefetch.
+    private var canReread: Bool { handle.broker.node.topology.isEnabled(.orderedRetries) }
+
+    /// Adds a letter to the backlog, and drops it from memory unless it is being routed or sent.
+    func block(_ number: UInt64) {
+        guard let letter = letters[number] else { return }
+        backlog.insert(number, letter)
+        publisher.fetcher.add(self)
+        guard canReread else { return }
+        releaseWindow(of: number)
+        if letter.open == 0 { forget(number) }
+        publisher.regulate(self)
+    }
+
+    /// Tells the queue about a change of the backlog, so that it delivers further letters in place of blocked ones.
+    func reportBacklog() {
+        guard backlog.count + reported.count > 0, canReread else { return }
+        let report = BlockedLetters(
+            count: backlog.count, bytes: backlog.bodyBytes,
+            queue: backlog.obstacle.flatMap { handle.broker.node.topology.queue(group: $0)?.name },
+            routingKey: backlog.unroutable?.key)
+        guard report != reported else { return }
+        reported = report
+        handle.client.report(report, of: session, consumer: DeadLetterSource.consumer)
+        handle.markDirty()
+    }
+
+    /// Has blocked letters routed again, after asking the queue for those that are not in memory.
+    func beginFetch(of numbers: [UInt64], for target: GroupID?) {
+        var fetch = BacklogFetch(target: target, startedAt: handle.broker.now, numbers: Set(numbers))
+        var absent = RangeSet<UInt64>()
+        for number in numbers where letters[number] == nil { absent.insert(number) }
+        for range in absent.ranges {
+            fetch.sequence = handle.client.reread(
+                session, consumer: DeadLetterSource.consumer, ClosedRange(range), numberedFrom: nextCopy)
+            for number in range {
+                fetch.originals[nextCopy] = number
+                nextCopy += 1
+            }
+        }
+        self.fetch = fetch
+        if absent.isEmpty { routeFetched() } else { handle.markDirty() }
+    }
+
+    private func takeCopies(_ bodies: MessageBodies, from first: UInt64, _ history: MessageHistory) {
+        for (offset, body) in bodies.enumerated() {
+            guard let number = fetch?.originals[first + UInt64(offset)] else { continue }
+            var letter = UnsettledLetter(body, history)
+            letter.open = 0
+            letter.usesWindow = false
+            letter.takers = backlog.takers(of: number)
+            fetch?.copies[number] = letter
+        }
+    }
+
+    private func routeFetched() {
+        guard let fetched = fetch else { return }
+        fetch = BacklogFetch(target: fetched.target, startedAt: fetched.startedAt, numbers: [])
+        for number in fetched.numbers.sorted() {
+            guard var letter = letters[number] ?? fetched.copies[number] else {
+                // The copy was lost with a leader. The letter keeps its place, and is fetched again after a tick.
+                nextFetch = handle.broker.now + .milliseconds(1)
+                continue
+            }
+            letter.open += 1
+            letters[number] = letter
+            fetch?.numbers.insert(number)
+            unrouted.append(number)
+        }
+        if fetch?.numbers.isEmpty == true { fetch = nil }
+        publisher.enlist(self)
+    }
+
+    /// Replaces the result of a letter's last routing.
+    ///
+    /// - Parameter isIncomplete: the letter has to wait for a change of the topology.
+    func noteRouted(_ number: UInt64, isIncomplete: Bool) {
+        letters[number]?.isIncomplete = isIncomplete
+        letters[number]?.routedIn = handle.broker.node.topology.generation
+        backlog.clearRoute(of: number)
+        guard fetch?.sequence == nil else { return }
+        fetch?.numbers.remove(number)
+        if fetch?.numbers.isEmpty == true { fetch = nil }
     }
 }
 
@@ -136,7 +214,7 @@ struct DeadLetterID {
     let source: DeadLetterSource
     let number: UInt64
 
-    /// Nil when the letter is settled or its source has ended.
+    /// Nil when the letter is not in memory.
     var unsettled: UnsettledLetter? { source.letters[number] }
 }
 
@@ -144,51 +222,16 @@ extension DeadLetterSource: QueueUser {
     private var publisher: DeadLetterPublisher { handle.broker.deadLetters }
 
     func delivered(consumer: UInt32, firstNumber: UInt64, _ history: MessageHistory, _ bodies: MessageBodies) {
+        guard consumer != 0 else { return takeCopies(bodies, from: firstNumber, history) }
         publisher.take(bodies, from: firstNumber, history, of: self)
+    }
+
+    func applied(through: UInt64) {
+        if let sequence = fetch?.sequence, sequence <= through { routeFetched() }
     }
 
     /// A refused consumer, like one that is gone, means that another node does it.
     func outcome(_ outcome: Outcome, of sequence: UInt64) { if case .consumerRefused = outcome { publisher.end(self) } }
     func consumerGone(_ consumer: UInt32) { publisher.end(self) }
     func ended(_ end: SessionEnd) { publisher.end(self) }
-}
-
-/// A dead letter that its queue still has.
-struct UnsettledLetter {
-    let message: Bytes
-    let history: MessageHistory
-    /// Queues that have not answered; one more while it is being routed.
-    var open = 1
-    /// Queues that have it.
-    var takers: [GroupID] = []
-    /// It was counted as one that goes round in a circle.
-    var hasCircled = false
-    /// Set when it has no route or a queue cannot take it: the generation of the topology in which that is so. The
-    /// generation 0 is never current, and stands for a route that is unknown.
-    var incompleteIn: UInt64?
-    /// The result of its last routing.
-    var routed: RoutedLetter?
-}
-
-/// A dead letter in the form in which it is published.
-struct RoutedLetter {
-    let head: Bytes
-    let addressEnd: Int
-    /// The body is the end of the message as its queue had it.
-    let bodyLength: Int
-    let priority: UInt8?
-    /// The exchanges on its way that remember their last messages. They get it once it is settled, because until then
-    /// it may be routed again.
-    let histories: [GroupID]
-
-    /// - Parameter message: the letter as its queue had it.
-    func storeInHistories(_ message: Bytes, _ notices: NoticePublisher) {
-        guard !histories.isEmpty else { return }
-        var head = EnvelopeHead()
-        head.restore(self.head, addressEnd: addressEnd)
-        message.withUnsafeBytes { buffer in
-            let body = UnsafeRawBufferPointer(rebasing: buffer[(buffer.count - bodyLength)...])
-            for group in histories { notices.store(head, body, in: group) }
-        }
-    }
 }

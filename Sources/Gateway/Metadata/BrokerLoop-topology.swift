@@ -19,6 +19,7 @@ extension BrokerLoop {
     package func topologyChanged(_ changes: [TopologyChange]) {
         topologyGeneration += 1
         certainty.note(changes, in: node.topology)
+        deadLetters.topologyChanged(changes)
         for change in changes {
             switch change {
             case .virtualHostDeleted(let name):

@@ -64,7 +64,7 @@ extension BrokerLoop {
 
 extension TopologyChange {
     /// Whether a message may reach a queue that it did not reach before.
-    fileprivate func opensWay(in topology: Topology) -> Bool {
+    func opensWay(in topology: Topology) -> Bool {
         switch self {
         case .queueCreated, .bindingCreated, .exchangeCreated, .policySet, .policyCleared, .replaced: true
         case .bindingDeleted(let binding): topology.turnsElsewhere(without: binding)

@@ -46,6 +46,8 @@ final class PublishTarget: QueueUser {
     /// Those that somebody waits for, in order.
     fileprivate private(set) var unconfirmed = Ring<Publish>()
     private var lastUse: Instant
+    /// The sequence number of the last message that the queue refused.
+    private var lastRefusal: UInt64 = 0
 
     fileprivate init(_ handle: QueueHandle, _ session: SessionID, among all: PublishTargets) {
         self.handle = handle
@@ -56,6 +58,9 @@ final class PublishTarget: QueueUser {
 
     /// Whether the queue's client has too much unanswered for more messages.
     var isBlocked: Bool { handle.client.isBlocked }
+
+    /// Whether the queue has refused a message whose sender has yet to be told.
+    var hasUnreportedRefusal: Bool { unconfirmed.first.map { $0.sequence <= lastRefusal } ?? false }
 
     /// - Parameter answer: hears later whether the queue has the message.
     /// - Returns: false when the queue or the session is gone: there is no answer, and the next message begins anew.
@@ -92,6 +97,7 @@ final class PublishTarget: QueueUser {
 
     func outcome(_ outcome: Outcome, of sequence: UInt64) {
         guard case .rejected(.full) = outcome else { return }
+        lastRefusal = sequence
         let low = (0..<unconfirmed.count).partitioningIndex { unconfirmed[$0].sequence >= sequence }
         if low < unconfirmed.count && unconfirmed[low].sequence == sequence { unconfirmed[low].isRefused = true }
     }

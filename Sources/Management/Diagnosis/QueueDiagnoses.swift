@@ -59,7 +59,7 @@ struct QueueDiagnoses {
             let record = try await view.queue(context)
             let queue = try await view.describeWithConsumers(record)
             let (situation, history) = (try await view.look { Situation($0) }, await view.keeper.history)
-            try await decideLosses(around: [record], history, for: context.principal)
+            try await decideLosses(around: [record], [queue], history, for: context.principal)
             let findings = facts(of: record, queue, situation, history, context.principal).findings.map(
                 FindingView.init)
             var answer = findings[0]
@@ -76,7 +76,7 @@ struct QueueDiagnoses {
                 .map { (index: index, record: $0) }
         }
         let queues = try await withConsumers(try await view.describe(found.map(\.record)))
-        try await decideLosses(around: found.map(\.record), history, for: principal)
+        try await decideLosses(around: found.map(\.record), queues, history, for: principal)
         var items = items
         for ((index, record), queue) in zip(found, queues) {
             let finding = facts(of: record, queue, situation, history, principal).findings[0]
@@ -86,11 +86,14 @@ struct QueueDiagnoses {
     }
 
     /// Asks the user's login backend which of the unroutable keys the user may see.
-    private func decideLosses(around queues: [QueueRecord], _ history: ClusterHistory, for principal: Principal)
+    private func decideLosses(
+        around queues: [QueueRecord], _ views: [QueueView], _ history: ClusterHistory, for principal: Principal
+    )
         async throws
     {
         try await view.decide(for: principal, in: "") { _, topology in
             for queue in queues { _ = QueueDiagnoses.losses(around: queue, in: topology, history, for: principal) }
+            for queue in views { _ = QueueDiagnoses.blockage(of: queue, in: topology, for: principal) }
         }
     }
 
@@ -138,8 +141,22 @@ struct QueueDiagnoses {
         facts.history = history.times.map { (history[.queue(record.group)].points, $0.upperBound) }
         facts.take(queue)
         facts.takeLimits(of: record, in: topology)
+        facts.blockedLetters = QueueDiagnoses.blockage(of: queue, in: topology, for: principal)
         facts.losses = QueueDiagnoses.losses(around: record, in: topology, history, for: principal)
         return facts
+    }
+
+    /// The queue's blocked dead letters, with their routing key only if the user may read such messages.
+    private static func blockage(
+        of queue: QueueView, in topology: Topology, for principal: Principal
+    ) -> QueueFacts.Blockage? {
+        guard var blockage = queue.blockedLetters, let record = topology.queue(queue.name, vhost: queue.vhost),
+            case .string(let exchange)? = topology.effectiveArguments(of: record)["dead-letter-exchange"]
+        else { return nil }
+        if let key = blockage.key, !principal.mayRead(key: key, exchange: exchange, vhost: queue.vhost, topology) {
+            blockage.key = nil
+        }
+        return blockage
     }
 
     /// Of the exchanges that a queue is bound to; for one without bindings, of all in its virtual host.

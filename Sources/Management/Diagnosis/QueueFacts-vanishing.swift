@@ -64,7 +64,11 @@ extension QueueFacts {
                 + "(message-ttl \(Words.number(messageTTL.value)) ms, or a per-message TTL)"
         }
         tell(.rejected, drain(.rejected)) { "The queue \($0) that consumers rejected" }
-        if let stuckLetters { current.append(stuckLetters) }
+        if let blockage {
+            current.insert(blockage, at: 0)
+        } else if let stuckLetters {
+            current.append(stuckLetters)
+        }
         return (current, past)
     }
 
@@ -116,17 +120,32 @@ extension QueueFacts {
         return Finding(.poisonMessage, "Consumers keep requeueing messages: \(again)", since: run.start)
     }
 
+    private var blockage: Finding? {
+        guard let blocked = blockedLetters else { return nil }
+        let causes = [
+            blocked.queue.map { "queue '\($0)' is full or unavailable" },
+            blocked.key.map { "no queue matches the routing key '\($0)'" },
+        ].compactMap(\.self)
+        let sentence = waitingLetters(blocked.count)
+        return Finding(
+            .deadLettersWait, causes.isEmpty ? sentence : "\(sentence): \(causes.joined(separator: ", and "))")
+    }
+
     /// More dead letters than have lately died are not just on their way.
     private var stuckLetters: Finding? {
-        guard let deadLetterExchange, deadLetters > 0, let (points, end) = history else { return nil }
+        guard deadLetterExchange != nil, deadLetters > 0, let (points, end) = history else { return nil }
         let measures: [Measure] = [.expired, .rejected, .beyondLimit, .failedTooOften]
         let lately = measures.reduce(0) { $0 + points.count(of: $1, from: end - QueueFacts.lately, to: end) }
         guard deadLetters > lately,
             points.contains(where: { point in measures.contains { point.readings[$0] > 0 } })
                 || rates.published == 0
         else { return nil }
-        let many = Words.count(deadLetters, "dead-lettered message is", "dead-lettered messages are")
-        let exchange = deadLetterExchange.isEmpty ? "the default exchange" : "exchange '\(deadLetterExchange)'"
-        return Finding(.deadLettersWait, "\(many) waiting for a target queue of \(exchange)")
+        return Finding(.deadLettersWait, waitingLetters(deadLetters))
+    }
+
+    private func waitingLetters(_ count: Int) -> String {
+        let many = Words.count(count, "dead-lettered message is", "dead-lettered messages are")
+        let name = deadLetterExchange ?? ""
+        return "\(many) waiting for a target queue of \(name.isEmpty ? "the default exchange" : "exchange '\(name)'")"
     }
 }

@@ -42,6 +42,15 @@ package struct QueueFacts: Sendable {
         package var keys: [String]
     }
 
+    /// Dead letters that cannot be stored at present.
+    struct Blockage: Codable, Sendable {
+        var count: Int
+        /// A queue that does not take its letters.
+        var queue: String?
+        /// A routing key that matches no queue.
+        var key: String?
+    }
+
     package struct Rates: Sendable {
         package var published = 0.0
         package var delivered = 0.0
@@ -70,6 +79,7 @@ package struct QueueFacts: Sendable {
     package var bytes = 0
     /// On their way to a dead letter exchange, or set aside where there is none.
     package var deadLetters = 0
+    var blockedLetters: Blockage?
     package var rates = Rates()
     /// As the queue counts them; those of a node that does not answer are not in `consumers`.
     package var consumerCount = 0

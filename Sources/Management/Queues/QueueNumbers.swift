@@ -16,6 +16,7 @@ struct QueueNumbers: Codable, Sendable {
     var messages_unacknowledged: Int
     var messages_delayed: Int
     var messages_dlx: Int
+    var blocked_letters: QueueFacts.Blockage?
     var message_bytes: Int
     var message_bytes_ready: Int?
     var message_bytes_unacknowledged: Int?
@@ -48,6 +49,10 @@ struct QueueNumbers: Codable, Sendable {
         messages_unacknowledged = status.messagesUnacknowledged
         messages_delayed = status.messagesDelayed
         messages_dlx = status.messagesDead
+        let blocked = details.contents.blockedLetters
+        if blocked.count > 0 {
+            blocked_letters = .init(count: blocked.count, queue: blocked.queue, key: blocked.routingKey)
+        }
         message_bytes = details.messageBytes
         message_bytes_ready = details.contents.readyBytes
         if let summary = details.stream, summary.isHistory {

@@ -14,6 +14,8 @@ struct QueueView: ResponseEncodable, Sendable {
     var stream = StreamUsage()
     /// The lag of each active consumer of a stream. It is not encoded.
     var consumerLags: [UInt64] = []
+    /// For the diagnosis; it is not encoded either.
+    var blockedLetters: QueueFacts.Blockage?
 
     init(_ record: QueueRecord, _ broker: NodeBroker) {
         summary = QueueSummary(record, broker)
@@ -48,6 +50,7 @@ struct QueueView: ResponseEncodable, Sendable {
         summary.show(numbers)
         usage.show(numbers)
         stream.show(numbers)
+        blockedLetters = numbers.blocked_letters
     }
 }
 

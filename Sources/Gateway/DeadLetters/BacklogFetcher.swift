@@ -1,0 +1,78 @@
+import Primitives
+import Topology
+
+/// Blocked letters on their way from their queue's log to being routed again.
+struct BacklogFetch {
+    /// The queue that has room for them; nil for a scan.
+    let target: GroupID?
+    let startedAt: Instant
+    /// The letters that have not been routed yet.
+    var numbers: Set<UInt64>
+    /// The number of the letter for each delivery number of a copy.
+    var originals: [UInt64: UInt64] = [:]
+    var copies: [UInt64: UnsettledLetter] = [:]
+    /// The last command that asks for copies; nil once it is answered.
+    var sequence: UInt64?
+}
+
+/// Decides which blocked letters are fetched next. Sources take turns, and so do the targets of each source.
+final class BacklogFetcher {
+    /// The most batches that are being read or stored at a time.
+    private static let batchLimit = 4
+    /// A fetch that takes longer no longer delays others, because its queue may have no leader.
+    private static let timeout = Interval.seconds(1)
+    /// Stands for the scan in a source's rotation of targets.
+    private static let scanTurn = GroupID.topology
+
+    /// The sources with blocked letters; the one that fetched last is at the end.
+    private(set) var sources: [DeadLetterSource] = []
+    private var isRunning = false
+
+    func add(_ source: DeadLetterSource) {
+        guard !source.isAtFetcher else { return }
+        source.isAtFetcher = true
+        sources.append(source)
+    }
+
+    /// Reports the backlogs to their queues, and starts the fetches that are due.
+    func run(for publisher: DeadLetterPublisher) {
+        guard !isRunning, !sources.isEmpty else { return }
+        isRunning = true
+        defer { isRunning = false }
+        for source in sources {
+            source.reportBacklog()
+            source.isAtFetcher = !source.backlog.isEmpty
+        }
+        sources.removeAll { !$0.isAtFetcher }
+        let now = publisher.broker.now
+        var claimed = sources.compactMap(\.fetch).filter { now - $0.startedAt < BacklogFetcher.timeout }.map(\.target)
+        let limit = BacklogFetcher.batchLimit - publisher.drainingOutboxCount
+        for source in sources where claimed.count < limit && source.fetch == nil && now >= source.nextFetch {
+            guard let (target, numbers) = nextBatch(of: source, besides: claimed, publisher) else { continue }
+            claimed.append(target)
+            sources.removeAll { $0 === source }
+            sources.append(source)
+            source.beginFetch(of: numbers, for: target)
+        }
+    }
+
+    private func nextBatch(
+        of source: DeadLetterSource, besides claimed: [GroupID?], _ publisher: DeadLetterPublisher
+    ) -> (target: GroupID?, numbers: [UInt64])? {
+        let topology = publisher.broker.node.topology
+        let waiting = source.backlog.waiting
+        let letters = source.backlog.numbers
+        source.backlog.scan.advance(
+            over: letters, targets: waiting.keys, generation: topology.generation, now: publisher.broker.now)
+        var due = waiting.filter { target, numbers in
+            !claimed.contains(target) && topology.queue(group: target) != nil
+                && publisher.outbox(for: target).demand > 0 && publisher.isNext(numbers.lowest, of: source, for: target)
+        }
+        if !source.backlog.scan.remaining.isEmpty { due[BacklogFetcher.scanTurn] = source.backlog.scan.remaining }
+        guard let turn = due.keys.filter({ $0 > source.lastTurn }).min() ?? due.keys.min(), let numbers = due[turn]
+        else { return nil }
+        source.lastTurn = turn
+        guard turn != BacklogFetcher.scanTurn else { return (nil, source.backlog.batch(of: numbers)) }
+        return (turn, source.backlog.batch(of: numbers, limit: publisher.outbox(for: turn).demand))
+    }
+}

@@ -1,0 +1,91 @@
+import Primitives
+import Topology
+
+/// The progress of routing all blocked letters of a queue again after the topology has changed.
+///
+/// A queue that has gained a route may be owed any of them, so it gets no letter that the scan has not reached. Other
+/// queues do not wait for the scan.
+struct BacklogScan {
+    /// The queues that may have gained a route.
+    enum Gain: Hashable {
+        case queue(GroupID)
+        case anyQueue
+    }
+
+    /// The shortest time between the starts of two scans.
+    private static let interval = Interval.seconds(1)
+    /// Unless letters wait for the next scan, the pause after one is this multiple of its duration.
+    private static let pauseFactor: UInt64 = 4
+
+    /// The oldest generation of the topology by which a letter was routed that the present scan will not visit.
+    var routedIn = UInt64.max
+    /// The letters that the present scan has yet to route.
+    private(set) var remaining = RangeSet<UInt64>()
+    private var startedAt: Instant?
+    private var earliestStart = Instant.zero
+    private var pauseEnd = Instant.zero
+
+    /// The gains from before the start of the present scan, and those since.
+    private var current: Set<Gain> = []
+    private var upcoming: Set<Gain> = []
+    /// The gains that recurred during the last scan. They are not postponed again, or a queue whose bindings change all
+    /// the time would never get a letter.
+    private var overdue: Set<Gain> = []
+
+    mutating func note(_ gain: Gain) { upcoming.insert(gain) }
+
+    mutating func pass(_ number: UInt64) { remaining.remove(number) }
+
+    func allows(_ number: UInt64, to target: GroupID) -> Bool {
+        allows(number, .queue(target)) && allows(number, .anyQueue)
+    }
+
+    private func allows(_ number: UInt64, _ gain: Gain) -> Bool {
+        guard current.contains(gain) else { return !upcoming.contains(gain) }
+        return number <= remaining.lowest && (overdue.contains(gain) || !upcoming.contains(gain))
+    }
+
+    /// Ends a scan that is complete, and starts one that is due.
+    ///
+    /// - Parameter targets: the queues for which letters wait.
+    mutating func advance(
+        over letters: RangeSet<UInt64>, targets: some Sequence<GroupID>, generation: UInt64, now: Instant
+    ) {
+        guard remaining.isEmpty else { return }
+        if let startedAt {
+            pauseEnd = now + Interval(nanoseconds: (now - startedAt).nanoseconds * BacklogScan.pauseFactor)
+            overdue = current.intersection(upcoming)
+            current = []
+            self.startedAt = nil
+        }
+        guard routedIn != generation || !upcoming.isEmpty, now >= earliestStart,
+            now >= pauseEnd || targets.contains(where: { !allows(.max, to: $0) })
+        else { return }
+        remaining = letters
+        routedIn = generation
+        current = upcoming
+        upcoming = []
+        startedAt = now
+        earliestStart = now + BacklogScan.interval
+    }
+}
+
+extension TopologyChange {
+    /// The queues of a virtual host that messages may reach after this change and did not reach before.
+    func gain(in vhost: String, of topology: Topology) -> BacklogScan.Gain? {
+        guard opensWay(in: topology) else { return nil }
+        switch self {
+        case .queueCreated(let queue): return .queue(queue.group)
+        case .bindingCreated(let binding):
+            guard binding.vhost == vhost else { return nil }
+            guard case .queue(let name) = binding.destination else { return .anyQueue }
+            return topology.queue(name, vhost: vhost).map { .queue($0.group) }
+        case .bindingDeleted(let binding): return binding.vhost == vhost ? .anyQueue : nil
+        case .exchangeCreated(let exchange):
+            return exchange.vhost == vhost && topology.leadsAnywhere(exchange: exchange.name, vhost: vhost)
+                ? .anyQueue : nil
+        case .policySet(let policy), .policyCleared(let policy): return policy.vhost == vhost ? .anyQueue : nil
+        default: return .anyQueue
+        }
+    }
+}

@@ -1,0 +1,63 @@
+import Messages
+import Primitives
+import QuorumQueue
+
+/// A dead letter that its queue still has.
+struct UnsettledLetter {
+    /// A letter below this size is copied, because as a slice it would keep its whole log entry in memory.
+    private static let copiedSize = 512 << 10
+
+    let message: Bytes
+    let history: MessageHistory
+    /// Queues that have not answered; one more while it is being routed.
+    var open = 1
+    /// Queues that have it.
+    var takers: [GroupID] = []
+    /// A queue was left out of its route because of a cycle.
+    var hasCircled = false
+    /// Queues that it is being sent to.
+    var pending: [GroupID] = []
+    /// It has no route, or one of its queues cannot take it unless the topology changes.
+    var isIncomplete = false
+    /// Whether it counts against the byte limits of its source and of the node.
+    var usesWindow = true
+    /// The result of its last routing, and the generation of the topology at that time.
+    var routed: RoutedLetter?
+    var routedIn: UInt64 = 0
+
+    init(_ message: Bytes, _ history: MessageHistory) {
+        self.message =
+            message.count < UnsettledLetter.copiedSize ? message.withUnsafeBytes { Bytes(copying: $0) } : message
+        self.history = history
+    }
+
+    mutating func expectAnswer(of queue: GroupID) {
+        open += 1
+        pending.append(queue)
+    }
+
+    var bodyLength: Int { message.withUnsafeBytes { (try? MessageView($0))?.body.count ?? $0.count } }
+}
+
+/// A dead letter in the form in which it is published.
+struct RoutedLetter {
+    let head: Bytes
+    let addressEnd: Int
+    /// The body is the end of the message as its queue had it.
+    let bodyLength: Int
+    let priority: UInt8?
+    /// The exchanges on its way that remember their last messages. They get it once it is settled, because until then
+    /// it may be routed again.
+    let histories: [GroupID]
+
+    /// - Parameter message: the letter as its queue had it.
+    func storeInHistories(_ message: Bytes, _ notices: NoticePublisher) {
+        guard !histories.isEmpty else { return }
+        var head = EnvelopeHead()
+        head.restore(self.head, addressEnd: addressEnd)
+        message.withUnsafeBytes { buffer in
+            let body = UnsafeRawBufferPointer(rebasing: buffer[(buffer.count - bodyLength)...])
+            for group in histories { notices.store(head, body, in: group) }
+        }
+    }
+}

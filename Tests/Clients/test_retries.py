@@ -1,0 +1,128 @@
+"""Trouble with one message or one target neither reorders nor stops the others."""
+import socket
+
+import pika
+import pytest
+from conftest import process_until, take
+
+
+@pytest.fixture
+def channel(connect):
+    opened = connect(1).channel()
+    opened.confirm_delivery()
+    return opened
+
+
+@pytest.fixture
+def declare(channel, name):
+    """Declares quorum queues, which are deleted after the test."""
+    queues = []
+
+    def declare_queue(suffix, **options):
+        arguments = {"x-" + key.replace("_", "-"): value for key, value in options.items()}
+        queues.append(f"{name}-{suffix}")
+        channel.queue_declare(queues[-1], durable=True, arguments={"x-queue-type": "quorum", **arguments})
+        return queues[-1]
+
+    yield declare_queue
+    for queue in queues:
+        channel.queue_delete(queue)
+
+
+@pytest.fixture
+def delay(connect, channel, declare, name):
+    """Sends numbered messages through a shared delay queue to the queue that the key names."""
+    queue = declare("delay", message_ttl=20, dead_letter_exchange="", dead_letter_strategy="at-least-once")
+    channel.exchange_declare(name, "fanout", auto_delete=True)
+    channel.queue_bind(queue, name)
+    publisher = connect(2).channel()
+
+    def send(key, numbers, size=0):
+        for number in numbers:
+            publisher.basic_publish(name, key, (b"%d" % number).ljust(size))
+
+    return send
+
+
+def numbers(channel, queue, count):
+    return [int(body) for _, _, body in take(channel, queue, count, auto_ack=True)]
+
+
+@pytest.mark.parametrize(
+    ("trouble", "count", "size"), [("missing", 1_200, 0), ("full", 1_200, 0), ("full", 24, 1 << 20)])
+def test_blocked_dead_letters_delay_no_others(channel, declare, delay, management, name, trouble, count, size):
+    api, healthy, sick = management(3), declare("healthy"), f"{name}-sick"
+    if trouble == "full":
+        declare("sick", max_length=2, overflow="reject-publish")
+    delay(sick, range(count), size)
+    delay(healthy, [7])
+    assert numbers(channel, healthy, 1) == [7]
+    api.wait(lambda: f"'{sick}'" in api.get(f"queues/%2F/{name}-delay/why")["sentence"])
+
+    if trouble == "missing":
+        declare("sick")
+    delay(sick, [count])
+    assert numbers(channel, sick, count + 1) == list(range(count + 1))
+    api.wait(lambda: api.get(f"queues/%2F/{name}-delay")["messages_dlx"] == 0)
+
+
+def test_an_operator_can_delete_blocked_dead_letters(channel, declare, delay, management, name):
+    api, path = management(1), f"queues/%2F/{name}-delay"
+    delay(f"{name}-late", range(600))
+    api.wait(lambda: api.get(f"{path}/why")["sentence"].startswith("600 dead-lettered"))
+    assert api.delete(f"{path}/dead-letters") < 300
+    late = declare("late")
+    delay(late, [600])
+    assert numbers(channel, late, 1) == [600]
+
+
+@pytest.mark.parametrize("is_single", [True, False])
+def test_a_message_that_backs_off_is_not_overtaken(channel, declare, is_single):
+    queue = declare("events", single_active_consumer=is_single)
+    for number in range(1, 6):
+        channel.basic_publish("", queue, b"%d" % number)
+    seen = []
+
+    def handle(_channel, method, _properties, body):
+        seen.append(int(body))
+        answer = channel.basic_nack if len(seen) <= 11 else channel.basic_ack
+        answer(method.delivery_tag)
+
+    channel.basic_qos(prefetch_count=1)
+    channel.basic_consume(queue, handle)
+    process_until(channel.connection, lambda: len(seen) == 16)
+    assert seen == [1] * 12 + [2, 3, 4, 5]
+
+
+def test_a_poison_task_is_blamed_while_older_tasks_run(connect, channel, declare):
+    failed = declare("failed")
+    queue = declare("tasks", delivery_limit=2, dead_letter_exchange="", dead_letter_routing_key=failed)
+    for body in (b"1", b"2", b"3", b"poison"):
+        channel.basic_publish("", queue, body)
+    done, dead = [], []
+    channel.basic_consume(failed, lambda *delivery: dead.append(delivery[3]), auto_ack=True)
+
+    def worker_dies():
+        """Starts every task that arrives. The harmless ones end only once the queue sends no more."""
+        worker, running = connect(2).channel(), []
+        worker.basic_qos(prefetch_count=10)
+        for method, _, body in worker.consume(queue, inactivity_timeout=0.2):
+            if body == b"poison":
+                worker.connection._impl._transport._sock.shutdown(socket.SHUT_RDWR)
+                with pytest.raises(pika.exceptions.AMQPConnectionError):
+                    worker.connection.sleep(10)
+                return True
+            if method:
+                running.append((method.delivery_tag, body))
+            elif running:
+                worker.basic_ack(running[0][0])
+                done.append(running.pop(0)[1])
+            channel.connection.process_data_events(0)
+            if b"poison" in dead:
+                break
+        return False
+
+    deaths = 0
+    while deaths < 20 and worker_dies():
+        deaths += 1
+    assert (deaths, done, dead) == (4, [b"1", b"2", b"3"], [b"poison"])
