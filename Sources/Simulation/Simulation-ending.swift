@@ -32,6 +32,7 @@ extension Simulation {
         let patience = Interval.seconds(plan.disks.away == nil ? 10 : 20)
         reach("every member votes in time", within: patience) { voteless }
         endureCutLink()
+        reach("blocked dead letters delay no others", within: .seconds(30)) { FailingServices.delayedLetter(self) }
         isDraining = true
         reach("all queues drain, and every request is answered", within: .seconds(30)) { undrained }
         if let streams {

@@ -117,7 +117,7 @@ final class Clientele {
             $0.name != Clientele.passing && $0.type != .stream && !$0.name.hasPrefix("shovel-")
                 && !LeasedQueues.contains($0)
                 && (simulation.isDraining || !FreshQueues.contains($0) && $0.name != PolicyRounds.queue)
-                && (simulation.isDraining || !RetryCycle.contains($0.name))
+                && (simulation.isDraining || !RetryCycle.contains($0.name) && !FailingServices.contains($0.name))
         }
     }
 

@@ -52,6 +52,7 @@ extension Simulation {
         chain(plan.leasedQueues) { [unowned self] in leasedQueues.turn() }
         chain(plan.policies) { [unowned self] in policies.turn() }
         chain(retryCycle) { [unowned self] in RetryCycle.turn(self) }
+        chain(retryCycle) { [unowned self] in FailingServices.turn(self) }
         chain(plan.stop) { [unowned self] in
             if let process = process(anyNode) { stop(process, patience: 15) }
         }

@@ -16,7 +16,7 @@ struct QueueHabits {
 
     /// Whether dead letters are published to the queue of that name.
     static func takesLetters(_ queue: String?) -> Bool {
-        queue.map { $0 == letters || RetryCycle.contains($0) } ?? false
+        queue.map { $0 == letters || RetryCycle.contains($0) || FailingServices.takesLetters($0) } ?? false
     }
 
     private init(arguments: FieldTable) { self.arguments = arguments }

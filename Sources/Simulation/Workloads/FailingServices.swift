@@ -1,0 +1,107 @@
+import AMQP
+import Primitives
+import QuorumQueue
+import Replication
+import Topology
+
+/// Three applications in trouble, whose queues nobody else uses until the final phase.
+///
+/// - Two services share a delay queue, and the queue of one is full. The other must still get its dead letters.
+/// - An ordered consumer refuses an event until the queue backs off.
+/// - A worker runs all its tasks at once, and dies of one that is not the oldest.
+///
+/// `QueueModel` has the invariants for the last two.
+enum FailingServices {
+    private static let prefix = "service-"
+    private static let delay = prefix + "delay"
+    private static let full = prefix + "full"
+    private static let healthy = prefix + "healthy"
+    private static let events = prefix + "events"
+    private static let tasks = prefix + "tasks"
+    /// The messages of a turn, which exceed the window of dead letters. The last one is the healthy or the poison one.
+    private static let burst = UInt64(RetryCycle.deadLetterWindow) + 2
+
+    private static let arguments: KeyValuePairs<String, FieldTable> = [
+        full: ["x-max-length": .int64(2), "x-overflow": "reject-publish", "x-delivery-limit": .int64(-1)],
+        healthy: ["x-delivery-limit": .int64(-1)],
+        events: ["x-queue-type": "quorum"],
+        tasks: ["x-queue-type": "quorum", "x-delivery-limit": .int64(2)],
+        delay: ["x-message-ttl": .int64(20), "x-dead-letter-exchange": ""],
+    ]
+
+    static func contains(_ queue: String) -> Bool { queue.hasPrefix(prefix) }
+    static func takesLetters(_ queue: String) -> Bool { queue == full || queue == healthy }
+
+    /// Declares the queues, or runs one of the applications, through any node.
+    static func turn(_ simulation: Simulation) {
+        guard let process = simulation.process(simulation.anyNode), simulation.random.oneIn(4) else { return }
+        process.loop(after: .zero) { [unowned simulation, unowned process] in
+            guard !simulation.isDraining, let channel = process.clients.openChannel() else { return }
+            let topology = process.shard.topology
+            let name = [delay, events, tasks, tasks][Int(simulation.random.next(below: 4))]
+            guard let queue = topology.queue(name, vhost: "/"),
+                !topology.bindings(destination: .queue(delay), vhost: "/").isEmpty
+            else { return declare(channel) }
+            if simulation.checker.models[queue.group]?.owedCount ?? 0 < (name == delay ? 60 : 1) {
+                publish(to: queue, channel, simulation.checker)
+            }
+            if name == delay { channel.close {} } else { consume(name, channel, simulation) }
+        }
+    }
+
+    /// A dead letter that waits although its own target has room; nil if there is none.
+    static func delayedLetter(_ simulation: Simulation) -> String? {
+        guard let queue = simulation.checker.topology.queue(delay, vhost: "/"),
+            let model = simulation.checker.models[queue.group], model.version >= 6
+        else { return nil }
+        let waiting = model.live.values.filter { $0.stamp.number == burst && $0.death != nil }.map(\.stamp.message)
+        if waiting.isEmpty {
+            simulation.coverage.add(.blockedLetter, UInt64(model.machine.contents.blockedLetters.count))
+        }
+        return waiting.min().map { "message \($0) is still in \(queue.group), which holds \(model.description)" }
+    }
+
+    private static func declare(_ channel: SimulatedChannel) {
+        for (name, arguments) in arguments {
+            channel.ask(.queueDeclare(QueueDeclare(queue: name, durable: true, arguments: arguments))) { _ in }
+        }
+        channel.ask(.queueBind(QueueBind(queue: delay, exchange: "amq.fanout", routingKey: ""))) { _ in }
+        channel.close {}
+    }
+
+    private static func publish(to queue: QueueRecord, _ channel: SimulatedChannel, _ checker: Checker) {
+        let publisher = checker.newPublisher(of: queue.group)
+        for number in 1...burst {
+            let publish =
+                queue.name == delay
+                ? BasicPublish(exchange: "amq.fanout", routingKey: number == burst ? healthy : full)
+                : BasicPublish(routingKey: queue.name)
+            checker.newMessage(publisher, PublishOptions()).body(count: MessageStamp.size).withUnsafeBytes {
+                channel.publish(publish, BasicProperties(), $0)
+            }
+        }
+    }
+
+    private static func consume(_ queue: String, _ channel: SimulatedChannel, _ simulation: Simulation) {
+        channel.onNews = { [unowned channel, unowned simulation] heard in
+            guard case .basicDeliver(let delivery) = heard.method,
+                let stamp = heard.body.withUnsafeBytes({ MessageStamp($0) })
+            else { return }
+            let failures = heard.headers?["x-delivery-count"]?.integer ?? 0
+            if queue == tasks && stamp.number == burst {
+                if failures > 0 { simulation.coverage.add(.blamedPoison) }
+                channel.close {}
+            } else if queue == events && stamp.number == 1 && failures <= 10 {
+                if failures == 10 { simulation.coverage.add(.backOff) }
+                channel.send(.basicNack(BasicNack(deliveryTag: delivery.deliveryTag, multiple: false, requeue: true)))
+            } else {
+                channel.process.loop(after: .milliseconds(20)) { [weak channel] in
+                    channel?.send(.basicAck(BasicAck(deliveryTag: delivery.deliveryTag, multiple: false)))
+                }
+            }
+        }
+        channel.ask(.basicQos(BasicQos(prefetchCount: queue == events ? 1 : UInt16(burst)))) { _ in }
+        channel.ask(.basicConsume(BasicConsume(queue: queue, consumerTag: queue))) { _ in }
+        channel.process.loop(after: .milliseconds(500)) { [weak channel] in channel?.close {} }
+    }
+}
