@@ -146,6 +146,7 @@ package final class QueueService: MachineService {
     // MARK: Metadata
 
     package func metadataChanged(_ change: TopologyChange) {
+        streams.startScrub()
         switch change {
         // After a start, a queue may have a leader before the metadata has replayed its declaration.
         case .queueCreated(let record): queues[record.group]?.renewLease()

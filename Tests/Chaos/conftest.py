@@ -133,6 +133,14 @@ def alone(request):
 
 
 @pytest.fixture
+def sharded(request, monkeypatch):
+    monkeypatch.setenv("WARREN_SHARDS", "4")
+    run("Cluster/up", "--fresh")
+    yield
+    discard_cluster(request)
+
+
+@pytest.fixture
 def queue(cluster, request):
     name = f"{request.node.name.split('[')[0]}-{uuid.uuid4().hex[:8]}"
     connection = connect(1)

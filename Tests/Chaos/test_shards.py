@@ -3,21 +3,12 @@ import json
 import pathlib
 import subprocess
 
-import pytest
-from conftest import CLUSTER, NODES, OFFSET, ask, discard_cluster, run, wait_for
+from conftest import CLUSTER, NODES, OFFSET, ask, run, wait_for
 from test_chaos import drain, judge
 from test_members import Load, fill
 from test_storm import KINDS
 
 QUEUES = [f"sharded-{number}" for number in range(8)]
-
-
-@pytest.fixture
-def sharded(request, monkeypatch):
-    monkeypatch.setenv("WARREN_SHARDS", "4")
-    run("Cluster/up", "--fresh")
-    yield
-    discard_cluster(request)
 
 
 def shard_threads(node):

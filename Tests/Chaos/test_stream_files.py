@@ -110,6 +110,18 @@ def test_a_stream_survives_restarts_damage_and_new_replicas(alone):
         assert_complete(node, len(bodies))
 
 
+def test_the_scrub_repairs_idle_streams_on_all_shards(sharded):
+    streams = [f"idle-{number}" for number in range(8)]
+    for stream in streams:
+        publish(stream, 2, 20_000)
+    wait_for(lambda: sum(path.stat().st_size > 40_000 for path in segments(3)) == len(streams), what="the files")
+    for path in segments(3):
+        with path.open("r+b") as file:
+            byte = os.pread(file.fileno(), 1, 1_000)[0]
+            os.pwrite(file.fileno(), bytes([byte ^ 1]), 1_000)
+    wait_for(lambda: log_of(3).count("files are complete again") >= len(streams), what="the repair of all streams")
+
+
 def varint(number):
     return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + varint(number >> 7)
 

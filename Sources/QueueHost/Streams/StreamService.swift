@@ -36,7 +36,7 @@ package final class StreamService {
         if let known = replicas[group] { return known }
         let replica = StreamReplica(group, service: self)
         replicas[group] = replica
-        if !isScrubbing { scheduleScrub() }
+        startScrub()
         return replica
     }
 
@@ -96,11 +96,20 @@ package final class StreamService {
 
     func timerFired(_ group: GroupID) {
         guard group == .topology else { return replicas[group]?.timerFired() ?? () }
-        guard !replicas.isEmpty else { return isScrubbing = false }
+        guard drivesScrub else { return isScrubbing = false }
         submit(.scrub(byteLimit: StreamService.scrubStep.bytes), for: .topology) { [unowned self] result in
-            for group in result.groups { replicas[group]?.refreshInventory() }
+            for group in result.groups {
+                host.workers.run(for: group) { $0.queues.streams.replicas[group]?.refreshInventory() }
+            }
             scheduleScrub()
         }
+    }
+
+    /// All shards share the files, so the main shard scrubs for all. It does not know whether its workers have streams.
+    private var drivesScrub: Bool { host.hosts(.topology) && !(replicas.isEmpty && host.workers.isEmpty) }
+
+    func startScrub() {
+        if !isScrubbing && drivesScrub { scheduleScrub() }
     }
 
     private func scheduleScrub() {
