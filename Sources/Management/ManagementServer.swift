@@ -40,6 +40,7 @@ package struct ManagementServer: Sendable {
         let restricted = api.add(
             middleware: RequestAuthentication(view: view, origins: origins, acceptsBasic: logins.acceptsBasic))
         restricted.add(middleware: CurrentMetadata(view: view))
+        restricted.add(middleware: ScanAdmission(view: view))
         checks.addRoutes(to: restricted)
         Overview(view: view, managementListeners: listeners).addRoutes(to: restricted)
         Nodes(view: view).addRoutes(to: restricted)

@@ -12,6 +12,7 @@ package struct NodeView: Sendable {
     private let broker: NIOLoopBound<NodeBroker>
     private let eventLoop: any EventLoop
     let changeOrder = ChangeOrder()
+    let lanes = ScanLanes()
     let keeper: HistoryKeeper
 
     /// Called on the node's main event loop.
@@ -43,6 +44,12 @@ package struct NodeView: Sendable {
         return try await eventLoop.flatSubmit {
             broker.value.lookIntoLoops(parts).flatMapThrowing { try look(broker.value, $0.flatMap { $0 }) }
         }.get()
+    }
+
+    /// Collects what all loops have of something, for the caller to process off the loops.
+    func collect<Part: Sendable>(_ parts: @escaping @Sendable (BrokerLoop) -> [Part]) async throws -> [Part] {
+        let broker = self.broker
+        return try await eventLoop.flatSubmit { broker.value.lookIntoLoops(parts) }.get().flatMap { $0 }
     }
 
     /// Calls `start` on the loop and waits for what it passes to its completion.
@@ -152,36 +159,6 @@ extension NodeView {
             }
         } catch let refusal as Refusal {
             throw refusal.terse
-        }
-    }
-}
-
-// Much, looked at in portions, so that clients do not wait for all of it.
-extension NodeView {
-    /// Things looked at in one visit to the loop.
-    private static let portion = 256
-
-    func inPortions<Thing: Sendable, Value: Sendable>(
-        _ things: [Thing], _ look: @escaping @Sendable (Thing, NodeBroker) throws -> Value
-    ) async throws -> [Value] {
-        var found: [Value] = []
-        for start in stride(from: 0, to: things.count, by: NodeView.portion) {
-            let portion = things[start..<min(start + NodeView.portion, things.count)]
-            found += try await self.look { broker in
-                try broker.replication.shard.workers.whileStopped { try portion.map { try look($0, broker) } }
-            }
-        }
-        return found
-    }
-
-    /// Looks at all queues.
-    ///
-    /// - Parameter look: gives nil for a queue that is of no interest.
-    func lookAtQueues<Value: Sendable>(
-        _ look: @escaping @Sendable (QueueRecord, NodeBroker) throws -> Value?
-    ) async throws -> [Value] {
-        try await inPortions(try await self.look { $0.topology.queues.filter { !$0.isMQTTStore } }, look).compactMap {
-            $0
         }
     }
 }

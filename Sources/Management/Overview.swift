@@ -90,8 +90,8 @@ struct Overview {
                 default_queue_type: broker.loop?.defaultQueueType(in: "/").rawValue ?? "",
                 object_totals: Objects(
                     channels: channels, connections: connections, consumers: consumers,
-                    exchanges: vhosts.reduce(0) { $0 + topology.exchanges(vhost: $1).count },
-                    queues: vhosts.reduce(0) { $0 + topology.queues(vhost: $1).count }),
+                    exchanges: vhosts.reduce(0) { $0 + topology.exchangeCount(vhost: $1) },
+                    queues: vhosts.reduce(0) { $0 + topology.queueCount(vhost: $1) }),
                 queue_totals: held.lengths, message_stats: held.messageStatistics, cluster_tags: topology.clusterTags,
                 unstarted_links: UnstartedLinks(in: topology, for: principal),
                 mqtt_stores: MQTTStoreHealth.all(broker, for: principal))
@@ -113,8 +113,8 @@ struct Overview {
                     channels: nodes.reduce(0) { $0 + $1.channels },
                     connections: nodes.reduce(0) { $0 + $1.connections },
                     consumers: nodes.reduce(0) { $0 + $1.consumers },
-                    exchanges: topology.virtualHosts.reduce(0) { $0 + topology.exchanges(vhost: $1.name).count },
-                    queues: topology.queues.count { !$0.isMQTTStore }),
+                    exchanges: topology.virtualHosts.reduce(0) { $0 + topology.exchangeCount(vhost: $1.name) },
+                    queues: topology.virtualHosts.reduce(0) { $0 + topology.queueCount(vhost: $1.name) }),
                 queue_totals: held.lengths, message_stats: JSON(summing: nodes.flatMap(\.messages)),
                 churn_rates: JSON(summing: nodes.flatMap(\.churn)),
                 node: node,
@@ -211,6 +211,7 @@ struct NodeTotals: Codable, Sendable {
 /// Asks a node for its clients.
 struct TotalsQuestion: PeerQuestion {
     static let name = "totals"
+    var visitsManyQueues: Bool { true }
 
     private struct Part: Sendable {
         var clients: ByProtocol<ClientTotals>
@@ -218,9 +219,10 @@ struct TotalsQuestion: PeerQuestion {
     }
 
     func answer(_ view: NodeView) async throws -> NodeTotals {
-        let held = try await view.lookAtQueues { queue, broker -> HeldMessages? in
-            broker.status(of: queue.group).flatMap { $0.leader == broker.nodeID ? HeldMessages($0) : nil }
-        }.reduce(HeldMessages(), +)
+        let held = try await view.lookAtReplicas { groups, shard in
+            groups.filter { shard.leader(of: $0).node == shard.node }.compactMap(shard.queues.status).map(
+                HeldMessages.init)
+        }.joined().reduce(HeldMessages(), +)
         return try await view.look(
             at: { [Part(clients: $0.clientsByProtocol, traffic: TrafficInterval($0))] }
         ) { broker, parts in

@@ -138,6 +138,17 @@ extension Topology {
         box.state.hosts[Bytes(vhost)]?.sortedQueues.map(\.record).filter { !$0.isMQTTStore } ?? []
     }
 
+    /// The number of queues in a virtual host, without its MQTT store.
+    package func queueCount(vhost: String) -> Int {
+        (box.state.hosts[Bytes(vhost)]?.queues.count ?? 0) - (mqttStore(vhost: vhost) == nil ? 0 : 1)
+    }
+
+    /// The number of exchanges in a virtual host.
+    package func exchangeCount(vhost: String) -> Int { box.state.hosts[Bytes(vhost)]?.exchanges.count ?? 0 }
+
+    /// The number of records in `queues`.
+    package var groupCount: Int { box.state.places.count }
+
     /// The records of all groups, including MQTT stores, sorted by id.
     package var queues: [QueueRecord] { box.state.queueIDs.compactMap { box.state.queue(id: $0) } }
 

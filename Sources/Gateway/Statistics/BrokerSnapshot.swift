@@ -174,6 +174,14 @@ extension BrokerLoop {
         channelsInOrder(filter).map(\.snapshot)
     }
 
+    /// The consumers of streams and histories.
+    package func streamConsumerSnapshots() -> [ConsumerSnapshot] {
+        channels.values.flatMap { channel in
+            channel.subscriptions.consumers.filter { $0.feed != nil }.map(\.snapshot)
+                + (channel.streams?.subscriptionsInOrder.map(\.snapshot) ?? [])
+        }
+    }
+
     /// The consumers of the matching connections.
     package func consumerSnapshots(_ filter: ClientFilter = ClientFilter()) -> [ConsumerSnapshot] {
         channelsInOrder(filter).flatMap { channel in

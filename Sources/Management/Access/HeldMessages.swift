@@ -52,6 +52,7 @@ extension HeldMessages {
 /// Asks a node for what the queues that it leads hold, and what its clients do, by virtual host.
 struct HeldMessagesQuestion: PeerQuestion {
     static let name = "held-messages"
+    var visitsManyQueues: Bool { true }
 
     struct Part: Codable, Sendable {
         var vhost: String
@@ -59,7 +60,7 @@ struct HeldMessagesQuestion: PeerQuestion {
     }
 
     func answer(_ view: NodeView) async throws -> [Part] {
-        let loops = try await view.look(at: { [TrafficInterval($0)] }) { $1 }
+        let loops = try await view.collect { [TrafficInterval($0)] }
         let traffic = Set(loops.flatMap(\.now.virtualHosts.keys)).map { name in
             func rated(_ figure: String, _ count: (VirtualHostTraffic) -> UInt64) -> RatedCount {
                 loops.rated(figure) { $0.virtualHosts[name].map(count) ?? 0 }

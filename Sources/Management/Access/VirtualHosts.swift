@@ -134,7 +134,7 @@ struct VirtualHosts {
     private func describe(_ records: [VirtualHostRecord]) async throws -> [JSON] {
         let messages = try await view.messagesOfVirtualHosts()
         let kept = KeptDefinitions(in: try await view.look { $0.topology })
-        return try await view.inPortions(records) { record, broker in
+        return try await view.inSlices(records) { record, broker in
             VirtualHosts.describe(record, tags: kept.members(of: record.name)["tags"]?.array ?? [], broker)
         }.map { host in
             let held = messages[Bytes(host.name)] ?? HeldMessages()

@@ -147,14 +147,12 @@ struct ConnectionsQuestion: PeerQuestion {
     var filter: ClientFilter?
 
     func answer(_ view: NodeView) async throws -> [ConnectionView] {
-        try await view.look(at: { $0.connectionSnapshots(filter ?? ClientFilter()) }) { broker, connections in
-            let node = Nodes.name(of: broker.nodeID, in: broker.topology)
-            let clock = WallClock()
-            return connections.map { connection in
-                var view = ConnectionView(connection, node: node)
-                view.connected_at = clock.microseconds(at: connection.connectedAt) / 1_000
-                return view
-            }
+        let node = try await view.look { Nodes.name(of: $0.nodeID, in: $0.topology) }
+        let clock = WallClock()
+        return try await view.collect { $0.connectionSnapshots(filter ?? ClientFilter()) }.map { connection in
+            var view = ConnectionView(connection, node: node)
+            view.connected_at = clock.microseconds(at: connection.connectedAt) / 1_000
+            return view
         }
     }
 }
@@ -167,10 +165,9 @@ struct ChannelsQuestion: PeerQuestion {
     var filter: ClientFilter?
 
     func answer(_ view: NodeView) async throws -> [ChannelView] {
-        try await view.look(at: { $0.channelSnapshots(filter ?? ClientFilter()) }) { broker, channels in
-            let node = Nodes.name(of: broker.nodeID, in: broker.topology)
-            return channels.map { ChannelView($0, node: node) }
-        }
+        let node = try await view.look { Nodes.name(of: $0.nodeID, in: $0.topology) }
+        let channels = try await view.collect { $0.channelSnapshots(filter ?? ClientFilter()) }
+        return channels.map { ChannelView($0, node: node) }
     }
 }
 
@@ -184,16 +181,14 @@ struct ConsumersQuestion: PeerQuestion {
     var filter: ClientFilter?
 
     func answer(_ view: NodeView) async throws -> [ConsumerView] {
-        try await view.look(at: { loop in
-            loop.consumerSnapshots(filter ?? ClientFilter()).filter { queue == nil || queue == ConsumerView.Queue($0) }
-        }) { broker, consumers in
-            let node = Nodes.name(of: broker.nodeID, in: broker.topology)
-            let clock = WallClock()
-            return consumers.map { consumer in
-                var view = ConsumerView(consumer, node: node)
-                view.quiet_since = consumer.pace.quietSince.map { broker.commonMilliseconds(at: $0, clock) }
-                return view
-            }
+        let node = try await view.look { Nodes.name(of: $0.nodeID, in: $0.topology) }
+        let consumers = try await view.collect { $0.consumerSnapshots(filter ?? ClientFilter()) }
+            .filter { queue == nil || queue == ConsumerView.Queue($0) }
+        let clock = WallClock()
+        return try await view.inSlices(consumers) { consumer, broker in
+            var view = ConsumerView(consumer, node: node)
+            view.quiet_since = consumer.pace.quietSince.map { broker.commonMilliseconds(at: $0, clock) }
+            return view
         }
     }
 }

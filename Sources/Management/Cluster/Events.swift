@@ -40,7 +40,7 @@ struct Events {
         // Both clocks are read at one moment; the events keep their distance from it.
         let clock = WallClock()
         result.microseconds = clock.microseconds(at: .now)
-        result.events = try await view.inPortions(records) { Events.view(of: $0, clock, $1, principal) }.compactMap {
+        result.events = try await view.inSlices(records) { Events.view(of: $0, clock, $1, principal) }.compactMap {
             $0
         }
         return result

@@ -146,17 +146,18 @@ struct Membership {
         var short: Int?
     }
 
-    /// Makes the moves of a plan, and of another one where queues were deleted or got other members meanwhile.
+    /// Makes the moves of a plan, and of another one where queues were deleted or got other members meanwhile. Plans
+    /// are made off the loop, from the records of all groups.
     ///
     /// - Parameter returnsLeaders: also moves the leaderships that are not at their preferred leaders.
     private func perform(
-        returnsLeaders: Bool = false, _ plan: @escaping @Sendable (NodeBroker) throws -> Plan
+        returnsLeaders: Bool = false, _ plan: @escaping @Sendable ([QueueRecord]) async throws -> Plan
     ) async throws -> Count {
         try await view.changeOrder.perform {
             var count = Count(queues: 0)
             var planned: Set<UInt64> = []
             for _ in 1...Membership.plans {
-                let next = try await view.look(plan)
+                let next = try await plan(try await view.look { $0.topology }.queues)
                 let made = try await make(next.moves)
                 count.queues += made
                 count.short = next.short
@@ -202,14 +203,16 @@ struct Membership {
     /// node that is down keeps its copies, as it may be back in a moment.
     private func rebalance(without avoided: [String], _ principal: Principal) async throws -> Count {
         try principal.checkAdministrator()
-        return try await perform(returnsLeaders: true) { broker in
-            let left = try avoided.map { try Membership.node(named: $0, broker) }
-            let nodes = broker.replication.shard.clusterMembers.filter { !left.contains($0) }
-            let down = nodes.filter { !broker.isUp($0) }
-            guard down.count < nodes.count else { throw HTTPError(.badRequest, message: "no other node is up") }
-            var spread = QueueSpread(broker.topology.queues, over: nodes, down: Set(down)) { queue in
-                broker.loop?.intendedCopies(of: queue) ?? 0
+        return try await perform(returnsLeaders: true) { records in
+            let (nodes, down) = try await view.look { broker in
+                let left = try avoided.map { try Membership.node(named: $0, broker) }
+                let nodes = broker.replication.shard.clusterMembers.filter { !left.contains($0) }
+                return (nodes, nodes.filter { !broker.isUp($0) })
             }
+            guard down.count < nodes.count else { throw HTTPError(.badRequest, message: "no other node is up") }
+            let intended = try await view.inSlices(records) { $1.loop?.intendedCopies(of: $0) ?? 0 }
+            let copies = Dictionary(uniqueKeysWithValues: zip(records.map(\.id), intended))
+            var spread = QueueSpread(records, over: nodes, down: Set(down)) { copies[$0.id] ?? 0 }
             return Plan(moves: spread.moves(), short: spread.shortQueues)
         }
     }
@@ -223,9 +226,9 @@ struct Membership {
         }
         let queues = try Membership.pattern("queue_pattern", of: body)
         let vhosts = try Membership.pattern("vhost_pattern", of: body)
-        return try await perform { broker in
-            let node = try Membership.node(named: name, broker)
-            let moves = broker.topology.queues.compactMap { queue -> QueueSpread.Move? in
+        return try await perform { records in
+            let node = try await view.look { try Membership.node(named: name, $0) }
+            let moves = records.compactMap { queue -> QueueSpread.Move? in
                 guard !queue.isTransient, !queue.members.contains(node), queues.matches(queue.name),
                     vhosts.matches(queue.vhost), strategy == "all" || queue.members.count.isMultiple(of: 2)
                 else { return nil }
@@ -244,9 +247,9 @@ struct Membership {
     /// Removes the members on a node. A queue that has no other keeps it.
     private func shrink(on name: String, _ principal: Principal) async throws -> Count {
         try principal.checkAdministrator()
-        return try await perform { broker in
-            let node = try Membership.node(named: name, broker)
-            let moves = broker.topology.queues.compactMap { queue -> QueueSpread.Move? in
+        return try await perform { records in
+            let node = try await view.look { try Membership.node(named: name, $0) }
+            let moves = records.compactMap { queue -> QueueSpread.Move? in
                 guard !queue.isTransient, queue.members.contains(node),
                     let (members, leader) = try? Membership.members(of: queue, without: node)
                 else { return nil }

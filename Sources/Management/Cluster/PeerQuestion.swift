@@ -12,6 +12,8 @@ protocol PeerQuestion: Codable, Sendable {
     associatedtype Answer: Codable & Sendable
 
     static var name: String { get }
+    /// Whether the time for an answer grows with the number of queues.
+    var visitsManyQueues: Bool { get }
 
     /// What the node that is asked says of itself.
     func answer(_ view: NodeView) async throws -> Answer
@@ -41,16 +43,23 @@ private struct QuestionName: Decodable {
 }
 
 extension PeerQuestion {
+    var visitsManyQueues: Bool { false }
+
     /// - Parameter text: a question of this kind.
     fileprivate static func answer(_ text: Data, _ view: NodeView) async throws -> Data {
         let asked = try JSONDecoder().decode(NamedQuestion<Self>.self, from: text)
-        return try JSONEncoder().encode(try await asked.question.answer(view))
+        func answer() async throws -> Data { try JSONEncoder().encode(try await asked.question.answer(view)) }
+        guard asked.question.visitsManyQueues else { return try await answer() }
+        return try await view.scan(in: view.lanes.peers, answer)
     }
 }
 
 extension NodeView {
     /// How long a node that is up and does not answer holds up the others.
     static let patience = Interval.milliseconds(900)
+    /// The additional time for each queue of a large cluster, if a question visits many. Totals would be wrong without
+    /// the answer.
+    private static let microsecondsPerQueue = 200
 
     /// Answers what other nodes ask.
     func answerPeers() async throws {
@@ -62,8 +71,8 @@ extension NodeView {
                 Task {
                     let text = Data(text.toArray())
                     guard let question = try JSONDecoder().decode(QuestionName.self, from: text).type else { return }
-                    let data = try await question.answer(text, view)
-                    eventLoop.execute { answer.value(Bytes([UInt8](data))) }
+                    let bytes = Bytes([UInt8](try await question.answer(text, view)))
+                    eventLoop.execute { answer.value(bytes) }
                 }
             }
         }
@@ -91,9 +100,11 @@ extension NodeView {
         _ node: NodeID, _ question: Question, within patience: Interval
     ) async throws -> Question.Answer? {
         let text = Bytes([UInt8](try JSONEncoder().encode(NamedQuestion(question: question))))
-        let answer: Bytes? = try await ask(within: .seconds(2)) { broker, done in
+        let queues = question.visitsManyQueues ? try await look { $0.topology.groupCount } : 0
+        let scanTime = queues < ScanLanes.leastQueues ? 0 : queues * NodeView.microsecondsPerQueue
+        let answer: Bytes? = try await ask(within: .seconds(2) + .microseconds(Int64(scanTime))) { broker, done in
             guard let loop = broker.loop else { return done(.success(nil)) }
-            loop.ask(node, text, within: patience) { done(.success($0)) }
+            loop.ask(node, text, within: patience + .microseconds(UInt64(scanTime))) { done(.success($0)) }
         }
         // One that runs another release may say less than is needed here.
         return answer.flatMap { try? JSONDecoder().decode(Question.Answer.self, from: Data($0.toArray())) }

@@ -43,12 +43,12 @@ struct HealthChecks {
         }
         // The two checks of the quorum in one, without the names of queues.
         checks.get("quorum") { _, _ in
-            let nobody = Principal.nobody
-            let led = try await leaders { _, _ in true }
-            guard led.status == "ok" else { return HealthVerdict(led.reason) }
-            let nodes = try await Nodes(view: view).list(within: HealthChecks.linksPatience)
-            let verdict = try await view.look { HealthChecks.quorum($0, nodes, nobody) }
-            return verdict.status == "ok" ? HealthVerdict() : HealthVerdict("queues would lose their quorum")
+            try await view.scan(in: view.lanes.health) { () async throws -> HealthVerdict in
+                let led = try await leaders { _, _ in true }
+                guard led.status == "ok" else { return HealthVerdict(led.reason) }
+                let verdict = try await quorum(for: .nobody)
+                return verdict.status == "ok" ? HealthVerdict() : HealthVerdict("queues would lose their quorum")
+            }
         }
         checks.get("virtual-hosts") { _, _ in HealthVerdict() }
         checks.get("alarms") { _, _ in
@@ -100,11 +100,7 @@ struct HealthChecks {
     func addRoutes(to group: RouterGroup<ManagementContext>) {
         addOldRoutes(to: group)
         let checks = group.group("health/checks")
-        checks.get("node-is-quorum-critical") { _, context in
-            let principal = context.principal
-            let nodes = try await Nodes(view: view).list(within: HealthChecks.linksPatience)
-            return try await view.look { HealthChecks.quorum($0, nodes, principal) }
-        }
+        checks.get("node-is-quorum-critical") { _, context in try await quorum(for: context.principal) }
         checks.get("certificate-expiration/:within/:unit") { _, context in
             guard let count = Int(try context.part("within")), (0...10_000).contains(count) else {
                 throw HTTPError(.badRequest, message: "Invalid expiration value.")
@@ -154,21 +150,23 @@ struct HealthChecks {
 
     /// What would lose its majority if this node stopped.
     ///
-    /// - Parameters:
-    ///   - nodes: all of them, with those that they lack a link with.
-    ///   - principal: the answer names only the queues that it may see.
-    private static func quorum(_ broker: NodeBroker, _ nodes: [NodeStatus], _ principal: Principal) -> HealthVerdict {
-        let topology = broker.topology
-        let members = broker.replication.shard.progress(of: .topology)?.members ?? topology.nodes.map(\.id)
+    /// - Parameter principal: the answer names only the queues that it may see.
+    private func quorum(for principal: Principal) async throws -> HealthVerdict {
+        let nodes = try await Nodes(view: view).list(within: HealthChecks.linksPatience)
+        let topology = try await view.look { $0.topology }
+        let members =
+            try await view.look { $0.replication.shard.progress(of: .topology)?.members } ?? topology.nodes.map(\.id)
         if members.count <= 1 {
             var verdict = HealthVerdict()
             verdict.reason = "single node cluster"
             return verdict
         }
-        let groups = Set(broker.replication.shard.readiness.groupsThatNeedThisNode(apart: nodes.apart))
+        let apart = nodes.apart
+        let groups = try await view.lookAtReplicas { $1.readiness.groupsThatNeedThisNode(among: $0, apart: apart) }
+            .joined().sorted()
         var endangered: [HealthVerdict.Component] = []
         if groups.contains(.topology) { endangered.append(.metadataStore) }
-        let queues = topology.queues.filter { groups.contains($0.group) }
+        let queues = groups.compactMap { topology.queue(group: $0) }
         endangered += queues.filter { principal.sees(vhost: $0.vhost, in: topology) }.map {
             HealthVerdict.Component($0)
         }

@@ -9,13 +9,15 @@ struct Metrics {
     let view: NodeView
 
     func addRoutes(to router: Router<ManagementContext>) {
-        router.get("metrics") { _, _ in try await aggregated() }
-        router.get("metrics/per-object") { _, _ in try await perObject() }
+        router.get("metrics") { _, _ in try await view.scan(in: view.lanes.metrics, aggregated) }
+        router.get("metrics/per-object") { _, _ in try await view.scan(in: view.lanes.metrics, perObject) }
         router.get("metrics/detailed") { request, _ in
             let parameters = request.query
-            return try await detailed(
-                Set(parameters.getAll("family")), vhosts: Set(parameters.getAll("vhost")),
-                queues: Set(parameters.getAll("queue")))
+            return try await view.scan(in: view.lanes.metrics) {
+                try await detailed(
+                    Set(parameters.getAll("family")), vhosts: Set(parameters.getAll("vhost")),
+                    queues: Set(parameters.getAll("queue")))
+            }
         }
     }
 

@@ -155,6 +155,7 @@ struct NodeQuestion: PeerQuestion {
         let threads = ThreadCount()
         let setAside = SetAsideData.directories(
             in: try await view.look { $0.replication.configuration.directory })
+        let lateReplicas = try await view.lookAtReplicas { $1.readiness.lateReplicas(among: $0) }.reduce(0, +)
         return try await view.look(at: { [$0.clientTotals.connections] }) { broker, connections in
             let unreadiness = Unreadiness(broker)
             return NodeOwnFigures(
@@ -168,7 +169,7 @@ struct NodeQuestion: PeerQuestion {
                 not_ready: unreadiness?.description,
                 rejoining: RejoinView(unreadiness?.obstacle), set_aside: setAside,
                 voteless_copies: broker.replication.shard.readiness.votelessReplicas,
-                late_copies: broker.replication.shard.readiness.lateReplicas,
+                late_copies: lateReplicas,
                 clock_error: broker.replication.shard.clock.error)
         }
     }

@@ -14,14 +14,33 @@ struct Recovery {
         group.get("nodes/:name/recovery") { _, context in
             let name = try context.part("name")
             try context.principal.checkMonitor()
-            return try await view.look { broker in
+            let source = try await view.look { broker in
                 let own = Nodes.name(of: broker.replication.shard.node, in: broker.topology)
                 guard name == own else {
                     throw HTTPError(.notFound, message: "this node is \(own); send the request to \(name) directly")
                 }
-                return NodeRecovery(broker, name: own)
+                return RecoverySource(broker)
             }
+            return NodeRecovery(source, name: name)
         }
+    }
+}
+
+/// What the report is made from. It is cheap to take on the loop, whatever the number of queues.
+private struct RecoverySource: Sendable {
+    let topology: Topology
+    let layout: ShardLayout
+    let ledgers: [RecoveryLedger]
+    let opening: StoreOpening
+    let scrub: ScrubView
+
+    init(_ broker: NodeBroker) {
+        let replication = broker.replication
+        topology = broker.topology
+        layout = replication.shard.layout
+        ledgers = replication.shard.workers.fromAll(\.lifecycle.recovery)
+        opening = replication.opening
+        scrub = ScrubView(replication.scrubTotals, replication.shard.repair.nodeTotals)
     }
 }
 
@@ -38,19 +57,16 @@ package struct NodeRecovery: ResponseEncodable {
     package var metadata: QueueRecovery?
     package var queues: [QueueRecovery]
 
-    init(_ broker: NodeBroker, name: String) {
-        let replication = broker.replication
-        let ledgers = replication.shard.workers.fromAll(\.lifecycle.recovery)
-        let topology = broker.topology
+    fileprivate init(_ source: RecoverySource, name: String) {
+        let topology = source.topology
         func row(_ name: String, _ vhost: String, _ group: GroupID) -> QueueRecovery? {
-            ledgers[replication.shard.layout.shard(of: group)][group].map { found in
+            source.ledgers[source.layout.shard(of: group)][group].map { found in
                 QueueRecovery(
                     name: name, vhost: vhost, found, leader: found.leader.map { Nodes.name(of: $0, in: topology) })
             }
         }
         self.init(
-            node: name, replication.opening,
-            scrub: ScrubView(replication.scrubTotals, replication.shard.repair.nodeTotals),
+            node: name, source.opening, scrub: source.scrub,
             metadata: row("", "", .topology),
             queues: topology.queues.compactMap { queue in
                 row(queue.name, queue.vhost, queue.group)

@@ -118,9 +118,10 @@ struct QueuesQuestion: PeerQuestion {
     static let name = "queues"
 
     var groups: [UInt64]
+    var visitsManyQueues: Bool { groups.count >= ScanLanes.leastQueues }
 
     func answer(_ view: NodeView) async throws -> [QueueNumbers] {
-        try await view.inPortions(groups) { group, broker -> QueueNumbers? in
+        try await view.inSlices(groups) { group, broker -> QueueNumbers? in
             broker.status(of: GroupID(group))?.leader == broker.nodeID ? QueueNumbers(of: GroupID(group), broker) : nil
         }.compactMap(\.self)
     }

@@ -164,13 +164,6 @@ struct QueueSummary: Encodable, Sendable {
 }
 
 extension NodeView {
-    /// Describes queues; those without a replica here with the words of the nodes that lead them.
-    ///
-    /// - Parameter isMeant: whether a queue belongs to the answer.
-    func queues(_ isMeant: @escaping @Sendable (QueueRecord, NodeBroker) -> Bool) async throws -> [QueueView] {
-        try await describe(try await lookAtQueues { queue, broker in isMeant(queue, broker) ? queue : nil })
-    }
-
     /// The queue that a path names.
     ///
     /// - Throws: 404, and 401 for a virtual host that the principal does not see.
@@ -191,8 +184,9 @@ extension NodeView {
         return queue
     }
 
+    /// Describes queues. The figures of those without a replica here come from their leaders.
     func describe(_ queues: [QueueRecord]) async throws -> [QueueView] {
-        var views = try await inPortions(queues) { QueueView($0, $1) }
+        var views = try await inSlices(queues) { QueueView($0, $1) }
         var distant: [UInt64: Int] = [:]
         for (place, view) in views.enumerated() where view.message_stats == nil {
             distant[queues[place].group.rawValue] = place

@@ -15,7 +15,7 @@ struct Queues {
         for path in ["queues", "queues/detailed"] {
             group.get(RouterPath(path)) { request, context in
                 let principal = context.principal
-                return try await list(request, principal) { principal.sees(vhost: $0.vhost, in: $1.topology) }
+                return try await list(request, principal) { principal.sees(vhost: $0.vhost, in: $1) }
             }
         }
         group.get("queues/:vhost") { request, context in
@@ -61,7 +61,7 @@ struct Queues {
     }
 
     private func list(
-        _ request: Request, _ principal: Principal, _ isMeant: @escaping @Sendable (QueueRecord, NodeBroker) -> Bool
+        _ request: Request, _ principal: Principal, _ isMeant: (QueueRecord, Topology) -> Bool
     ) async throws -> SampledAnswer<QueueList> {
         try await view.sampled(.queue, for: request) { query in
             guard request.query["diagnosis"] == "true" else { return try await list(by: query, isMeant) }
@@ -81,16 +81,16 @@ struct Queues {
 
     /// A page is made of its queues alone, however many there are; in the order of names nobody looks at the others.
     private func list(
-        by query: ListQuery, _ isMeant: @escaping @Sendable (QueueRecord, NodeBroker) -> Bool
+        by query: ListQuery, _ isMeant: (QueueRecord, Topology) -> Bool
     ) async throws -> QueueList {
-        guard let page = query.page else { return .all(try await view.queues(isMeant)) }
+        let records = try await view.queueRecords(where: isMeant)
+        guard let page = query.page else { return .all(try await view.describe(records)) }
         guard query.isInOrderOfNames else {
             return .chosen(
-                try query.apply(try await view.queues(isMeant), name: \.name, value: { $0.value(at: $1) }) {
+                try query.apply(try await view.describe(records), name: \.name, value: { $0.value(at: $1) }) {
                     try JSON(of: $0)
                 })
         }
-        let records = try await view.lookAtQueues { queue, broker in isMeant(queue, broker) ? queue : nil }
         var named = records.filter { page.name?.matches($0.name) ?? true }
         let isByName = query.sort != nil
         named.sort { isByName ? ($0.name, $0.vhost) < ($1.name, $1.vhost) : ($0.vhost, $0.name) < ($1.vhost, $1.name) }

@@ -63,11 +63,12 @@ struct StreamsQuestion: PeerQuestion {
     }
 
     var groups: [UInt64]
+    var visitsManyQueues: Bool { groups.count >= ScanLanes.leastQueues }
 
     /// Has a part for each stream of which the node has a replica or a consumer.
     func answer(_ view: NodeView) async throws -> [Part] {
         let consumers = try await view.streamConsumers()
-        return try await view.inPortions(groups) { group, broker -> Part? in
+        return try await view.inSlices(groups) { group, broker -> Part? in
             let summary = broker.withShard(of: GroupID(group)) { $0.queues.streamSummary(of: GroupID(group)) }
             let own = consumers[GroupID(group)] ?? []
             guard summary != nil || !own.isEmpty else { return nil }
@@ -86,16 +87,16 @@ extension [StreamConsumerSnapshot] {
 extension NodeView {
     /// The consumers of streams and histories that are connected to this node.
     func streamConsumers() async throws -> [GroupID: [StreamConsumerSnapshot]] {
-        try await look(at: { loop in loop.consumerSnapshots().filter { $0.stream != nil } }) { broker, consumers in
-            var found: [GroupID: [StreamConsumerSnapshot]] = [:]
-            for consumer in consumers {
-                guard let queue = broker.topology.queue(consumer.queue, vhost: consumer.client.vhost),
-                    let stream = consumer.stream
-                else { continue }
-                found[queue.group, default: []].append(stream)
-            }
-            return found
+        let consumers = try await collect { $0.streamConsumerSnapshots() }
+        let topology = try await look { $0.topology }
+        var found: [GroupID: [StreamConsumerSnapshot]] = [:]
+        for consumer in consumers {
+            guard let queue = topology.queue(consumer.queue, vhost: consumer.client.vhost),
+                let stream = consumer.stream
+            else { continue }
+            found[queue.group, default: []].append(stream)
         }
+        return found
     }
 
     /// Asks all nodes about some streams or histories. No node is asked if there are none.

@@ -5,7 +5,6 @@ import Topology
 /// What `ReplicaReadiness` needs of its shard.
 protocol ReplicaReadinessHost: ShardContext {
     var store: StoreID { get }
-    var groups: [GroupID] { get }
     var histories: HistoryExchange { get }
     var balancer: LeadershipBalancer { get }
     var lifecycle: ReplicaLifecycle { get }
@@ -121,10 +120,11 @@ package final class ReplicaReadiness {
 
     /// The number of replicas that are late or far behind. Groups without a majority are left out, because nobody could
     /// send them what they lack.
-    package var lateReplicas: Int { shard.workers.sum(\.readiness.ownLateReplicas) }
+    package var lateReplicas: Int { shard.workers.sum { $0.readiness.lateReplicas(among: $0.groups[...]) } }
 
-    private var ownLateReplicas: Int {
-        shard.groups.count { group in
+    /// The same for some groups of this shard.
+    package func lateReplicas(among groups: ArraySlice<GroupID>) -> Int {
+        groups.count { group in
             guard let replica = shard.replicas[group], late.contains(group) || isBehind(replica) else { return false }
             return replica.isVoter && !replica.isVolatile && shard.hearsMajority(replica)
         }
@@ -184,11 +184,13 @@ package final class ReplicaReadiness {
     /// - Parameter apart: the nodes that each node has no link to, in both directions. The next leader has to reach a
     ///   majority.
     package func groupsThatNeedThisNode(apart: [NodeID: Set<NodeID>]) -> [GroupID] {
-        shard.workers.fromAll { $0.readiness.ownGroupsThatNeedThisNode(apart: apart) }.joined().sorted()
+        shard.workers.fromAll { $0.readiness.groupsThatNeedThisNode(among: $0.groups[...], apart: apart) }.joined()
+            .sorted()
     }
 
-    private func ownGroupsThatNeedThisNode(apart: [NodeID: Set<NodeID>]) -> [GroupID] {
-        shard.groups.filter { group in
+    /// The same for some groups of this shard.
+    package func groupsThatNeedThisNode(among groups: ArraySlice<GroupID>, apart: [NodeID: Set<NodeID>]) -> [GroupID] {
+        groups.filter { group in
             guard let replica = shard.replicas[group], !replica.isVolatile else { return false }
             // The other members may still use the previous configuration.
             guard replica.raft.configurationIndex <= replica.raft.commit else { return true }

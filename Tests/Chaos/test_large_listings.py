@@ -1,0 +1,57 @@
+"""Concurrent management requests for all queues give complete answers, and do not disturb the cluster.
+
+`WARREN_LISTED_QUEUES=50000` runs the test with more queues."""
+import base64
+import concurrent.futures
+import json
+import os
+import re
+import urllib.request
+
+from conftest import NODES, OFFSET, connect, exchange, wait_for
+
+QUEUES = int(os.environ.get("WARREN_LISTED_QUEUES", "1100"))
+NAMES = [f"queue-{number:06}" for number in range(QUEUES)]
+
+
+def get(path, node=1):
+    request = urllib.request.Request(f"http://127.0.0.1:{15671 + node + OFFSET}/{path}")
+    request.add_header("Authorization", "Basic " + base64.b64encode(b"guest:guest").decode())
+    with urllib.request.urlopen(request, timeout=300) as answer:
+        return json.load(answer) if path.startswith("api/") else answer.read().decode()
+
+
+def metric(name, text):
+    return float(re.search(rf"^{name} (\S+)$", text, re.MULTILINE)[1])
+
+
+def test_concurrent_requests_for_all_queues_are_complete(sharded):
+    for start in range(0, QUEUES, 500):
+        queues = [{"name": name, "vhost": "/", "durable": True} for name in NAMES[start:start + 500]]
+        assert exchange(1, "definitions", json.dumps({"queues": queues}).encode())[0] // 100 == 2
+    filled = NAMES[7::QUEUES // 10]
+    with connect(1) as connection:
+        channel = connection.channel()
+        channel.confirm_delivery()
+        for name in filled:
+            channel.basic_publish("", name, b"message")
+    wait_for(lambda: exchange(1, "health/checks/quorum")[0] == 200, seconds=120, what="the leaders")
+
+    paths = [
+        "api/queues", "api/queues?page=2", "api/queues?page=1&most=messages", "api/definitions", "api/vhosts",
+        "api/warren/health"]
+    with concurrent.futures.ThreadPoolExecutor(16) as pool:
+        answers = pool.map(get, paths)
+        overviews = pool.map(lambda node: get("api/overview", node), NODES * 2)
+        scrapes = pool.map(lambda node: get("metrics", node), NODES)
+    whole, page, fullest, definitions, hosts, health = answers
+    assert sorted(queue["name"] for queue in whole) == NAMES
+    assert [queue["name"] for queue in page["items"]] == NAMES[100:200]
+    assert [queue["name"] for queue in fullest["items"] if queue["messages"]] == filled
+    assert [queue["name"] for queue in definitions["queues"]] == NAMES
+    assert hosts[0]["messages"] == len(filled)
+    assert health["leaderless_count"] == 0 and health["unreachable"] == []
+    for overview in overviews:
+        assert overview["object_totals"]["queues"] == QUEUES
+        assert overview["queue_totals"]["messages"] == len(filled)
+    assert sum(metric("rabbitmq_queues", text) for text in scrapes) == QUEUES
