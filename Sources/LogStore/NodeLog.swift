@@ -43,6 +43,8 @@ package struct NodeLog<D: Disk>: Sendable {
     var scrub = ScrubCursor()
     /// Set while the disk has no room for another segment: nothing dead is tolerated that could become one.
     package var isShortOfSpace = false
+    /// Set while the node has a disk alarm. The log then returns to the file system what it does not need.
+    package var hasDiskAlarm = false
     /// Copies that wait for a frame.
     var stagedCopies: RelocationBatch?
     /// Copies that became durable and were not yet taken.

@@ -21,10 +21,11 @@ struct LogCompactor {
     /// The headers of an entry count as part of its messages, because a copy needs them too.
     private static func weight(of bytes: Int, messages: Int) -> Int { sparseness * (bytes + 128 * messages) }
 
-    /// Whether the log holds too much that is dead.
-    static func isDue(_ messages: StoredMessages, _ configuration: ShardConfiguration) -> Bool {
-        messages.pinnedBytes > 4 * configuration.snapshotThreshold
-            + weight(of: messages.bytes, messages: messages.count)
+    /// Whether the log holds too much that is dead. The stores of a node share one allowance.
+    static func isDue(_ messages: StoredMessages, _ service: MQTTStoreService) -> Bool {
+        let configuration = service.host.configuration
+        let allowance = 4 * configuration.snapshotThreshold / (configuration.shards * max(1, service.stores.count))
+        return messages.pinnedBytes > allowance + weight(of: messages.bytes, messages: messages.count)
     }
 
     /// Starts to read the next sparse entries.

@@ -318,7 +318,7 @@ final class StoreLeader {
     }
 
     private var needsCompaction: Bool {
-        isServing && LogCompactor.isDue(store.machine.queues.messages, host.configuration)
+        isServing && LogCompactor.isDue(store.machine.queues.messages, store.service)
     }
 
     func entriesRead(_ id: UInt64, _ result: Result<[Entry], EntryReadFailure>) {

@@ -49,6 +49,7 @@ extension Simulation {
         reach("no copy passes for late", within: .seconds(5)) { late }
         reach("what rotted is repaired, read or not", within: .seconds(60)) { rotten }
         reach("disk use is back to what is needed", within: .seconds(60)) { overfull }
+        checkDiskAlarm()
         reach("idle queues hold no read buffers", within: .seconds(5)) { reading }
         guard failure == nil else { return }
         checker.compareStates()

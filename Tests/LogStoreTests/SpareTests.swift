@@ -56,6 +56,17 @@ import Testing
         #expect(try keepsFirstFile(&hosted) == !isDamaged)
     }
 
+    @Test(arguments: [false, true])
+    func aDiskAlarmDeletesASpareUnlessAReadySegmentIsMissing(isReady: Bool) throws {
+        var hosted = try drained()
+        if isReady { try hosted.log.prepareSegments() }
+        #expect(try keepsFirstFile(&hosted))
+        hosted.log.hasDiskAlarm = true
+        try hosted.reclaim()
+        #expect(try hosted.disk.list().contains(firstSegment) == !isReady)
+        #expect(try HostedLog(disk: hosted.disk.clone(), configuration: configuration).store.mayVote)
+    }
+
     @Test func anErrorThatPassesCostsNoFile() throws {
         var untouched = try drained()
         let before = untouched.disk.reads

@@ -4,7 +4,7 @@ extension Rules {
     /// Types that were larger when the limit came: each may shrink, not grow, and none is added.
     static let largerTypes: [String: Int] = [
         "Checker": 39,
-        "DiskLogWriter": 34,
+        "DiskLogWriter": 32,
         "FaultPlan": 56,
         "NodeStatus": 38,
         "QueueClient": 33,

@@ -205,6 +205,7 @@ extension NodeBroker: BrokerNode {
 
     package func alarmChanged(_ alarm: NodeAlarm, isRaised: Bool) {
         replication.shard.note(alarm, isRaised: isRaised)
+        if alarm == .disk { replication.setDiskAlarm(isRaised) }
     }
 
     package var instant: Instant { .now }

@@ -23,9 +23,17 @@ extension NodeLog {
     }
 
     /// Bytes that may be dead in sealed segments whatever is live.
-    private var reclamationTolerance: Int { isShortOfSpace ? 0 : configuration.segmentSize }
-    /// Bytes copied with one frame at most, one larger record excepted.
-    private var copyLimit: Int { min(256 << 10, configuration.segmentSize / 4) }
+    private var reclamationTolerance: Int { isShortOfSpace || hasDiskAlarm ? 0 : configuration.segmentSize }
+
+    /// The most bytes that one frame copies, unless a single record is larger. Small batches cannot keep up with a log
+    /// that is written in large frames, so they grow when dead segments pile up.
+    private var copyLimit: Int {
+        let isFallingBehind = isReclamationUrgent && accounts.sealedDeadBytes > 2 * configuration.segmentSize
+        return min(isFallingBehind ? 4 << 20 : 256 << 10, configuration.segmentSize / 4)
+    }
+
+    /// The most emptied files to keep. During a disk alarm, they only replace missing ready segments.
+    private var spareLimit: Int { max(0, configuration.readySegments - (hasDiskAlarm ? ready.count : 0)) }
 
     /// Takes note of entries that are not needed any more, at the places where they stand: truncated, dropped by a
     /// snapshot, of a group that was removed, or repaired elsewhere. Stage the record that says so first.
@@ -70,7 +78,11 @@ extension NodeLog {
         while true {
             switch reclaimer.phase {
             case .idle:
-                guard let victim = accounts.victim(tolerance: reclamationTolerance) else { return nil }
+                if spares.count > spareLimit { return work(.discard(spares.removeLast())) }
+                let isEager = hasDiskAlarm && !isShortOfSpace
+                guard let victim = accounts.victim(tolerance: reclamationTolerance, isEager: isEager) else {
+                    return nil
+                }
                 if !reclaimer.begin(victim) { return work(.survey(victim)) }
             case .examining:
                 let group = reclaimer.nextGroup()
@@ -130,6 +142,7 @@ extension NodeLog {
             if answers.contains(true) { giveUp() } else { reclaimer.goOnConfirming() }
         case (.retiring, .retired(let identity, let spare)):
             retired(identity, spare)
+        case (.idle, .discarded): break
         case (.loading, .failed), (.retiring, .failed):
             reclaimer.end(isRetired: false)
         default:
@@ -170,7 +183,7 @@ extension NodeLog {
         identity.retired.insert(range)
         let fits = victim.length == SegmentPreparation<D>.fileSize(configuration.segmentSize)
         let isSuspect = accounts.account(of: victim.segment)?.isSuspect ?? false
-        let keep = fits && !isSuspect && spares.count < configuration.readySegments && victim.generation < .max
+        let keep = fits && !isSuspect && spares.count < spareLimit && victim.generation < .max
         return work(
             .retire(
                 identity, SpareSegment(segment: victim.segment, generation: victim.generation), keep: keep))

@@ -17,6 +17,7 @@ package struct ReclaimOutcome: Sendable {
         case surveyed(SegmentContents)
         case loaded([RelocatedRecord])
         case retired(StoreIdentity, SpareSegment?)
+        case discarded
         case failed(LogStoreFailure)
         /// The segment's footer cannot be read.
         case unreadable
@@ -41,6 +42,8 @@ package struct ReclaimWork<D: Disk>: Sendable {
         /// Write the identity, which lists the segment as retired, then give its file up or, if the device
         /// gives all of it, keep it.
         case retire(StoreIdentity, SpareSegment, keep: Bool)
+        /// Delete a file that was kept for recycling.
+        case discard(SpareSegment)
     }
 
     let disk: D
@@ -64,6 +67,9 @@ package struct ReclaimWork<D: Disk>: Sendable {
             case .load(let records): return ReclaimOutcome(kind: .loaded(try load(records)))
             case .retire(let identity, let segment, let keep):
                 return ReclaimOutcome(kind: try retire(identity, segment, keep: keep))
+            case .discard(let spare):
+                remove(spare)
+                return ReclaimOutcome(kind: .discarded)
             }
         } catch {
             return ReclaimOutcome(kind: .failed(error))
@@ -98,13 +104,17 @@ package struct ReclaimWork<D: Disk>: Sendable {
     ) throws(LogStoreFailure) -> ReclaimOutcome.Kind {
         try identity.write(to: disk)
         if keep && isReadable(segment) { return .retired(identity, segment) }
+        remove(segment)
+        return .retired(identity, nil)
+    }
+
+    private func remove(_ segment: SpareSegment) {
         do throws(DiskFailure) {
             try disk.remove(SegmentName.name(of: segment.segment))
             try disk.syncDirectory()
         } catch {
-            // It is listed: the next start removes it.
+            // The segment is listed as retired, so the next start removes it.
         }
-        return .retired(identity, nil)
     }
 
     /// A recycled file keeps an unreadable sector until a frame is written over it, and a start that finds the log's

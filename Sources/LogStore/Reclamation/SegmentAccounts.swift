@@ -131,12 +131,14 @@ struct SegmentAccounts: Sendable {
 
     func account(of segment: UInt32) -> SegmentAccount? { position(of: segment).map { accounts[$0] } }
 
-    /// The segment to reclaim: one without anything live, or a damaged one; else the sparsest of less than half, when
-    /// what is dead exceeds both `tolerance` and what is live. Without tolerance one of less than a quarter will do,
-    /// whatever else is live: a full disk could not be drained otherwise, as what is read leaves little in many
-    /// segments. Copies fill more than that, so that none is copied for ever.
-    func victim(tolerance: Int) -> UInt32? {
-        let isWorthwhile = sealedDeadBytes > max(tolerance, sealedPackedBytes)
+    /// Selects the segment to reclaim by the rules in <doc:Reclamation>.
+    ///
+    /// - Parameters:
+    ///   - tolerance: the dead bytes that are accepted however little is live. With zero, a segment that is less than a
+    ///     quarter live is always eligible, because a full disk could not be drained otherwise.
+    ///   - isEager: a segment that is less than half live is eligible regardless of the totals.
+    func victim(tolerance: Int, isEager: Bool) -> UInt32? {
+        let isWorthwhile = isEager || sealedDeadBytes > max(tolerance, sealedPackedBytes)
         guard emptySealed > 0 || condemned > 0 || isWorthwhile || tolerance == 0 else { return nil }
         let share = isWorthwhile ? 2 : 4
         var best: SegmentAccount?

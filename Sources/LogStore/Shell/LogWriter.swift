@@ -15,9 +15,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
     /// The writer sleeps and wants to be woken at so many queued bytes.
     private var wakeBytes = Int.max
     private var outcome: SegmentPreparer<D>.Outcome?
-    private var releases: [SegmentRelease] = []
-    private var releasedBytes = 0
-    private var reclaimOutcome: ReclaimOutcome?
+    private var reclaimInput = ReclaimInput()
     private var scrubTurn: ScrubTurn?
     private var isStopping = false
     private var hasEnded = false
@@ -58,8 +56,6 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
     private static var preparationRetry: Interval { .seconds(1) }
     /// A write that met a full disk is made again after this.
     private static var spaceRetry: Interval { .milliseconds(20) }
-    /// Released bytes for which an idle writer is woken.
-    private static var enoughReleased: Int { 1 << 20 }
 
     /// Starts the thread.
     /// - Parameters:
@@ -138,9 +134,16 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
         guard !releases.isEmpty else { return }
         monitor.withLock {
             guard !isStopping && !hasEnded else { return }
-            self.releases += releases
-            for release in releases { releasedBytes += release.bytes }
-            if releasedBytes >= DiskLogWriter.enoughReleased { wake() }
+            reclaimInput.add(releases)
+            if reclaimInput.isDue { wake() }
+        }
+    }
+
+    /// Sets `NodeLog.hasDiskAlarm`, from any thread.
+    package func setDiskAlarm(_ isRaised: Bool) {
+        monitor.withLock {
+            reclaimInput.hasDiskAlarm = isRaised
+            wake()
         }
     }
 
@@ -187,7 +190,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
 
     private func reclaimed(_ outcome: ReclaimOutcome) {
         monitor.withLock {
-            reclaimOutcome = outcome
+            reclaimInput.outcome = outcome
             wake()
         }
     }
@@ -205,8 +208,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
         var submissions: [Submission] = []
         var oldest = Instant.zero
         var outcome: SegmentPreparer<D>.Outcome?
-        var releases: [SegmentRelease] = []
-        var reclaimOutcome: ReclaimOutcome?
+        var reclaimInput = ReclaimInput()
         var scrubTurn: ScrubTurn?
         var isAttestationDue = false
         var isLast = false
@@ -238,9 +240,10 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
 
     private func takeOver(_ round: Round) {
         for submission in round.submissions { log.stage(submission) }
-        if !round.releases.isEmpty { log.release(round.releases) }
+        log.release(round.reclaimInput.releases)
+        if let isRaised = round.reclaimInput.hasDiskAlarm { log.hasDiskAlarm = isRaised }
         // Behind the submissions: what made an entry dead was submitted before the answer that it is.
-        if let outcome = round.reclaimOutcome { reclaim?.finished(outcome, &log) }
+        if let outcome = round.reclaimInput.outcome { reclaim?.finished(outcome, &log) }
         if let turn = round.scrubTurn { take(turn) }
         switch round.outcome {
         case .ready(let segment):
@@ -325,8 +328,7 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
 
     /// Whether there is something to do now. While the log waits for space, submissions wait with it.
     private var isRoundDue: Bool {
-        (!queue.isEmpty && retryAt == nil) || outcome != nil || reclaimOutcome != nil || scrubTurn != nil || isStopping
-            || releasedBytes >= DiskLogWriter.enoughReleased
+        (!queue.isEmpty && retryAt == nil) || outcome != nil || reclaimInput.isDue || scrubTurn != nil || isStopping
     }
 
     /// When there is something to do although nothing arrives.
@@ -358,16 +360,13 @@ package final class DiskLogWriter<D: Disk>: @unchecked Sendable {
         round.submissions = queue
         round.oldest = oldestQueued
         round.outcome = outcome
-        round.releases = releases
-        round.reclaimOutcome = reclaimOutcome
+        round.reclaimInput = reclaimInput
         round.scrubTurn = scrubTurn
         round.isLast = isStopping
         queue = []
         queuedBytes = 0
         outcome = nil
-        releases = []
-        releasedBytes = 0
-        reclaimOutcome = nil
+        reclaimInput = ReclaimInput()
         scrubTurn = nil
         wakeBytes = .max
         return round

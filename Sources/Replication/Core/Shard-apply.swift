@@ -96,6 +96,8 @@ extension Shard {
         guard replica.machine != nil else { return }
         let before = replica.applied
         applyCommitted(replica, &budget)
+        // Entries from the disk can be applied long after their commit, and a snapshot may be due then.
+        if replica.applied > before { stayActive(replica) }
         if replica.isCatchingUp { lifecycle.noteReplay(replica, Int(replica.applied - before)) }
     }
 

@@ -32,6 +32,7 @@ extension Shard {
     }
 
     func sweep() {
+        guard agenda.sweep.next <= now else { return }
         let groups = agenda.sweep.take(due: now)
         let timeouts = SweepTimeouts(activeGroups: groups.count, configuration)
         defer { agenda.sweep.postpone(by: timeouts.pause) }
@@ -39,6 +40,7 @@ extension Shard {
             guard let replica = replicas[group] else { continue }
             replica.listed.isActive = false
             if let leadership = replica.leadership { sweepLeader(replica, leadership, timeouts) }
+            logBudget.estimate(replica)
             snapshotTaker.takeIfWorthwhile(replica)
             if !replica.damaged.isEmpty {
                 repair.requestEntries(replica)
@@ -47,6 +49,7 @@ extension Shard {
             doubts.renewTermIfDue(replica)
             if replica.snapshots.isDamaged { snapshotTaker.renew(replica) }
         }
+        logBudget.enforce()
     }
 
     private func sweepLeader(_ replica: Replica, _ leadership: Leadership, _ timeouts: SweepTimeouts) {

@@ -188,6 +188,7 @@ package final class Shard {
         replicas[group]?.machine?.willBeRemoved()
         guard let replica = replicas.removeValue(forKey: group) else { return }
         service(for: replica.founding.kind)?.replicaRemoved(group)
+        logBudget.forget(group)
         readiness.replicaRemoved(group)
         membership.end(replica)
         leaders.setLeader(of: replica, from: replica.knownLeader, to: nil)

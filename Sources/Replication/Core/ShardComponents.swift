@@ -6,6 +6,7 @@ final class ShardComponents {
     let membership: MembershipReconciler
     let readiness: ReplicaReadiness
     let snapshotTaker: SnapshotTaker
+    let logBudget: LogBudget
     let snapshotJobs: SnapshotJobs
     let snapshotSender: SnapshotSender
     let snapshotReceiver: SnapshotReceiver
@@ -33,6 +34,7 @@ final class ShardComponents {
         membership = MembershipReconciler(shard)
         readiness = ReplicaReadiness(shard)
         snapshotTaker = SnapshotTaker(shard)
+        logBudget = LogBudget(shard)
         snapshotJobs = SnapshotJobs(shard)
         snapshotSender = SnapshotSender(shard)
         snapshotReceiver = SnapshotReceiver(shard)
@@ -72,6 +74,7 @@ extension Shard {
     var membership: MembershipReconciler { components.membership }
     package var readiness: ReplicaReadiness { components.readiness }
     var snapshotTaker: SnapshotTaker { components.snapshotTaker }
+    package var logBudget: LogBudget { components.logBudget }
     package var snapshotJobs: SnapshotJobs { components.snapshotJobs }
     var snapshotSender: SnapshotSender { components.snapshotSender }
     var snapshotReceiver: SnapshotReceiver { components.snapshotReceiver }
@@ -101,5 +104,5 @@ extension Shard: MembershipReconcilerHost, ReplicaReadinessHost, SnapshotTakerHo
     SnapshotSenderHost, SnapshotReceiverHost, EntryRepairHost, DoubtResolverHost, HistoryExchangeHost,
     RollbackDetectorHost, StoreRegistryHost, LossRecoveryHost, CampaignSchedulerHost, LeadershipBalancerHost,
     LeaderDirectoryHost, AbsenceDetectorHost, MetadataQueriesHost, MetadataProposerHost, ReplicaLifecycleHost,
-    EntryLoaderHost, LinearizableReadsHost, CatchUpSchedulerHost
+    EntryLoaderHost, LinearizableReadsHost, CatchUpSchedulerHost, LogBudgetHost
 {}

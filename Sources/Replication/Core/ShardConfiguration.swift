@@ -65,6 +65,8 @@ package struct ShardConfiguration: Sendable {
     package var volatileDelay = Interval.milliseconds(100)
     /// Bytes that a snapshot should set free; each group waits for up to twice as much.
     package var snapshotThreshold = 4 << 20
+    /// Bytes of obsolete entries that the groups of all shards may keep together; see `LogBudget`.
+    package var obsoleteLogLimit = 64 << 20
     /// States up to so many bytes are encoded and decoded on the loop, larger ones elsewhere: this takes less than a
     /// millisecond, and thousands of small groups need no other thread.
     package var inlineStateLimit = 64 << 10

@@ -30,6 +30,11 @@ package struct ShardInspector {
         return replica.locations.byteCount(in: machine.liveIndices)
     }
 
+    /// Returns the approximate size of a snapshot of the group's state.
+    package func stateSize(of group: GroupID) -> Int {
+        shard.replicas[group]?.machine?.state.approximateSnapshotSize ?? 0
+    }
+
     /// Returns the entries that the group's state refers to and that are neither in memory nor on disk.
     package func missingEntries(of group: GroupID) -> [LogIndex] {
         guard let replica = shard.replicas[group], let machine = replica.machine?.state else { return [] }

@@ -22,6 +22,8 @@ package struct EntryLocations {
 
     /// One past the last index that has a place.
     package var end: LogIndex { base + UInt64(places.count + 1) }
+    /// The number of entries here.
+    var count: Int { retained.count + places.count }
     /// Entries at or below the base.
     package var retainedCount: Int { retained.count }
 
@@ -48,19 +50,20 @@ package struct EntryLocations {
         for location in places { visit(location) }
     }
 
-    /// Bytes of the entries in these ranges, ascending and disjoint.
-    package func byteCount(in ranges: [ClosedRange<LogIndex>]) -> Int {
+    /// Bytes of the entries in these ranges, ascending and disjoint, with `overhead` more for each entry.
+    package func byteCount(in ranges: [ClosedRange<LogIndex>], overhead: Int = 0) -> Int {
         var sum = 0
         for range in ranges {
             var place = retained.position(from: range.lowerBound)
             while place < retained.count, retained[place].index <= range.upperBound {
-                sum += Int(retained[place].length)
+                sum += Int(retained[place].length) + overhead
                 place += 1
             }
             // What is behind the base may not be here yet, although the range goes on.
             let first = max(range.lowerBound, base.next)
             let last = min(range.upperBound, end - 1)
             guard first <= last else { continue }
+            sum += overhead * (Int(last - first) + 1)
             for index in first.rawValue...last.rawValue { sum += Int(places[Int(index - base.rawValue) - 1].length) }
         }
         return sum

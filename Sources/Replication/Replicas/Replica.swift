@@ -144,6 +144,8 @@ final class Replica {
     var hasClients: Bool { machine?.hasClients ?? false }
     var quorum: Int { raft.configuration.quorum }
 
+    /// The durable entries that are not applied yet, as a list of at most one range.
+    var unappliedRange: [ClosedRange<LogIndex>] { applied < locations.end ? [applied.next...locations.end] : [] }
     /// The state needs no entry's body any more.
     var refersToNothing: Bool { machine?.refersToNothing ?? false }
     /// Leader: the last index that every follower is known to have. Otherwise the log's last: nobody waits for it.

@@ -184,6 +184,13 @@ package final class ReplicationNode {
         flush()
     }
 
+    /// During a disk alarm, the shards and the node log give back all the space that they can.
+    package func setDiskAlarm(_ isRaised: Bool) {
+        shard.logBudget.setDiskAlarm(isRaised, now: .now)
+        io.writer.setDiskAlarm(isRaised)
+        setNeedsFlush()
+    }
+
     func logSpaceChanged(_ space: LogSpace) {
         let metadata: Logger.Metadata = ["directory": "\(configuration.directory)"]
         switch space {

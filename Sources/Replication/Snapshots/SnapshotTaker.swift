@@ -5,6 +5,7 @@ import Raft
 /// What `SnapshotTaker` needs of its shard.
 protocol SnapshotTakerHost: ShardContext {
     var barriers: DurabilityBarriers { get set }
+    var logBudget: LogBudget { get }
     var snapshotJobs: SnapshotJobs { get }
     var snapshotSender: SnapshotSender { get }
 
@@ -20,6 +21,8 @@ struct OwnSnapshots {
         var index: LogIndex
         var term: Term
         var live: [ClosedRange<LogIndex>]
+        /// The encoded state, while it waits for the entries that it covers to become durable.
+        var heldState: Bytes?
     }
 
     fileprivate var policy: SnapshotPolicy
@@ -28,6 +31,9 @@ struct OwnSnapshots {
     fileprivate(set) var isDamaged = false
     /// A leader's snapshot has replaced a log here. Only the newest mark is kept, so every later mark repeats this.
     var replacesLog = false
+    var estimate = LogEstimate()
+
+    var isWriting: Bool { writing != nil }
 
     init(policy: SnapshotPolicy) { self.policy = policy }
 
@@ -47,16 +53,18 @@ final class SnapshotTaker {
 
     /// Takes a snapshot if it frees enough of the log or shortens the next restart enough.
     func takeIfWorthwhile(_ replica: Replica) {
+        if let state = replica.snapshots.writing?.heldState.take(), let index = replica.snapshots.writing?.index {
+            stateEncoded(replica, at: index, state)
+        }
         let byteCount = replica.locations.byteCount
         guard replica.snapshots.policy.isPending(byteCount: byteCount, applied: replica.applied) else { return }
         shard.stayActive(replica)
-        guard replica.snapshots.writing == nil,
-            replica.snapshots.policy.isDue(byteCount: byteCount, applied: replica.applied, now: shard.now),
+        guard replica.snapshots.policy.isDue(byteCount: byteCount, applied: replica.applied, now: shard.now),
             canTake(replica), let state = replica.machine?.state
         else { return }
         let live = state.liveIndices
         let size = state.approximateSnapshotSize
-        let unapplied = replica.locations.byteCount(in: [replica.applied.next...replica.locations.end])
+        let unapplied = replica.locations.byteCount(in: replica.unappliedRange)
         let freesEnough = replica.snapshots.policy.check(
             byteCount: byteCount, liveBytes: replica.locations.byteCount(in: live) + unapplied, snapshotSize: size,
             applied: replica.applied, now: shard.now)
@@ -77,9 +85,7 @@ final class SnapshotTaker {
 
     /// Takes a snapshot if that is possible, whatever it saves.
     func takeNow(_ replica: Replica) {
-        guard replica.snapshots.writing == nil, canTake(replica), let state = replica.machine?.state else {
-            return
-        }
+        guard canTake(replica), let state = replica.machine?.state else { return }
         take(replica, state, live: state.liveIndices)
     }
 
@@ -103,17 +109,18 @@ final class SnapshotTaker {
         if replica.snapshots.writing != nil { replica.snapshots.isDamaged = false }
     }
 
-    /// Whether all applied entries are durable, and nobody is reading or being sent what a snapshot would release.
-    private func canTake(_ replica: Replica) -> Bool {
-        replica.applied > replica.locations.base && replica.applied < replica.locations.end
+    /// Whether a new snapshot can begin, and nobody is reading or being sent what a snapshot would release.
+    func canTake(_ replica: Replica) -> Bool {
+        replica.applied > replica.locations.base && !replica.snapshots.isWriting
             && !replica.reception.isActive && !shard.snapshotSender.isSending(replica)
             && replica.machine?.pinsLog() != true
             && replica.machine?.state.isUnderstood ?? false
     }
 
-    private func take(_ replica: Replica, _ state: any GroupState, live: [ClosedRange<LogIndex>]) {
+    func take(_ replica: Replica, _ state: any GroupState, live: [ClosedRange<LogIndex>]) {
         guard let term = replica.raft.term(at: replica.applied) else { return }
         replica.snapshots.writing = OwnSnapshots.Pending(index: replica.applied, term: term, live: live)
+        shard.logBudget.forget(replica.group)
         let index = replica.applied
         replica.machine?.persist { [weak self, weak replica] in
             guard let self, let replica, shard.replicas[replica.group] === replica else { return }
@@ -126,8 +133,15 @@ final class SnapshotTaker {
         guard let snapshot = replica.snapshots.writing, snapshot.index == index else { return }
         guard let state, !replica.reception.isActive, index >= replica.locations.base else {
             replica.snapshots.writing = nil
-            if state == nil { shard.output.events.append(.snapshotTooLarge(replica.group)) }
-            return
+            guard state != nil else { return shard.output.events.append(.snapshotTooLarge(replica.group)) }
+            // The transfer may fail, and then the entries are still here.
+            replica.snapshots.estimate = LogEstimate()
+            return shard.stayActive(replica)
+        }
+        // Under steady load, a volatile group or a replica with the slowest disk always applies ahead of its disk.
+        guard index < replica.locations.end else {
+            replica.snapshots.writing?.heldState = state
+            return shard.stayActive(replica)
         }
         write(state, at: SnapshotName(index: index, term: snapshot.term), live: snapshot.live, of: replica)
         shard.barriers.add(.snapshot(replica.group))

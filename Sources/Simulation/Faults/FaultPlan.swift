@@ -165,6 +165,7 @@ struct FaultPlan {
         if random.oneIn(3) { shard.readAhead = 4 << (10 + random.next(below: 6)) }
         if random.oneIn(2) { shard.readBackLimit = 4 << (10 + random.next(below: 8)) }
         shard.snapshotThreshold = 2 << (10 + random.next(below: 6))
+        shard.obsoleteLogLimit = 4 * shard.snapshotThreshold
         damage = maybe(50, 50, 3_000)
         hasUnreadableSectors = random.oneIn(2)
         if damage != nil && random.oneIn(2) { misdirection = 50 << random.next(below: 6) }

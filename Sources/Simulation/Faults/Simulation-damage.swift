@@ -97,7 +97,11 @@ extension Simulation {
         disk.fill(leaving: random.oneIn(2) ? 0 : Int(random.next(below: 256 << 10)))
         trace.note(node, "full", 0, 0)
         disturbed(node, until: now + .seconds(8))
-        scheduler.after(some(.milliseconds(200), .seconds(6))) { disk.free() }
+        process(node)?.setDiskAlarm(true)
+        scheduler.after(some(.milliseconds(200), .seconds(6))) { [unowned self] in
+            disk.free()
+            process(node)?.setDiskAlarm(false)
+        }
     }
 
     func pick<T>(_ choice: [T]) -> T? {

@@ -13,7 +13,31 @@ extension Simulation {
         return nil
     }
 
+    /// Raises the disk alarm on all nodes, which must then release nearly all obsolete entries.
+    func checkDiskAlarm() {
+        let sound = processes.filter { !isSuspect($0.node) }
+        let limit = plan.shard.obsoleteLogLimit / 64
+        reach("a disk alarm frees what can be freed", within: .seconds(10)) {
+            // The end of an earlier fault may clear the alarm.
+            for process in sound where !process.log.hasDiskAlarm { process.setDiskAlarm(true) }
+            return sound.compactMap { process in
+                obsoleteExcess(of: process, limit: limit).map { "\(process.node): \($0)" }
+            }.first
+        }
+    }
+
+    /// Beyond the node's limit, a group may keep only those obsolete entries that are cheaper than its snapshot.
+    private func obsoleteExcess(of process: SimulatedProcess, limit: Int) -> String? {
+        let obsolete = process.replicaGroups.reduce(0) { sum, group in
+            let inspector = process.shard(of: group).inspector
+            let kept = inspector.locations(of: group).reduce(0) { $0 + Int($1.length) }
+            return sum + max(0, kept - inspector.neededBytes(of: group) - inspector.stateSize(of: group) - 512)
+        }
+        return obsolete > limit ? "\(obsolete) bytes of obsolete entries; the limit is \(limit)" : nil
+    }
+
     private func excess(of process: SimulatedProcess) -> String? {
+        if let excess = obsoleteExcess(of: process, limit: plan.shard.obsoleteLogLimit) { return excess }
         let accounts = process.log.segmentAccounts
         let segment = process.log.configuration.segmentSize
         let live = accounts.reduce(0) { $0 + $1.liveBytes }

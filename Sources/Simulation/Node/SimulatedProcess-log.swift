@@ -185,6 +185,14 @@ extension SimulatedProcess {
         write()
     }
 
+    func setDiskAlarm(_ isRaised: Bool) {
+        loop(after: .zero) { [unowned self] in
+            log.hasDiskAlarm = isRaised
+            shard.logBudget.setDiskAlarm(isRaised, now: now)
+            setNeedsFlush()
+        }
+    }
+
     /// A step of reclamation, and the next one after a while.
     func reclaim() {
         // What is dead in the shard must be dead by the log's records, too.

@@ -1,0 +1,106 @@
+import LogStore
+package import Primitives
+
+/// What `LogBudget` needs of its shard.
+protocol LogBudgetHost: ShardContext {
+    var snapshotTaker: SnapshotTaker { get }
+}
+
+/// When `LogBudget` has to estimate a replica's log again.
+struct LogEstimate {
+    /// The applied index that the current estimate covers.
+    fileprivate var index = LogIndex.zero
+    fileprivate var notBefore = Instant.zero
+}
+
+/// Bounds the obsolete entries that all replicas of a shard keep together, by taking snapshots of those with the most.
+///
+/// Finding a replica's live entries takes time. Its whole log therefore counts as obsolete after a change, and is
+/// measured only when the sum exceeds the budget.
+package final class LogBudget {
+    /// What an entry costs besides its bytes: its directory items on disk, and its location in memory.
+    private static let entryOverhead = 128
+    /// Releasing less than this is not worth the records of a snapshot.
+    private static let leastGain = 512
+    /// A disk alarm divides the budget by this.
+    private static let alarmDivisor = 64
+    /// The work of one sweep, counted in entries. Each replica counts as `replicaWork` more.
+    private static let workLimit = 256 * replicaWork
+    private static let replicaWork = 1_000
+    /// A replica that cannot take a snapshot is left out for this long.
+    private static let retryDelay = Interval.milliseconds(100)
+
+    private unowned let shard: any LogBudgetHost
+    private var releasable = ReleasableBytes()
+    private var hasDiskAlarm = false
+    /// The budget was exceeded, and the sum is not back at three quarters of it. Without that distance, idle replicas
+    /// could fill the budget, and a busy one would take a snapshot in every sweep.
+    private var isReleasing = false
+
+    init(_ shard: any LogBudgetHost) { self.shard = shard }
+
+    /// Tells all shards that the node's disk alarm was raised or cleared. The shard has to be flushed afterwards.
+    package func setDiskAlarm(_ isRaised: Bool, now: Instant) {
+        shard.now = now
+        shard.workers.tell(.task { $0.logBudget.setDiskAlarm(isRaised, now: $0.now) })
+        hasDiskAlarm = isRaised
+        requestSweep()
+    }
+
+    /// Updates the estimate of a replica that the sweep visits.
+    func estimate(_ replica: Replica) {
+        guard replica.applied > replica.snapshots.estimate.index else { return }
+        guard shard.now >= replica.snapshots.estimate.notBefore, !replica.snapshots.isWriting else {
+            return shard.stayActive(replica)
+        }
+        releasable.set(Self.size(of: replica) - Self.leastGain, for: replica.group)
+        // Entries count only once they are durable.
+        guard replica.applied < replica.locations.end else { return shard.stayActive(replica) }
+        replica.snapshots.estimate.index = replica.applied
+    }
+
+    /// The replica has begun a snapshot, or was removed.
+    func forget(_ group: GroupID) { releasable.remove(group) }
+
+    /// Takes a bounded number of snapshots if the budget is exceeded. Called at the end of a sweep.
+    func enforce() {
+        let share = shard.configuration.obsoleteLogLimit / shard.configuration.shards
+        let limit = hasDiskAlarm ? share / Self.alarmDivisor : share
+        guard isReleasing || releasable.total > limit else { return }
+        let target = limit / 4 * 3
+        var work = 0
+        while releasable.total > target, work < Self.workLimit, let (group, bytes) = releasable.largest {
+            releasable.remove(group)
+            guard let replica = shard.replicas[group] else { continue }
+            work += Self.replicaWork + replica.locations.count
+            examine(replica, estimate: bytes)
+        }
+        isReleasing = releasable.total > target
+        if isReleasing { requestSweep() }
+    }
+
+    /// Takes a snapshot if it releases about as much as was estimated, and otherwise corrects the estimate.
+    private func examine(_ replica: Replica, estimate: Int) {
+        guard replica.applied > replica.locations.base else { return }
+        guard shard.snapshotTaker.canTake(replica), let state = replica.machine?.state else {
+            replica.snapshots.estimate = LogEstimate(notBefore: shard.now + Self.retryDelay)
+            return shard.stayActive(replica)
+        }
+        let live = state.liveIndices
+        let needed = replica.locations.byteCount(in: live + replica.unappliedRange, overhead: Self.entryOverhead)
+        let gain = Self.size(of: replica) - needed - Self.leastGain - state.approximateSnapshotSize
+        if 2 * gain >= estimate { return shard.snapshotTaker.take(replica, state, live: live) }
+        releasable.set(gain, for: replica.group)
+        // A longer backlog takes longer to measure, so it is measured less often.
+        let pause = min(Interval.microseconds(100 * UInt64(replica.locations.count)), .seconds(2))
+        replica.snapshots.estimate.notBefore = shard.now + pause
+    }
+
+    private func requestSweep() {
+        if let group = releasable.largest?.group, let replica = shard.replicas[group] { shard.stayActive(replica) }
+    }
+
+    private static func size(of replica: Replica) -> Int {
+        replica.locations.byteCount + entryOverhead * replica.locations.count
+    }
+}

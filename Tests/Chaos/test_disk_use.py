@@ -1,0 +1,88 @@
+"""Disk use follows the live messages, however many queues and streams they have passed through.
+
+`WARREN_DISK_QUEUES=3000 WARREN_DISK_MIB=1024` runs the first test with more queues on a larger disk."""
+import os
+import random
+import shutil
+import subprocess
+
+import pytest
+from conftest import CLUSTER, ask, connect, discard_cluster, run, wait_for
+from test_disks import alarmed, log_of, needs_root
+from test_stream_files import read, stored_bytes
+
+QUEUES = int(os.environ.get("WARREN_DISK_QUEUES", "180"))
+DISK_MIB = int(os.environ.get("WARREN_DISK_MIB", "640"))
+DATA = CLUSTER / "node-1/data"
+# 3.5 MB, which is less than a queue releases by itself.
+BODIES = [random.Random(number).randbytes(125_000) for number in range(28)]
+
+pytestmark = needs_root
+
+
+@pytest.fixture
+def small_disk(request, monkeypatch):
+    """One node with four shards on a file system of its own."""
+    monkeypatch.setenv("WARREN_SHARDS", "4")
+    run("Cluster/up", "--fresh", "--nodes", 1)
+    run("Cluster/node", 1, "stop")
+    subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={DISK_MIB}m,mode=700", "none", DATA], check=True)
+    try:
+        run("Cluster/node", 1, "start")
+        yield
+    finally:
+        discard_cluster(request)
+        # This also unmounts the file system.
+        run("Cluster/down")
+
+
+def pass_through(names):
+    """Sends the bodies through all queues in turn, so that every log segment has entries of many queues."""
+    with connect(1, blocked_connection_timeout=5) as connection:
+        channel = connection.channel()
+        received = 0
+
+        def acknowledge(_channel, method, _properties, _body):
+            nonlocal received
+            received += 1
+            channel.basic_ack(method.delivery_tag)
+
+        def await_deliveries(count):
+            wait_for(lambda: received >= count or connection.process_data_events(0.01), what="the deliveries")
+
+        for name in names:
+            channel.queue_declare(name, durable=True)
+            channel.basic_consume(name, acknowledge)
+        for sent, (body, name) in enumerate((body, name) for body in BODIES for name in names):
+            channel.basic_publish("", name, body)
+            await_deliveries(sent - 100)
+        await_deliveries(len(BODIES) * len(names))
+
+
+def test_empty_queues_do_not_fill_the_disk(small_disk):
+    pass_through([f"queue-{number}" for number in range(QUEUES)])
+    assert "disk alarm raised" not in log_of(1)
+    run("Cluster/node", 1, "kill")
+    run("Cluster/node", 1, "start")
+    recovery = ask(f"nodes/{ask('overview', 1)['node']}/recovery", 1)
+    assert sum(queue["entry_bytes"] for queue in recovery["queues"]) < 100 << 20
+
+
+def test_a_disk_alarm_frees_the_log_of_quiet_streams_and_ends(small_disk):
+    with connect(1) as connection:
+        channel = connection.channel()
+        channel.confirm_delivery()
+        for number in range(24):
+            channel.queue_declare(f"stream-{number}", durable=True, arguments={"x-queue-type": "stream"})
+            for body in BODIES:
+                channel.basic_publish("", f"stream-{number}", body)
+    wait_for(lambda: stored_bytes(1) > 24 * 3_500_000, what="the files of the streams")
+    # The log writes to its third segment, and allocates two more.
+    wait_for(lambda: (DATA / "segment-0000000005").exists(), what="the preallocated segments")
+    with (DATA / ".ballast").open("wb") as ballast:
+        os.posix_fallocate(ballast.fileno(), 0, shutil.disk_usage(DATA).free - 30_000_000)
+    wait_for(lambda: "disk alarm raised" in log_of(1), what="the alarm")
+    wait_for(lambda: not alarmed(1), what="the end of the alarm")
+    run("Cluster/node", 1, "kill")
+    run("Cluster/node", 1, "start")
+    assert read("stream-0", 1, len(BODIES)) == list(enumerate(BODIES))
