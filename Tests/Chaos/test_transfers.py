@@ -33,13 +33,11 @@ def vote_on_a_full_disk(node, voted_for):
             filling.communicate(timeout=20)
 
 
-@pytest.mark.parametrize("disk", [
-    pytest.param("free", marks=pytest.mark.long), pytest.param("full", marks=needs_root)])
-def test_an_interrupted_first_transfer_costs_no_vote(alone, disk):
+def interrupt_first_transfer(disk, bodies):
+    """Kills node 3 once it has a part of a snapshot. Returns the leader, or None if the transfer had already ended."""
     if disk == "full":
         run("Chaos/fill-disk", 3, "--for", 1)
     run("Cluster/node", 3, "kill")
-    bodies = [MARK + b" %d " % number + os.urandom(MIB) for number in range(100)]
     with connect(1) as connection:
         channel = connection.channel()
         channel.confirm_delivery()
@@ -64,8 +62,18 @@ def test_an_interrupted_first_transfer_costs_no_vote(alone, disk):
 
     wait_for(is_stopped_in_the_transfer, seconds=60, what="a part of the snapshot")
     run("Cluster/node", 3, "kill")
-    if "snapshot installed" in log_of(3):
-        pytest.skip("the transfer was over between two looks")
+    return None if "snapshot installed" in log_of(3) else gone
+
+
+@pytest.mark.parametrize("disk", [
+    pytest.param("free", marks=pytest.mark.long), pytest.param("full", marks=needs_root)])
+def test_an_interrupted_first_transfer_costs_no_vote(alone, disk):
+    bodies = [MARK + b" %d " % number + os.urandom(MIB) for number in range(100)]
+    for _ in range(5):
+        if gone := interrupt_first_transfer(disk, bodies):
+            break
+        run("Cluster/up", "--fresh")
+    assert gone, "each of five transfers ended before the node could be stopped"
     run("Cluster/node", gone, "kill")
     if disk == "full":
         vote_on_a_full_disk(3, voted_for=3 - gone)
