@@ -19,13 +19,22 @@ defaults:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 120
     container:
       image: swift:6.2-bookworm
       # The fault tests make network namespaces and mount file systems. Killed nodes need an init that reaps them.
       options: --privileged --init
     steps:
       - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - name: Build the previous release, for the tests of rolling upgrades
+        run: |
+          previous=$(git log -1 --format=%H -G'release\[.*\] = ' HEAD^ -- Sources/CRelease/release.c)
+          binary=$(Tests/build-release "$previous" | tail -n 1)
+          test -x "$binary"
+          echo "WARREN_OLD_BINARY=$binary" >>"$GITHUB_ENV"
       - run: Tests/run --long
       - if: failure()
         uses: actions/upload-artifact@v4
