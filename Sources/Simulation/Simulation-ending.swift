@@ -45,6 +45,7 @@ extension Simulation {
             if failure == nil { shovels.checker.account() }
         }
         mqtt?.finish()
+        reach("every queue is at its preferred leader", within: .seconds(60)) { misplacedQueue }
         reach("all replicas agree", within: .seconds(5)) { differing }
         reach("no copy passes for late", within: .seconds(5)) { late }
         reach("what rotted is repaired, read or not", within: .seconds(60)) { rotten }
@@ -63,7 +64,7 @@ extension Simulation {
         while failure == nil {
             guard let found = problem() else { return }
             if now >= deadline { return fail("liveness", "\(aim): \(found)") }
-            advance(to: min(deadline, now + .milliseconds(20)))
+            advance(to: min(deadline, now + .milliseconds(20 + UInt64(plan.load.idleQueues / 10))))
         }
     }
 
@@ -79,6 +80,17 @@ extension Simulation {
         for group in expectedGroups
         where !processes.contains(where: { $0.shard(of: group).replicaState(of: group)?.isServing ?? false }) {
             return "\(group) has no leader; " + states(of: group)
+        }
+        return nil
+    }
+
+    /// A queue that its preferred leader does not serve, unless damage has cost that replica its vote.
+    var misplacedQueue: String? {
+        for queue in checker.topology.queues where !queue.isTransient {
+            guard let preferred = nodes.first(where: { $0 == queue.preferredLeader }) else { continue }
+            let state = process(preferred)?.shard(of: queue.group).replicaState(of: queue.group)
+            if let state, state.isServing || !state.mayVote { continue }
+            return "\(preferred) does not lead \(queue.group); " + states(of: queue.group)
         }
         return nil
     }

@@ -73,8 +73,7 @@ package final class Simulation {
     package init(_ options: SimulationOptions) {
         self.options = options
         var random = SeededRandom(seed: options.seed &* 0x9E37_79B9 &+ 0x5EED)
-        var plan = FaultPlan(&random, plant: options.plant)
-        if options.leaderKills > 0 { plan.prepareForLeaderKills() }
+        let plan = FaultPlan(options, &random)
         self.plan = plan
         let scheduler = Scheduler(start: Simulation.start)
         self.scheduler = scheduler
@@ -97,7 +96,7 @@ package final class Simulation {
         }
         noteSkews()
         damagedNode = anyNode
-        if plan.hasSlowClocks { for node in nodes where self.random.oneIn(2) { slowClock(of: node) } }
+        if plan.clocks.mayBeSlow { for node in nodes where self.random.oneIn(2) { slowClock(of: node) } }
     }
 
     var now: Instant { scheduler.now }
@@ -243,6 +242,7 @@ package final class Simulation {
         if report.readErrors > 0 { coverage.add(.readErrorAtStart) }
         coverage.add(.repeatedDirectory, UInt64(report.repeatedDirectories))
         coverage.add(.damagedFooter, UInt64(report.damagedFooters))
+        coverage.add(.interruptedTransfer, UInt64(recovered.groups.count(where: \.hasPartOfTransfer)))
         if !recovered.mayVote {
             coverage.add(.lostRecords)
         } else {
@@ -327,12 +327,15 @@ package final class Simulation {
         shovels?.start()
         mqtt?.start()
         scheduler.after(.milliseconds(250)) { [unowned self] in compare() }
-        if options.leaderKills > 0 {
+        IdleQueues(simulation: self).declare()
+        if let scenario = options.scenario {
+            Script(simulation: self).run(scenario)
+        } else if options.leaderKills > 0 {
             killLeaders()
         } else {
             scheduler.after(.milliseconds(800)) { [unowned self] in beginFaults() }
         }
-        advance(to: end)
+        advance(to: max(end, now))
         if failure == nil { finish() }
         let simulated = now - Simulation.start
         for volume in volumes + strays.volumes { count(volume.disk) }
@@ -357,6 +360,7 @@ package final class Simulation {
 
     private func compare() {
         checker.compareStates()
-        scheduler.after(.milliseconds(500)) { [unowned self] in compare() }
+        // A comparison visits every replica.
+        scheduler.after(.milliseconds(500 + 5 * UInt64(plan.load.idleQueues))) { [unowned self] in compare() }
     }
 }

@@ -24,6 +24,12 @@ package struct SimulationOptions: Sendable {
     package var leaderKills: Int
     /// The number of shards of most processes. The others have fewer.
     package var shards: Int
+    /// Takes the place of all other faults. The run lasts as long as the scenario takes, and at least `duration`.
+    package let scenario: Scenario?
+    /// The number of queues without clients; nil lets the seed or the scenario decide.
+    package var idleQueues: Int?
+    /// The time that a loop needs for one unit of work; nil lets the seed or the scenario decide.
+    package var workCost: Interval?
     /// Called with each line of the trace, when set.
     package var traceLine: (@Sendable (String) -> Void)?
 
@@ -31,24 +37,30 @@ package struct SimulationOptions: Sendable {
     package init(
         seed: UInt64, duration: Interval = .seconds(60), plant: PlantedBug? = nil, losesRecords: Bool = false,
         hasStreams: Bool = false, hasShovels: Bool = false, hasMQTT: Bool = false, hasAMQP10: Bool = false,
-        leaderKills: Int = 0, shards: Int = 1, traceLine: (@Sendable (String) -> Void)? = nil
+        leaderKills: Int = 0, shards: Int = 1, scenario: Scenario? = nil, idleQueues: Int? = nil,
+        workCost: Interval? = nil, traceLine: (@Sendable (String) -> Void)? = nil
     ) {
         self.seed = seed
         self.duration = duration
         self.plant = plant
         self.losesRecords = losesRecords || plant == .lostRecordsVote
-        self.hasStreams = hasStreams || plant?.streamBug != nil
+        self.hasStreams = hasStreams || plant?.streamBug != nil || scenario == .trimmedStream
         self.hasShovels = hasShovels || plant?.needsShovels == true
-        self.hasMQTT = hasMQTT || plant?.mqttBug != nil
+        self.hasMQTT = hasMQTT || plant?.mqttBug != nil || scenario == .mqttCutLink
         self.hasAMQP10 = hasAMQP10 || plant?.needsAMQP10 == true
         self.leaderKills = leaderKills
         self.shards = shards
+        self.scenario = scenario
+        self.idleQueues = idleQueues
+        self.workCost = workCost
         self.traceLine = traceLine
     }
 
-    /// Runs with one shard keep the times for which the seeds of the planted bugs are on record.
+    /// Random runs with one shard keep the times for which the seeds of the planted bugs are on record.
     var liveness: LivenessConfiguration {
-        shards > 1 ? LivenessConfiguration(timeout: LivenessConfiguration.defaultTimeout) : LivenessConfiguration()
+        guard shards > 1 || scenario != nil else { return LivenessConfiguration() }
+        return LivenessConfiguration(
+            timeout: scenario == .shortFaults ? .seconds(4 + seed % 4) : LivenessConfiguration.defaultTimeout)
     }
 }
 

@@ -21,6 +21,8 @@ struct Simulator: ParsableCommand {
     func run() throws {
         if arguments.listBugs {
             for bug in PlantedBug.allCases { print(bug.rawValue) }
+        } else if arguments.listScenarios {
+            for scenario in Scenario.allCases { print(scenario.rawValue) }
         } else if let plant, let starts = arguments.census {
             try census(of: plant, starts: starts)
         } else if arguments.replay, let seed = arguments.seed {
@@ -103,7 +105,8 @@ struct Simulator: ParsableCommand {
                 seed: seed, duration: arguments.time.interval, plant: plant, losesRecords: arguments.loseRecords,
                 hasStreams: arguments.streams, hasShovels: arguments.shovels, hasMQTT: arguments.mqtt,
                 hasAMQP10: arguments.amqp10, leaderKills: arguments.killLeader, shards: arguments.shards,
-                traceLine: arguments.trace ? printed : listener)
+                scenario: arguments.scenario.flatMap { Scenario(rawValue: $0.text) }, idleQueues: arguments.idleQueues,
+                workCost: arguments.workCost.map { .microseconds($0) }, traceLine: arguments.trace ? printed : listener)
         ).run()
     }
 
@@ -127,13 +130,18 @@ struct Simulator: ParsableCommand {
 
     private func fail(_ seed: UInt64, _ reason: String) throws -> Never {
         print("seed \(seed) FAILED: \(reason)")
-        print(
-            "replay: warren simulate --replay --seed \(seed) --for \(arguments.time)"
-                + (arguments.loseRecords ? " --lose-records" : "") + (arguments.streams ? " --streams" : "")
-                + (arguments.shovels ? " --shovels" : "") + (arguments.mqtt ? " --mqtt" : "")
-                + (arguments.amqp10 ? " --amqp10" : "")
-                + (arguments.shards > 1 ? " --shards \(arguments.shards)" : "")
-                + (arguments.killLeader > 0 ? " --kill-leader \(arguments.killLeader)" : ""))
+        var command = "warren simulate --replay --seed \(seed) --for \(arguments.time)"
+        if arguments.loseRecords { command += " --lose-records" }
+        if arguments.streams { command += " --streams" }
+        if arguments.shovels { command += " --shovels" }
+        if arguments.mqtt { command += " --mqtt" }
+        if arguments.amqp10 { command += " --amqp10" }
+        if arguments.shards > 1 { command += " --shards \(arguments.shards)" }
+        if arguments.killLeader > 0 { command += " --kill-leader \(arguments.killLeader)" }
+        if let scenario = arguments.scenario { command += " --scenario \(scenario.text)" }
+        if let count = arguments.idleQueues { command += " --idle-queues \(count)" }
+        if let cost = arguments.workCost { command += " --work-cost \(cost)" }
+        print("replay: \(command)")
         throw ExitCode.failure
     }
 

@@ -59,6 +59,19 @@ package struct SimulatorArguments: ParsableArguments {
     @Option(help: ArgumentHelp("Give most nodes this many shards, and the others fewer.", valueName: "count"))
     package var shards = 1
 
+    @Option(help: "Run a scripted sequence of faults instead of random ones; see --list-scenarios.")
+    package var scenario: ScenarioName?
+
+    @Option(help: ArgumentHelp("Add this many queues without clients.", valueName: "count"))
+    package var idleQueues: Int?
+
+    @Option(
+        help: ArgumentHelp("The time that a node needs for a peer message or log record.", valueName: "microseconds"))
+    package var workCost: UInt64?
+
+    @Flag(help: "List the scenarios.")
+    package var listScenarios = false
+
     @Flag(help: "List the bugs that can be planted.")
     package var listBugs = false
 
@@ -73,6 +86,11 @@ package struct SimulatorArguments: ParsableArguments {
         if let census, !(1...1_000).contains(census) { throw ValidationError("--census must be between 1 and 1000.") }
         if !(0...1_000).contains(killLeader) { throw ValidationError("--kill-leader must be between 0 and 1000.") }
         if !(1...16).contains(shards) { throw ValidationError("--shards must be between 1 and 16.") }
+        if scenario != nil && killLeader > 0 { throw ValidationError("Give --scenario or --kill-leader, not both.") }
+        if !(0...50_000).contains(idleQueues ?? 0) {
+            throw ValidationError("--idle-queues must be between 0 and 50000.")
+        }
+        if workCost ?? 0 > 10_000 { throw ValidationError("--work-cost must be between 0 and 10000.") }
         if replay && seed == nil { throw ValidationError("Give the --seed to replay.") }
     }
 }

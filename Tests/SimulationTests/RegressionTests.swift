@@ -2,24 +2,26 @@ import Primitives
 import Simulation
 import Testing
 
-/// Seeds that showed a bug once. What a seed draws changes when faults are added, so beside those that still lead to
-/// the old places each bug has a test of its own where it was.
+/// Situations that once showed a bug. Scenarios produce them, because what a seed draws changes with every new fault.
 @Suite struct RegressionTests {
-    struct Case: Sendable, CustomStringConvertible {
-        var seed: UInt64
-        var seconds: UInt64
-        var description: String { "seed \(seed) for \(seconds) s" }
+    @Test(arguments: [
+        // A learner of a group with a short log must acknowledge an entry before it becomes a voter.
+        Scenario.uncommittedPromotion,
+        // The entries that an interrupted transfer leaves in a log must not count as the leader's.
+        .interruptedTransfer,
+    ])
+    func aScenarioReachesItsGoalAndRepeatsItself(scenario: Scenario) {
+        let options = SimulationOptions(seed: 3, duration: .seconds(1), scenario: scenario)
+        let result = Simulation(options).run()
+        #expect(result.failure == nil)
+        #expect(result.coverage[scenario.goal] > 0)
+        #expect(Simulation(options).run().hash == result.hash)
     }
 
-    @Test(arguments: [
-        // A learner of a group with fewer than 16 entries was made a voter before it had acknowledged any.
-        Case(seed: 2, seconds: 15), Case(seed: 9, seconds: 10), Case(seed: 10, seconds: 10),
-        // What joins in a log in doubt was taken for what its leader had.
-        Case(seed: 6, seconds: 60),
-    ])
-    func aSeedThatFailedOnceBreaksNothing(regression: Case) {
-        let options = SimulationOptions(seed: regression.seed, duration: .seconds(regression.seconds))
-        #expect(Simulation(options).run().failure == nil)
+    @Test func aScenarioFailsIfItMissesItsGoal() {
+        let options = SimulationOptions(
+            seed: 2, duration: .seconds(1), scenario: .massRestart, idleQueues: 3, workCost: .zero)
+        #expect(Simulation(options).run().failure?.detail == "there were no tasks of overloaded loops")
     }
 
     /// Five nodes and many queues are drawn, and their queues drain like others'.

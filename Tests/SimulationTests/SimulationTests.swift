@@ -47,7 +47,7 @@ import Testing
     @Test func seedsReachWhatBecomesOfWholeDisks() {
         let points: [CoveragePoint] = [
             .diskAway, .diskReturn, .olderCopy, .setAside, .outrun, .otherNumber, .renewedDisk, .severedLink,
-            .metadataRound,
+            .metadataRound, .droppedConnection,
         ]
         var coverage = Coverage()
         for seed in 1...120 as ClosedRange<UInt64> {
@@ -98,7 +98,9 @@ import Testing
     }
 
     @Test func mqttClientsLoseTheirConnectionsAndResume() {
-        let points: [CoveragePoint] = [.mqttDelivery, .mqttResent, .mqttTakeover, .mqttWill, .mqttRetained]
+        let points: [CoveragePoint] = [
+            .mqttDelivery, .mqttResent, .mqttTakeover, .mqttWill, .mqttRetained, .mqttExpiry, .mqttResumedInTime,
+        ]
         var coverage = Coverage()
         for seed in 1...30 as ClosedRange<UInt64> {
             let result = Simulation(SimulationOptions(seed: seed, duration: .seconds(10), hasMQTT: true)).run()
@@ -140,6 +142,10 @@ import Testing
         let failure = try #require(failures.first(where: PlantedBug.ackBeforeFsync.isCaught))
         #expect(failure.invariant == "durable ⊇ acknowledged")
         #expect(!PlantedBug.blindVote.isCaught(by: failure))
+    }
+
+    @Test func theCommandLineOffersEveryScenario() {
+        #expect(ScenarioName.allValueStrings == Scenario.allCases.map(\.rawValue))
     }
 
     @Test func theCommandLineOffersEveryPlantedBug() {

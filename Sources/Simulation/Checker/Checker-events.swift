@@ -28,6 +28,7 @@ extension Checker {
         case .entryDamaged(let group, let index, _):
             simulation.trace.tell("\(process.node) found \(index) of \(group) damaged")
             simulation.coverage.add(.damagedEntry)
+            if reigns[group]?.process === process { simulation.coverage.add(.damagedLeader) }
             if !simulation.isSuspect(process.node) {
                 fail("log store", "\(process.node): damaged \(index) of \(group)")
             }

@@ -201,7 +201,11 @@ final class Checker {
             }
         }
         for event in output.events { observe(event, process) }
-        for group in shard.replicaGroups {
+        let groups =
+            simulation.plan.load.idleQueues == 0
+            ? shard.replicaGroups
+            : process.activeGroups[shard.number, default: ActiveGroups()].select(in: shard, after: output)
+        for group in groups {
             // A volatile group commits what is on no disk.
             guard let state = shard.replicaState(of: group), !state.isVolatile else { continue }
             let replica = Replica(node: process.node, group: group)

@@ -118,6 +118,7 @@ final class Clientele {
                 && !LeasedQueues.contains($0)
                 && (simulation.isDraining || !FreshQueues.contains($0) && $0.name != PolicyRounds.queue)
                 && (simulation.isDraining || !RetryCycle.contains($0.name) && !FailingServices.contains($0.name))
+                && (simulation.isDraining || $0.name != ScriptedQueue.name)
         }
     }
 
@@ -231,7 +232,7 @@ final class Clientele {
             declare(PolicyRounds.queue, QueueHabits.plain.arguments, steward)
         }
         if plan.hasPair && !isPairBound && topology.queue("q2", vhost: "/") != nil { bindPair(steward) }
-        guard simulation.hasFaults, random.oneIn(20) else { return }
+        guard simulation.hasFaults, simulation.options.scenario == nil, random.oneIn(20) else { return }
         // A queue that comes and goes: its group is created and removed again and again.
         if topology.queue(Clientele.passing, vhost: "/") != nil {
             steward.ask(.queueDelete(QueueDelete(queue: Clientele.passing))) { _ in }

@@ -27,6 +27,8 @@ final class VirtualLink {
     var bytes = [0, 0]
     /// The sender to the end was told that it has to wait.
     var isBackedUp = [false, false]
+    /// The connections whose packets are dropped in both directions. The main one has number 0.
+    var dropped: Set<Int> = []
     let began: Instant
 
     init(_ lower: SimulatedProcess, _ upper: SimulatedProcess) {
@@ -42,6 +44,9 @@ final class VirtualLink {
         guard !ends[0].workers.isEmpty, ends[0].workers.count == ends[1].workers.count else { return nil }
         return PeerRoute(peer: other(than: process).identity, attempt: began.nanoseconds)
     }
+
+    /// Returns the number of the connection that carries a shard's payloads.
+    func connection(of shard: Int) -> Int { route(of: ends[0]) == nil ? 0 : shard }
 
     var isUsable: Bool { !isBroken && !isClosed[0] && !isClosed[1] }
 }

@@ -5,6 +5,9 @@ import Replication
 
 /// The connections between all pairs of nodes, and what is wrong with them.
 final class VirtualNetwork {
+    /// The kernel closes a connection whose data is not acknowledged for this long (`TCP_USER_TIMEOUT`).
+    private static let userTimeout = Interval.seconds(10)
+
     private unowned let simulation: Simulation
     private let size: Int
     /// By pair; see `place`.
@@ -120,6 +123,11 @@ final class VirtualNetwork {
             link.isBackedUp[end] = true
             sender.linkBackedUp(receiver.node, link)
         }
+        guard !link.dropped.contains(link.connection(of: shard)) else {
+            return sender.loop(after: VirtualNetwork.userTimeout) { [unowned self] in
+                if link.isUsable { close(link, by: 1 - end) }
+            }
+        }
         if isCut(sender.node, receiver.node) || !link.held[end].isEmpty {
             link.held[end].append((payload, shard))
             return
@@ -155,6 +163,7 @@ final class VirtualNetwork {
     private func deliver(_ payload: Bytes, end: Int, shard: Int, over link: VirtualLink) {
         guard link.isUp[end], !link.isClosed[end], !link.isBroken || link.deliversLeftovers[end] else { return }
         let receiver = link.ends[end]
+        receiver.charge(forReceiving: payload)
         guard shard > 0, let route = link.route(of: receiver) else {
             return receiver.received(payload, from: link.ends[1 - end].node)
         }
@@ -169,6 +178,24 @@ final class VirtualNetwork {
         let isSuspect = random.oneIn(2)
         abandon(link)
         for end in 0...1 { notify(link, end, isReset: isSuspect) }
+    }
+
+    /// Silently drops all further packets of the connection that a shard uses, like a forgetful firewall.
+    /// Heartbeats, the other connections and new ones still work.
+    func dropConnection(_ a: NodeID, _ b: NodeID, shard: Int) {
+        guard let link = links[pair(a, b)], link.isUsable else { return }
+        link.dropped.insert(link.connection(of: shard % link.ends[0].shards.count))
+        simulation.trace.note(a, "dropped connection", UInt64(b.rawValue), UInt64(shard))
+        simulation.coverage.add(.droppedConnection)
+        disturbEnds(of: link)
+    }
+
+    /// Counts both nodes as disturbed for as long as they use the link.
+    private func disturbEnds(of link: VirtualLink) {
+        guard link.isUsable else { return }
+        let next = simulation.now + .milliseconds(100)
+        for process in link.ends { simulation.disturbed(process.node, until: next) }
+        simulation.scheduler.at(next) { [unowned self] in disturbEnds(of: link) }
     }
 
     /// When everything that was sent so far has arrived.
@@ -288,6 +315,7 @@ final class VirtualNetwork {
                 while isCut(NodeID(a), NodeID(b)) { heal(NodeID(a), NodeID(b)) }
                 while isSevered(NodeID(a), NodeID(b)) { join(NodeID(a), NodeID(b)) }
                 setSlowness(1, NodeID(a), NodeID(b))
+                if links[pair(NodeID(a), NodeID(b))]?.dropped.isEmpty == false { reset(NodeID(a), NodeID(b)) }
             }
         }
     }

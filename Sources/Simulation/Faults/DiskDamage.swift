@@ -73,6 +73,14 @@ struct DiskDamage {
         harm(FaultAtlas.name(of: location.segment), start..<start + Int(location.length))
     }
 
+    /// Makes the sector in the middle of an entry unreadable.
+    func makeUnreadable(_ entry: EntryLocation) {
+        guard let file = disk.find(FaultAtlas.name(of: entry.segment)) else { return }
+        simulation.setVolume(of: node) { $0.isSuspect = true }
+        let middle = Int(entry.offset) + Int(entry.length) / 2
+        disk.makeUnreadable(file, middle..<middle + 1)
+    }
+
     private func damageFrame() {
         let atlas = simulation.atlas(of: node)
         guard let place = simulation.pick(atlas.frames) else { return }

@@ -43,15 +43,13 @@ struct FaultPlan {
     var stop: Interval?
     /// A leader hands a group over to any voter.
     var transfer: Interval?
-    /// The wall clock of a node jumps, forward or back, to so many milliseconds ahead of the true time at most.
-    var clockJump: Interval?
-    var largestSkew: UInt64 = 60_000
+    var clocks = ClockFaults()
+    /// The packets of one data connection are dropped from now on, while heartbeats arrive.
+    var connectionDrop: Interval?
     /// A new leader's node is hit soon after its election, once in so many elections; 0 for never.
     var leaderHunt: UInt64 = 0
     /// New leaders are muted, and hit at their first commit.
     var isDivergent = false
-    /// Clocks may be behind, by an hour at most; above all those of machines that take another's place.
-    var hasSlowClocks = false
     /// A process starts on its own disk under another node's number.
     var misnaming: Interval?
     /// No data connection can be made between nodes that hear each other.
@@ -91,6 +89,7 @@ struct FaultPlan {
     var hasSmallGroups = false
     var hasLargeGroups = true
     var shard = ShardConfiguration()
+    var load = LoadPlan()
     var queues = 1
     /// Of each queue; empty where none has rules.
     var habits: [QueueHabits] = []
@@ -186,8 +185,8 @@ struct FaultPlan {
         stop = maybe(40, 2_000, 12_000)
         transfer = maybe(40, 100, 3_000)
         if random.oneIn(3) { reads = 300 }
-        clockJump = maybe(60, 500, 10_000)
-        if random.oneIn(3) { largestSkew = 400 * 86_400_000 }
+        clocks.jump = maybe(60, 500, 10_000)
+        if random.oneIn(3) { clocks.largestSkew = 400 * 86_400_000 }
         if random.oneIn(4) {
             nodes = 5
             hasSmallGroups = !random.oneIn(3)
@@ -195,7 +194,7 @@ struct FaultPlan {
             move = maybe(60, 200, 8_000)
             readmission = maybe(50, 1_000, 8_000)
         }
-        hasSlowClocks = random.oneIn(3)
+        clocks.mayBeSlow = random.oneIn(3)
         misnaming = maybe(20, 2_000, 15_000)
         severance = maybe(30, 1_000, 10_000)
         maintenance = maybe(15, 5_000, 25_000)
@@ -207,7 +206,7 @@ struct FaultPlan {
         } else {
             // Each bug shows by what there is for it.
             (misnaming, severance, maintenance, readmission, rounds) = (nil, nil, nil, nil, nil)
-            hasSlowClocks = false
+            clocks.mayBeSlow = false
         }
         freshQueues = maybe(50, 20, 500)
         policies = maybe(40, 20, 500)
@@ -269,6 +268,16 @@ struct FaultPlan {
         // All entries stay in memory, for what is left of them.
         if disks.losesEntries { largestPadding = 256 }
     }
+}
+
+/// What is wrong with the wall clocks.
+struct ClockFaults {
+    /// The mean time between two jumps of a clock, forward or back; nil for never.
+    var jump: Interval?
+    /// The most milliseconds by which a jump puts a clock ahead.
+    var largestSkew: UInt64 = 60_000
+    /// Whether clocks may be up to an hour behind, especially those of replacement machines.
+    var mayBeSlow = false
 }
 
 /// What becomes of whole disks beside their loss. Of each seed at most one thing.

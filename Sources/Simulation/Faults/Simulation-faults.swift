@@ -24,6 +24,10 @@ extension Simulation {
             let (a, b) = anyPair
             network.reset(a, b)
         }
+        chain(plan.connectionDrop) { [unowned self] in
+            let (a, b) = anyPair
+            network.dropConnection(a, b, shard: Int(random.next(below: UInt64(options.shards))))
+        }
         chain(plan.slowDisk) { [unowned self] in
             let node = anyNode
             process(node)?.diskSlowness = 1 << (1 + random.next(below: 9))
@@ -61,10 +65,10 @@ extension Simulation {
             let target = anyNode
             process.loop(after: .zero) { [unowned self] in transfer(from: process, to: target) }
         }
-        chain(plan.clockJump) { [unowned self] in
+        chain(plan.clocks.jump) { [unowned self] in
             coverage.add(.clockJump)
-            let lead = random.next(below: plan.largestSkew)
-            let isBehind = plan.hasSlowClocks && random.oneIn(4)
+            let lead = random.next(below: plan.clocks.largestSkew)
+            let isBehind = plan.clocks.mayBeSlow && random.oneIn(4)
             skew(anyNode, to: isBehind ? lead % Simulation.slowness : Simulation.slowness + lead)
         }
         revive()
@@ -193,7 +197,7 @@ extension Simulation {
         cut(directions)
     }
 
-    private func cut(_ directions: [(NodeID, NodeID)], for duration: Interval? = nil) {
+    func cut(_ directions: [(NodeID, NodeID)], for duration: Interval? = nil) {
         for (from, to) in directions {
             trace.note(from, "cut", UInt64(to.rawValue), 0)
             network.cut(from, to)

@@ -7,7 +7,8 @@ import Topology
 extension Simulation {
     /// Cuts one link for a while. Every queue with three voters has to get a leader that all nodes reach.
     func endureCutLink() {
-        guard failure == nil, options.leaderKills == 0, random.oneIn(3), lostNode == nil, canSpare([]),
+        guard failure == nil, options.leaderKills == 0, options.scenario == nil, random.oneIn(3), lostNode == nil,
+            canSpare([]),
             let a = pick(nodes),
             let b = pick(nodes.filter { $0 != a })
         else { return }

@@ -26,7 +26,7 @@ extension Simulation {
 
 extension FaultPlan {
     /// Turns off the faults that happen without `Simulation.beginFaults()`, and lets every kind of client use `q1`.
-    mutating func prepareForLeaderKills() {
+    mutating func prepareForScript() {
         (damage, diskLoss, disks) = (nil, nil, DiskFaults())
         (misdirection, leaderHunt, rawLoss, clientLoss) = (0, 0, 0, 0)
         if !habits.isEmpty { habits[0].isExclusive = false }

@@ -50,7 +50,7 @@ extension Simulation {
             == .voter
     }
 
-    private func loseAll(except survivors: [NodeID]) {
+    func loseAll(except survivors: [NodeID]) {
         guard hasFaults else { return }
         truceUntil = now
         for node in nodes { crash(node, isMachine: true) }

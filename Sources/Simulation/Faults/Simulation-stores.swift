@@ -114,7 +114,7 @@ extension Simulation {
         strays.forget(node)
         if let store = old.store { checker.lost(store) }
         forgetOutdated()
-        if plan.hasSlowClocks && random.oneIn(2) { slowClock(of: node) }
+        if plan.clocks.mayBeSlow && random.oneIn(2) { slowClock(of: node) }
         coverage.add(.diskLoss)
     }
 
@@ -130,7 +130,7 @@ extension Simulation {
         crash(node, isMachine: true)
         trace.note(node, "disk away", 0, 0)
         strays.away[node] = exchange(Volume(), on: node)
-        if plan.hasSlowClocks && random.oneIn(2) { slowClock(of: node) }
+        if plan.clocks.mayBeSlow && random.oneIn(2) { slowClock(of: node) }
         coverage.add(.diskAway)
         start(node)
     }

@@ -89,7 +89,7 @@ final class MQTTApplication {
             new.onPacket = { [unowned self, unowned new] packet throws(MQTTError) in try take(packet, on: new) }
             new.onClose = { [unowned self] in drop() }
             var request = Connect(version, clientID: habits.name)
-            // The clocks jump by up to a year, which would end any session that expires.
+            // These sessions are owed every message, even if the clocks jump by a year. `SleepingDevice` tests expiry.
             request.sessionExpiry = habits.isPersistent ? Connect.neverExpires : 0
             request.cleanStart = !habits.isPersistent
             request.receiveMaximum = random.oneIn(2) ? .max : UInt16(1 + random.next(below: 8))

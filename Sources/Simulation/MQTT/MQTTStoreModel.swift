@@ -8,6 +8,7 @@ import Topology
 final class MQTTStoreModel {
     private unowned let simulation: Simulation
     private var machines: [GroupID: StoreMachine] = [:]
+    private(set) var expiry = SessionExpiryModel()
 
     init(_ simulation: Simulation) { self.simulation = simulation }
 
@@ -22,6 +23,9 @@ final class MQTTStoreModel {
         machine.planted.activeBug = simulation.plant?.mqttBug
         machine.apply(entry, into: &effects)
         if machine.faults > 0 { simulation.fail("MQTT store", "\(entry.index) of \(group) is malformed") }
+        if simulation.mqtt?.checker.isComparable == true, let fault = expiry.follow(entry, machine) {
+            simulation.fail("MQTT session expiry", "at \(entry.index) of \(group), \(fault)")
+        }
         machines[group] = machine
         return true
     }

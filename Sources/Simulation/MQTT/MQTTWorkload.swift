@@ -32,6 +32,7 @@ final class MQTTWorkload {
     /// The last topic below `news/` for which a persistent session has got its SUBACK packet.
     var news = 0
     private var applications: [MQTTApplication] = []
+    private var sleeper: SleepingDevice?
 
     init(_ simulation: Simulation) {
         self.simulation = simulation
@@ -39,11 +40,18 @@ final class MQTTWorkload {
         var random = SeededRandom(seed: simulation.options.seed ^ 0x3077)
         stepsPerLoss = 32 << random.next(below: 6)
         applications = MQTTWorkload.clients.map { MQTTApplication($0, self, simulation, seed: random.next()) }
+        sleeper = SleepingDevice(self, simulation, seed: random.next())
     }
 
-    func start() { for application in applications { application.start() } }
+    func start() {
+        for application in applications { application.start() }
+        sleeper?.sleep()
+    }
 
-    func crashed(_ process: SimulatedProcess) { for application in applications { application.crashed(process) } }
+    func crashed(_ process: SimulatedProcess) {
+        for application in applications { application.crashed(process) }
+        sleeper?.crashed(process)
+    }
 
     /// Publishing begins once every persistent session is owed all messages.
     var areSessionsSubscribed: Bool {
@@ -68,6 +76,9 @@ final class MQTTWorkload {
         while simulation.failure == nil, let missing = checker.missing {
             guard simulation.now < deadline else { return simulation.fail(missing.invariant, missing.detail) }
             simulation.advance(to: simulation.now + .milliseconds(50))
+        }
+        simulation.reach("an offline MQTT session expires", within: .seconds(10)) {
+            model.expiry.session.map { "session \($0) remains" }
         }
         simulation.reach("the MQTT store drains", within: .seconds(30)) { model.leftovers }
     }

@@ -42,7 +42,8 @@ extension SimulatedProcess {
     /// Sends a heartbeat to every peer, turns the failure detector, and gives up the links of silent peers.
     func pulse() {
         heartbeats.sequence += 1
-        let loopAge = now < stalledUntil ? now - stalledSince : .zero
+        if loopTime.beginProbe(now: now) { loop(after: .zero) { [unowned self] in loopTime.probeAnswered() } }
+        let loopAge = loopTime.age(now: now)
         for peer in peers {
             guard let stream = stream(to: peer) else { continue }
             let heartbeat = Heartbeat(

@@ -22,12 +22,12 @@ final class SimulatedProcess {
     let disk: VirtualDisk
     private(set) var isAlive = true
     /// What has come for a strand while it did not run, in order.
-    private var backlogs: [[() -> Void]] = [[], []]
+    private var backlogs: [Ring<() -> Void>] = [Ring(), Ring()]
     /// Nothing of the process runs before this moment.
     var pausedUntil = Instant.zero
-    /// Nothing on the event loop runs before this moment; the other threads do.
-    var stalledUntil = Instant.zero
-    var stalledSince = Instant.zero
+    var loopTime = LoopTime()
+    /// By shard.
+    var activeGroups: [Int: ActiveGroups] = [:]
     let startedAt: Instant
 
     var random: SeededRandom
@@ -169,12 +169,8 @@ final class SimulatedProcess {
 
     private func wake(_ strand: Strand, at time: Instant) {
         simulation.scheduler.at(time) { [self] in
-            let free = free(strand)
-            guard isAlive else { return }
-            guard now >= free else { return wake(strand, at: free) }
-            let actions = backlogs[strand.rawValue]
-            backlogs[strand.rawValue] = []
-            for action in actions where isAlive { action() }
+            while isAlive, now >= free(strand), let action = backlogs[strand.rawValue].popFirst() { action() }
+            if isAlive && !backlogs[strand.rawValue].isEmpty { wake(strand, at: free(strand)) }
         }
     }
 
@@ -184,13 +180,12 @@ final class SimulatedProcess {
     }
 
     func stall(for time: Interval) {
-        if now >= stalledUntil { stalledSince = now }
-        stalledUntil = max(stalledUntil, now + time)
-        simulation.disturbed(node, until: stalledUntil)
+        loopTime.stall(until: now + time)
+        simulation.disturbed(node, until: now + time)
     }
 
     /// When all of the process runs again.
-    var busyUntil: Instant { max(pausedUntil, stalledUntil) }
+    var busyUntil: Instant { max(pausedUntil, loopTime.freeAt) }
 
     func crash() {
         isAlive = false
@@ -241,6 +236,7 @@ final class SimulatedProcess {
         if shard.clock.goesByOwnClock { simulation.trustClock(of: node) }
         let output = shard.flush(now: now, wall: wall)
         simulation.checker.observe(self, shard, output)
+        charge(for: output)
         return output
     }
 

@@ -33,6 +33,9 @@ final class StreamWorkload {
             let name = "stream-\(index)"
             table["x-queue-type"] = .string("stream")
             table["x-stream-max-segment-size-bytes"] = .int64(4_096 << random.next(below: 6))
+            if simulation.options.scenario == .trimmedStream {
+                table["x-stream-max-segment-size-bytes"] = .int64(4_096)
+            }
             if simulation.plan.copies(of: name) == nil { table["x-initial-cluster-size"] = .int64(3) }
             arguments.append((name, table))
             var roles: [StreamApplication.Role] = [.publisher, .publisher, .consumer, .consumer]

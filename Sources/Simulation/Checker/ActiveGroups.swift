@@ -1,0 +1,33 @@
+import LogStore
+import Primitives
+import Replication
+
+/// Selects the replicas of one shard that the checker examines after a tick, in runs with many idle groups.
+///
+/// A replica changes only if it has unapplied entries or appears in the tick's output. A periodic pass over all
+/// replicas keeps the checks from depending on that.
+struct ActiveGroups {
+    private static let fullPassInterval = 256
+
+    private var unapplied: [GroupID] = []
+    private var ticks = 0
+
+    /// Returns the groups to examine, ascending.
+    mutating func select(in shard: Shard, after output: ShardOutput) -> [GroupID] {
+        let groups = ticks.isMultiple(of: ActiveGroups.fullPassInterval) ? shard.replicaGroups : touched(by: output)
+        ticks += 1
+        unapplied = groups.filter { shard.replicaState(of: $0).map { $0.applied < $0.lastIndex } ?? false }
+        return groups
+    }
+
+    private func touched(by output: ShardOutput) -> [GroupID] {
+        var groups = Set(unapplied)
+        for record in output.records { groups.insert(record.group) }
+        for change in output.leaderChanges { groups.insert(change.group) }
+        for case .snapshotInstalled(let group, _, _) in output.events { groups.insert(group) }
+        for (_, payload) in output.payloads {
+            for item in PeerPayloadItem.items(of: payload) { groups.insert(item.group) }
+        }
+        return groups.sorted()
+    }
+}

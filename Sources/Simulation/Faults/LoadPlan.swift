@@ -1,0 +1,34 @@
+import Primitives
+import Replication
+
+/// How slow the processors of a run are, and how many idle queues they host.
+struct LoadPlan {
+    /// The time that a loop needs for one peer message, log record or change of leader. A real core needs about 20 µs.
+    var workCost = Interval.zero
+    var idleQueues = 0
+}
+
+extension FaultPlan {
+    /// Draws the plan of a run, and adapts it to the run's options.
+    init(_ options: SimulationOptions, _ random: inout SeededRandom) {
+        self.init(&random, plant: options.plant)
+        if let scenario = options.scenario {
+            prepare(for: scenario, seed: options.seed)
+        } else if options.leaderKills > 0 {
+            prepareForScript()
+        } else if options.plant == nil {
+            drawLoad(seed: options.seed)
+        }
+        load.idleQueues = options.idleQueues ?? load.idleQueues
+        load.workCost = options.workCost ?? load.workCost
+    }
+
+    /// No planted bug needs these conditions, so they have their own generator and leave the other draws alone.
+    private mutating func drawLoad(seed: UInt64) {
+        var random = SeededRandom(seed: seed ^ 0x10AD_5EED)
+        if random.oneIn(3) { load.workCost = .microseconds(1 + random.next(below: 40)) }
+        if random.oneIn(6) && !disks.losesEntries { load.idleQueues = 8 + Int(random.next(below: 24)) }
+        if random.oneIn(3) { connectionDrop = .milliseconds(2_000 + random.next(below: 13_000)) }
+        if !random.oneIn(4) { shard.leaderReturnDelay = .milliseconds(500 + random.next(below: 2_500)) }
+    }
+}

@@ -1,0 +1,37 @@
+import MQTTStore
+import Primitives
+
+/// Checks that the session of `SleepingDevice` ends with the first entry whose time is past its expiry interval.
+///
+/// It goes by the timestamps of committed entries, so it also holds when the clocks jump.
+struct SessionExpiryModel {
+    /// The number of sessions that have expired.
+    private(set) var expiries = 0
+    /// The store's number of the present session.
+    private(set) var session: UInt64?
+    /// In milliseconds; nil while the client is connected.
+    private var deadline: UInt64?
+    private var time = WallTime.zero
+
+    /// Follows an entry that `machine` has just applied, and describes the rule that it broke, if any.
+    mutating func follow(_ entry: Entry, _ machine: StoreMachine) -> String? {
+        time = max(time, entry.header.timestamp)
+        let number = machine.queues.sessions.clients[Bytes(SleepingDevice.name)]
+        if session != nil {
+            let isDue = deadline.map { $0 <= time.milliseconds } ?? false
+            if isDue && number == session { return "the session outlives its expiry interval" }
+            if !isDue && number != session { return "the session ends before its expiry interval" }
+            if isDue { expiries += 1 }
+        }
+        session = number
+        guard let stored = number.flatMap({ machine.queues.sessions[$0] }), stored.connection == nil else {
+            deadline = nil
+            return nil
+        }
+        // One entry can both connect and disconnect the client, which restarts the interval.
+        if deadline == nil || stored.since == time {
+            deadline = time.milliseconds + 1_000 * UInt64(SleepingDevice.expirySeconds)
+        }
+        return nil
+    }
+}

@@ -1,0 +1,126 @@
+import PeerLink
+import Primitives
+import Replication
+
+/// Scenarios that bound the number and the duration of elections.
+struct ElectionScenarios {
+    private static let overload = "overload ends"
+    /// The units of work that a node may spend on each group until all have a leader. An election takes about 15.
+    private static let workPerGroup: UInt64 = 60
+
+    let script: Script
+    private var simulation: Simulation { script.simulation }
+    private var elections: UInt64 { simulation.checker.totals.elections }
+
+    // MARK: Many groups
+
+    func restartAllNodes() throws {
+        let queue = try ScriptedQueue(script)
+        try requireRecovery {
+            for node in simulation.nodes { script.kill(node) }
+            for node in simulation.nodes {
+                try script.sleep(simulation.some(.milliseconds(20), .milliseconds(300)))
+                simulation.start(node)
+            }
+        }
+        try queue.publish(through: NodeID(1))
+    }
+
+    /// Pauses a node that many groups need for their majority, because another one is down.
+    func pauseSurvivor() throws {
+        let queue = try ScriptedQueue(script)
+        try requireRecovery { script.kill(NodeID(3)) }
+        try queue.publish(through: NodeID(1))
+        try requireRecovery {
+            try script.process(NodeID(2)).pause(for: .milliseconds(500))
+            try script.sleep(.milliseconds(500))
+            // A queue with a client must not wait for the elections of all idle ones.
+            try queue.publish(through: NodeID(1), invariant: Self.overload, within: .seconds(2) + work(perGroup: 4))
+        }
+        try requireRecovery { simulation.start(NodeID(3)) }
+    }
+
+    /// The time that a node needs to spend so many units of work on each of its replicas.
+    private func work(perGroup units: UInt64) -> Interval {
+        simulation.plan.load.workCost * units * UInt64(3 * simulation.plan.load.idleQueues / simulation.size)
+    }
+
+    /// Requires that all groups find a lasting leader after a fault, with at most two elections each on average.
+    private func requireRecovery(from fault: () throws -> Void) throws {
+        let before = elections
+        let groups = UInt64(simulation.expectedGroups.count)
+        try fault()
+        var lastTrouble = simulation.now
+        try script.wait(
+            "all groups have a leader, and no running node is suspected", invariant: Self.overload,
+            within: .seconds(5) + work(perGroup: Self.workPerGroup), step: .milliseconds(250)
+        ) {
+            try script.require(
+                elections - before <= 2 * groups, invariant: Self.overload,
+                "\(elections - before) elections in \(groups) groups")
+            let running = simulation.processes
+            let areInContact = running.allSatisfy { one in running.allSatisfy { $0 === one || one.shard.isUp($0.node) }
+            }
+            if !areInContact || simulation.leaderlessGroup != nil { lastTrouble = simulation.now }
+            return simulation.now - lastTrouble >= .seconds(2)
+        }
+    }
+
+    // MARK: Short faults
+
+    private enum ShortFault: CaseIterable {
+        case partition, pause, loopStall, diskStall
+    }
+
+    /// Injects each kind of fault for less than half the failure timeout: on a leader, and on both of its followers.
+    func injectShortFaults() throws {
+        let queue = try ScriptedQueue(script)
+        let duration = simulation.options.liveness.minimumSilence * 45 / 100
+        try script.wait("all leaders are the preferred ones") { simulation.misplacedQueue == nil }
+        let (leader, followers) = try script.roles(in: queue.group)
+        for fault in ShortFault.allCases {
+            for victims in [[leader], followers] {
+                let before = try terms(on: leader)
+                for node in victims { try inject(fault, on: node, for: duration) }
+                simulation.coverage.add(.shortFault)
+                let end = simulation.now + duration + .seconds(1)
+                try queue.publish(through: leader)
+                try script.sleep(end - simulation.now)
+                try script.require(
+                    terms(on: leader).allSatisfy { before[$0.key] ?? $0.value == $0.value },
+                    invariant: "short faults cause no election",
+                    "a \(fault) of \(duration.nanoseconds / 1_000_000) ms on \(victims) began a new term")
+            }
+        }
+    }
+
+    private func terms(on node: NodeID) throws -> [GroupID: Term] {
+        var terms: [GroupID: Term] = [:]
+        for group in simulation.expectedGroups { terms[group] = try script.state(of: group, on: node).term }
+        return terms
+    }
+
+    private func inject(_ fault: ShortFault, on node: NodeID, for duration: Interval) throws {
+        let process = try script.process(node)
+        switch fault {
+        case .partition: simulation.cut(process.peers.flatMap { [(node, $0), ($0, node)] }, for: duration)
+        case .pause: process.pause(for: duration)
+        case .loopStall: process.stall(for: duration)
+        case .diskStall: process.diskStalledUntil = simulation.now + duration
+        }
+    }
+
+    // MARK: Preferred leaders
+
+    /// Moves a leadership long after any node came up. The final phase requires that it returns.
+    func misplaceLeader() throws {
+        let group = try ScriptedQueue(script).group
+        try script.sleep(simulation.plan.shard.leaderReturnDelay + .seconds(2))
+        let (leader, others) = try script.roles(in: group)
+        let process = try script.process(leader)
+        process.shard.workers.run(for: group) { $0.inspector.transfer(group, to: others[0]) }
+        process.setNeedsFlush()
+        try script.wait("another node leads", step: .microseconds(200)) { simulation.leader(of: group) == others[0] }
+        simulation.coverage.add(.misplacedLeader)
+    }
+}

@@ -1,0 +1,125 @@
+import LogStore
+import Primitives
+import Raft
+import Replication
+import Topology
+
+/// Scenarios in which a fault hits a member that is catching up or joining.
+struct MemberScenarios {
+    /// Shorter than any sync or round trip.
+    private static let fineStep = Interval.microseconds(20)
+
+    let script: Script
+    private var simulation: Simulation { script.simulation }
+    private let follower = NodeID(3)
+
+    init(script: Script) { self.script = script }
+
+    // MARK: Snapshot transfers
+
+    /// A majority needs a replica whose snapshot transfer a crash has interrupted: first one whose log was empty, and
+    /// then one with older entries.
+    func electAfterInterruptedTransfers() throws {
+        script.kill(follower)
+        let queue = try ScriptedQueue(script)
+        for _ in 1...2 {
+            try interruptTransfer(of: queue)
+            let leader = try script.roles(in: queue.group).leader
+            script.kill(leader)
+            simulation.start(follower)
+            try queue.publish(through: follower)
+            simulation.start(leader)
+            try script.settle()
+        }
+    }
+
+    /// The only disk that is left was receiving a snapshot.
+    func loseMajorityDuringTransfer() throws {
+        let queue = try ScriptedQueue(script)
+        try queue.publish(through: follower)
+        try interruptTransfer(of: queue)
+        try loseAll(except: follower)
+        simulation.coverage.add(.survivorInTransfer)
+    }
+
+    /// Lets the follower fall behind the others' snapshots, and kills it when it has stored a part of one.
+    private func interruptTransfer(of queue: ScriptedQueue) throws {
+        script.kill(follower)
+        let bytes = 4 * simulation.plan.shard.snapshotThreshold
+        try queue.fill(bytes: bytes, through: NodeID(1))
+        try queue.purge(through: NodeID(1))
+        try queue.fill(bytes: bytes, through: NodeID(1))
+        simulation.start(follower)
+        let disk = simulation.disk(of: follower)
+        var inspectedFrame: UInt64 = 0
+        try script.wait("a part of a snapshot is stored", within: .seconds(5), step: Self.fineStep) {
+            guard let frame = simulation.process(follower)?.log.lastFrame, frame != inspectedFrame else { return false }
+            inspectedFrame = frame
+            let groups = (try? StoreInspection(disk: disk).contents())?.groups.map(\.recovered) ?? []
+            return groups.contains { $0.group == queue.group && $0.hasPartOfTransfer }
+        }
+        script.kill(follower)
+    }
+
+    // MARK: Changes of members
+
+    /// The only disk that is left has newer members in a queue's log than in its metadata.
+    func loseMajorityDuringMove() throws {
+        let (metadataLeader, nodes) = try script.roles(in: .topology)
+        let queue = try ScriptedQueue(script, members: Array(nodes[...2]))
+        let survivor = nodes[1]
+        try queue.publish(through: survivor)
+        script.cut(metadataLeader, survivor)
+        _ = try script.process(metadataLeader)
+            .propose(.setQueueMembers(queue.record.id, [nodes[0], survivor, nodes[3]], preferredLeader: nodes[0]))
+        try script.wait("the survivor has stored the new members", step: .milliseconds(1)) {
+            let state = try script.state(of: queue.group, on: survivor)
+            return try state.durable >= state.configurationIndex
+                && member(nodes[3], of: queue.group, on: survivor)?.role == .voter
+        }
+        if try script.process(survivor).shard.topology.queue(group: queue.group)?.members == queue.record.members {
+            simulation.coverage.add(.survivorAheadOfMetadata)
+        }
+        try loseAll(except: survivor)
+    }
+
+    /// An empty replica joins a group with a short log. Its leader must not be reported safe to stop while only its own
+    /// log has the promotion.
+    func checkQuorumDuringPromotion() throws {
+        let group = try ScriptedQueue(script).group
+        try script.settle()
+        let (leader, others) = try script.roles(in: group)
+        simulation.replaceDisk(of: others[0])
+        simulation.start(others[0])
+        try script.wait("the new replica is promoted", step: Self.fineStep) {
+            let member = try member(others[0], of: group, on: leader)
+            return member?.role == .voter && member?.store == simulation.volume(of: others[0]).store
+        }
+        let state = try script.state(of: group, on: leader)
+        if state.configurationIndex > state.commit { simulation.coverage.add(.uncommittedPromotion) }
+        try script.require(
+            script.process(leader).shard.readiness.groupsThatNeedThisNode(apart: [:]).contains(group),
+            invariant: "check quorum", "\(leader) may stop although a promotion in \(group) is not committed")
+    }
+
+    private func member(_ member: NodeID, of group: GroupID, on node: NodeID) throws -> GroupDescriptor.Member? {
+        try script.inspector(of: group, on: node).configurations(of: group).last?.descriptor.member(member)
+    }
+
+    private func loseAll(except survivor: NodeID) throws {
+        simulation.loseAll(except: [survivor])
+        try script.require(simulation.coverage[.majorityLoss] > 0, "the metadata of \(survivor) cannot be recovered")
+        simulation.network.healAll()
+        simulation.keptDown = []
+        for node in simulation.nodes { simulation.start(node) }
+        try script.settle()
+    }
+}
+
+extension RecoveredGroup {
+    /// Whether a snapshot transfer has begun to write to this log, and has not ended.
+    var hasPartOfTransfer: Bool {
+        guard let note = configuration.flatMap({ try? ReplicaNote(decoding: $0) }) else { return false }
+        return note.doubt.transferredThrough > snapshot?.index ?? .zero
+    }
+}

@@ -1,0 +1,47 @@
+import Primitives
+import Replication
+import Topology
+
+/// Scenarios in which two followers lose contact, while both reach their leader.
+struct NetworkScenarios {
+    /// The time within which a node must have replaced a connection whose packets are dropped.
+    private static let detectionLimit = Interval.seconds(5)
+    private static let failoverLimit = Interval.seconds(1)
+
+    let script: Script
+    private var simulation: Simulation { script.simulation }
+
+    /// Drops the connection that would carry a queue's votes, and kills the leader: some time later, and then at once.
+    func dropConnection() throws {
+        let queue = try ScriptedQueue(script)
+        for delay in [Self.detectionLimit, .zero] {
+            try script.settle()
+            let (leader, others) = try script.roles(in: queue.group)
+            let shard = try script.process(others[0]).shard(of: queue.group).number
+            simulation.network.dropConnection(others[0], others[1], shard: shard)
+            try script.sleep(delay)
+            script.kill(leader)
+            let limit = Self.failoverLimit + (delay == .zero ? Self.detectionLimit : .zero)
+            try queue.publish(through: others[0], invariant: "bounded failover", within: limit)
+            simulation.start(leader)
+        }
+    }
+
+    /// Two nodes hear of each other's subscriptions only through the MQTT store's leader, and one of them late.
+    func separateMQTTGateways() throws {
+        try script.wait("MQTT messages flow") { simulation.coverage[.mqttDelivery] > 0 }
+        let store = try script.unwrap(simulation.checker.topology.queues.first(where: \.isMQTTStore), "MQTT store")
+        let usualDelay = simulation.plan.latency + simulation.plan.jitter
+        for late in 0...1 {
+            let (leader, others) = try script.roles(in: store.group)
+            script.cut(others[0], others[1])
+            simulation.network.setSlowness(
+                Interval.milliseconds(50).nanoseconds / usualDelay.nanoseconds, leader, others[late])
+            try script.sleep(.seconds(1))
+            let before = simulation.mqtt?.news ?? 0
+            try script.sleep(.seconds(3))
+            simulation.coverage.add(.mqttAcrossCut, UInt64((simulation.mqtt?.news ?? 0) - before))
+            simulation.network.healAll()
+        }
+    }
+}

@@ -1,0 +1,95 @@
+import PeerLink
+import Primitives
+import Replication
+
+/// A scripted sequence of faults, which takes the place of the random ones.
+///
+/// The seed still decides the timing and the clients' operations. A run fails unless it reaches the scenario's `goal`.
+package enum Scenario: String, CaseIterable, Sendable {
+    case massRestart = "mass-restart"
+    case massPause = "mass-pause"
+    case droppedConnection = "dropped-connection"
+    case shortFaults = "short-faults"
+    case misplacedLeader = "misplaced-leader"
+    case damagedLeader = "damaged-leader"
+    case interruptedTransfer = "interrupted-transfer"
+    case survivorInTransfer = "survivor-in-transfer"
+    case survivorAheadOfMetadata = "survivor-ahead-of-metadata"
+    case uncommittedPromotion = "uncommitted-promotion"
+    case unreadableSegment = "unreadable-segment"
+    case trimmedStream = "trimmed-stream"
+    case mqttCutLink = "mqtt-cut-link"
+
+    /// The coverage point that shows that a run has produced the intended situation.
+    package var goal: CoveragePoint {
+        switch self {
+        case .massRestart, .massPause: .overloadedLoop
+        case .droppedConnection: .droppedConnection
+        case .shortFaults: .shortFault
+        case .misplacedLeader: .misplacedLeader
+        case .damagedLeader: .damagedLeader
+        case .interruptedTransfer: .interruptedTransfer
+        case .survivorInTransfer: .survivorInTransfer
+        case .survivorAheadOfMetadata: .survivorAheadOfMetadata
+        case .uncommittedPromotion: .uncommittedPromotion
+        case .unreadableSegment: .unreadableSegment
+        case .trimmedStream: .trimAfterSnapshot
+        case .mqttCutLink: .mqttAcrossCut
+        }
+    }
+
+    func play(_ script: Script) throws {
+        switch self {
+        case .massRestart: try ElectionScenarios(script: script).restartAllNodes()
+        case .massPause: try ElectionScenarios(script: script).pauseSurvivor()
+        case .shortFaults: try ElectionScenarios(script: script).injectShortFaults()
+        case .misplacedLeader: try ElectionScenarios(script: script).misplaceLeader()
+        case .droppedConnection: try NetworkScenarios(script: script).dropConnection()
+        case .mqttCutLink: try NetworkScenarios(script: script).separateMQTTGateways()
+        case .damagedLeader: try StorageScenarios(script: script).damageLeader()
+        case .unreadableSegment: try StorageScenarios(script: script).retireUnreadableSegments()
+        case .trimmedStream: try StorageScenarios(script: script).restartAfterTrim()
+        case .interruptedTransfer: try MemberScenarios(script: script).electAfterInterruptedTransfers()
+        case .survivorInTransfer: try MemberScenarios(script: script).loseMajorityDuringTransfer()
+        case .survivorAheadOfMetadata: try MemberScenarios(script: script).loseMajorityDuringMove()
+        case .uncommittedPromotion: try MemberScenarios(script: script).checkQuorumDuringPromotion()
+        }
+    }
+}
+
+extension FaultPlan {
+    /// Sets the server's default limits and a light load, and then what the scenario needs.
+    mutating func prepare(for scenario: Scenario, seed: UInt64) {
+        prepareForScript()
+        nodes = 3
+        queues = 1
+        habits = []
+        policies = nil
+        hasPair = false
+        hasMoves = false
+        clocks = ClockFaults()
+        largestPadding = 256
+        backedUpBytes = PeerLinkLimits().backedUpBytes
+        shard = ShardConfiguration()
+        shard.snapshotThreshold = 32 << 10
+        switch scenario {
+        case .massRestart, .massPause:
+            nodes = seed.isMultiple(of: 2) ? 3 : 5
+            load = LoadPlan(workCost: .microseconds(400), idleQueues: 400 * nodes)
+            operation = operation * 4
+        case .damagedLeader: shard.cacheLimit = 8 << 10
+        case .interruptedTransfer: shard.readAhead = 4 << 10
+        case .survivorInTransfer:
+            shard.readAhead = 4 << 10
+            // The checker keeps the entries that it needs to rewind only in plans with this fault.
+            disks.majority = .seconds(1)
+        case .survivorAheadOfMetadata:
+            nodes = 5
+            disks.majority = .seconds(1)
+        case .trimmedStream: shard.snapshotThreshold = 8 << 10
+        case .droppedConnection, .misplacedLeader, .uncommittedPromotion, .unreadableSegment, .mqttCutLink,
+            .shortFaults:
+            break
+        }
+    }
+}

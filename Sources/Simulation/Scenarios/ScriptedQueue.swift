@@ -1,0 +1,85 @@
+import AMQP
+import Primitives
+import QuorumQueue
+import Topology
+
+/// A queue that only a scenario uses. The other clients drain it in the final phase.
+struct ScriptedQueue {
+    static let name = "scripted"
+    static let messageSize = 1_024
+
+    private let script: Script
+    let record: QueueRecord
+    var group: GroupID { record.group }
+
+    /// Declares the queue. The first member is its preferred leader.
+    init(_ script: Script, members: [NodeID] = [NodeID(1), NodeID(2), NodeID(3)]) throws {
+        self.script = script
+        let simulation = script.simulation
+        let declaration = QueueDeclaration(
+            vhost: "/", name: ScriptedQueue.name, durable: true, autoDelete: false,
+            arguments: ["x-delivery-limit": .int(-1)],
+            placement: .quorum(members: members.sorted(), preferredLeader: members[0]))
+        _ = try script.process(members[0]).propose(.declareQueue(declaration))
+        try script.wait("all nodes know the queue") {
+            simulation.processes.allSatisfy { $0.broker.oldestTopology.queue(ScriptedQueue.name, vhost: "/") != nil }
+        }
+        record = try script.unwrap(simulation.checker.topology.queue(ScriptedQueue.name, vhost: "/"), "queue")
+    }
+
+    /// Requires that a client of `node` gets its messages confirmed in time.
+    func publish(
+        _ count: Int = 1, through node: NodeID, invariant: String = "liveness", within limit: Interval = .seconds(10)
+    ) throws {
+        let checker: Checker = script.simulation.checker
+        try use(node, "a client of \(node) gets confirms", invariant: invariant, within: limit) { channel, done in
+            let client = SimulatedAMQPClient(channel)
+            var unconfirmed = count
+            client.onEvent = { event in
+                guard case .answered(let messages, true) = event else { return }
+                for message in messages { checker.confirmed(message) }
+                unconfirmed -= messages.count
+                if unconfirmed == 0 { done() }
+            }
+            let publisher = checker.newPublisher(of: group)
+            for _ in 0..<count {
+                let stamp = checker.newMessage(publisher, PublishOptions())
+                var message = OutgoingMessage(stamp, exchange: "", routingKey: ScriptedQueue.name)
+                message.size = ScriptedQueue.messageSize
+                client.publish(message)
+            }
+        }
+    }
+
+    /// Publishes about `bytes`, in many small entries.
+    func fill(bytes: Int, through node: NodeID) throws {
+        for _ in 0..<bytes / ScriptedQueue.messageSize / 4 { try publish(4, through: node) }
+    }
+
+    func purge(through node: NodeID) throws {
+        try use(node, "the queue is purged", invariant: "liveness", within: .seconds(10)) { channel, done in
+            channel.ask(.queuePurge(QueuePurge(queue: ScriptedQueue.name))) { _ in done() }
+        }
+    }
+
+    /// Runs `body` with a new channel as soon as the node serves clients, and waits until it reports that it is done.
+    private func use(
+        _ node: NodeID, _ aim: String, invariant: String, within limit: Interval,
+        _ body: @escaping (SimulatedChannel, _ done: @escaping () -> Void) -> Void
+    ) throws {
+        var hasBegun = false
+        var isDone = false
+        try script.wait(aim, invariant: invariant, within: limit) {
+            guard !hasBegun, let process = script.simulation.process(node) else { return isDone }
+            process.loop(after: .zero) { [unowned process] in
+                guard !hasBegun, let channel = process.clients.openChannel() else { return }
+                hasBegun = true
+                body(channel) {
+                    isDone = true
+                    channel.close {}
+                }
+            }
+            return false
+        }
+    }
+}

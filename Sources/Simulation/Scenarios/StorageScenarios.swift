@@ -1,0 +1,94 @@
+import LogStore
+import Primitives
+import Replication
+import StreamLog
+import Topology
+
+/// Scenarios in which a node cannot read something that it has stored.
+struct StorageScenarios {
+    let script: Script
+    private var simulation: Simulation { script.simulation }
+
+    /// A leader cannot read an applied entry that one follower lacks, and is cut off from the follower that has it.
+    func damageLeader() throws {
+        let invariant = "a damaged leader gives way"
+        let queue = try ScriptedQueue(script)
+        try queue.publish(through: NodeID(1))
+        try script.settle()
+        let (leader, others) = try script.roles(in: queue.group)
+        let lagging = others[Int(simulation.options.seed % 2)]
+        script.kill(lagging)
+        try queue.publish(through: leader)
+        let entry = try newestMessages(of: queue, on: leader)
+        // The later entries push it out of the cache.
+        try queue.fill(bytes: 3 * simulation.plan.shard.cacheLimit, through: leader)
+        DiskDamage(simulation, on: leader).makeUnreadable(entry)
+        let term = try script.state(of: queue.group, on: leader).term
+        simulation.start(lagging)
+        for node in others where node != lagging { script.cut(leader, node) }
+        try queue.publish(through: lagging, invariant: invariant, within: .seconds(5))
+        let wins = simulation.checker.leaders.count {
+            $0.key.group == queue.group && $0.key.term > term && $0.value == leader
+        }
+        try script.require(wins <= 1, invariant: invariant, "\(leader) was elected \(wins) more times")
+    }
+
+    /// A file with an unreadable sector must not be recycled: a log that ended there would seem to lack records.
+    func retireUnreadableSegments() throws {
+        let queue = try ScriptedQueue(script)
+        let node = NodeID(2)
+        let disk = simulation.disk(of: node)
+        let segmentSize = try script.process(node).log.configuration.segmentSize
+        for _ in 1...3 {
+            try queue.fill(bytes: segmentSize / 2, through: node)
+            let entry = try newestMessages(of: queue, on: node)
+            let file = try script.unwrap(disk.find(FaultAtlas.name(of: entry.segment)), "segment file")
+            DiskDamage(simulation, on: node).makeUnreadable(entry)
+            try script.wait("the segment is retired") {
+                try queue.purge(through: node)
+                try queue.fill(bytes: segmentSize / 8, through: node)
+                return !simulation.atlas(of: node).segments.contains { $0.number == entry.segment }
+            }
+            simulation.coverage.add(.unreadableSegment)
+            let kept = ((try? disk.list()) ?? []).filter { disk.find($0) == file }
+            try script.require(kept.isEmpty, invariant: "log store", "\(node) keeps an unreadable file as \(kept)")
+        }
+    }
+
+    /// Returns the location of the newest entry that holds a message, once a later frame attests it.
+    private func newestMessages(of queue: ScriptedQueue, on node: NodeID) throws -> EntryLocation {
+        try script.sleep(.milliseconds(300))
+        let locations = try script.inspector(of: queue.group, on: node).locations(of: queue.group)
+        let large = locations.filter { Int($0.length) >= ScriptedQueue.messageSize }
+        return try script.unwrap(large.max { $0.index < $1.index }, "entry with a message")
+    }
+
+    /// A restarted leader has deleted records that its snapshot still names, and needs for its quorum a follower that
+    /// has to install that snapshot.
+    func restartAfterTrim() throws {
+        try script.wait("retention applies") { simulation.coverage[.streamTrim] > 0 }
+        let group = try script.unwrap(simulation.checker.topology.queue("stream-1", vhost: "/"), "stream").group
+        let (leader, others) = try script.roles(in: group)
+        let lastOfFollower = try script.state(of: group, on: others[0]).lastIndex
+        script.kill(others[0])
+        var snapshot = LogIndex.zero
+        var firstOffset = UInt64.max
+        try script.wait("a file is deleted after a snapshot", within: .seconds(120), step: .milliseconds(2)) {
+            let base = try script.inspector(of: group, on: leader).base(of: group)
+            if base != snapshot, base > lastOfFollower, let model = simulation.streams?.checker.models[group] {
+                snapshot = base
+                firstOffset = model.status.firstOffset
+            }
+            let files = ((try? simulation.disk(of: leader).list()) ?? []).compactMap { StreamFileName($0) }
+            return files.filter { $0.group == group }.map(\.firstOffset).min() ?? 0 > firstOffset
+        }
+        simulation.coverage.add(.trimAfterSnapshot)
+        script.kill(leader)
+        script.kill(others[1])
+        simulation.start(leader)
+        simulation.start(others[0])
+        try script.wait("two nodes serve the stream", invariant: "liveness", within: .seconds(8)) {
+            simulation.leader(of: group) != nil
+        }
+    }
+}

@@ -1,0 +1,20 @@
+package import ArgumentParser
+
+/// The name of one of the simulator's scripted scenarios.
+package struct ScenarioName: ExpressibleByArgument, Sendable {
+    /// The names for help and shell completion. `SimulationTests` checks them against the simulator's scenarios.
+    package static let allValueStrings = [
+        "mass-restart", "mass-pause", "dropped-connection", "short-faults", "misplaced-leader", "damaged-leader",
+        "interrupted-transfer", "survivor-in-transfer", "survivor-ahead-of-metadata", "uncommitted-promotion",
+        "unreadable-segment", "trimmed-stream", "mqtt-cut-link",
+    ]
+
+    package static var defaultCompletionKind: CompletionKind { .list(allValueStrings) }
+
+    package let text: String
+
+    package init?(argument: String) {
+        guard ScenarioName.allValueStrings.contains(argument) else { return nil }
+        text = argument
+    }
+}
