@@ -147,3 +147,19 @@ def test_lanes_hold_every_test_file_once(lanes):
     assert {run[0] for run in runs} == {str(lane + 1) for lane in range(lanes)}
     # Two lanes on the host's network would use the same ports.
     assert {run[0] for run in runs if run[2] == "host"} == {"1"}
+
+
+def test_only_unlisted_skips_are_reported(tmp_path):
+    folder = tmp_path / "Tests/Chaos"
+    folder.mkdir(parents=True)
+    for name in ["test_upgrade.py", "test_other.py"]:
+        (folder / name).write_text("import pytest\ndef test_runs(): pass\ndef test_skips(): pytest.skip('no tool')\n")
+    subprocess.run(
+        [sys.executable, "-m", "pytest", "--rootdir", ".", "--junitxml", "report.xml", "-o", "junit_family=xunit1"],
+        cwd=tmp_path, capture_output=True, check=True)
+    (tmp_path / "unit").write_text(
+        '✔ Test skipped() passed after 0.1 seconds.\n➜ Test plain() skipped.\n➜ Suite Slow skipped: "too slow"\n')
+    found = subprocess.check_output(
+        [sys.executable, ROOT / "Tests/Lanes/skips.py", "report.xml", "unit"], cwd=tmp_path, text=True)
+    assert found.splitlines() == [
+        "Tests/Chaos/test_other.py::test_skips: no tool", "plain(): no reason given", 'Slow: "too slow"']
