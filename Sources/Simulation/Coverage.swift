@@ -74,6 +74,7 @@ package enum CoveragePoint: String, CaseIterable, Sendable {
     case amqp10Error = "AMQP 1.0 links, sessions and connections that the broker ended"
     case overloadedLoop = "tasks of overloaded loops"
     case droppedConnection = "connections whose packets were dropped"
+    case silentConnection = "silent connections that a watchdog reset"
     case shortFault = "faults shorter than half the failure timeout"
     case misplacedLeader = "leaderships moved away from the preferred node"
     case damagedLeader = "damaged entries met by a leader"

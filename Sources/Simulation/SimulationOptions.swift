@@ -50,7 +50,7 @@ package struct SimulationOptions: Sendable {
         self.hasAMQP10 = hasAMQP10 || plant?.needsAMQP10 == true
         self.leaderKills = leaderKills
         self.shards = shards
-        self.scenario = scenario
+        self.scenario = scenario ?? plant?.scenario
         self.idleQueues = idleQueues
         self.workCost = workCost
         self.traceLine = traceLine

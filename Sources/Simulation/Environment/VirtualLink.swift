@@ -29,6 +29,8 @@ final class VirtualLink {
     var isBackedUp = [false, false]
     /// The connections whose packets are dropped in both directions. The main one has number 0.
     var dropped: Set<Int> = []
+    /// By end and connection, the number of payloads and pings that have arrived.
+    var arrivals: [[Int: UInt64]] = [[:], [:]]
     let began: Instant
 
     init(_ lower: SimulatedProcess, _ upper: SimulatedProcess) {
@@ -44,6 +46,9 @@ final class VirtualLink {
         guard !ends[0].workers.isEmpty, ends[0].workers.count == ends[1].workers.count else { return nil }
         return PeerRoute(peer: other(than: process).identity, attempt: began.nanoseconds)
     }
+
+    /// The numbers of the link's connections.
+    var connections: ClosedRange<Int> { 0...connection(of: ends[0].workers.count) }
 
     /// Returns the number of the connection that carries a shard's payloads.
     func connection(of shard: Int) -> Int { route(of: ends[0]) == nil ? 0 : shard }

@@ -90,6 +90,12 @@ final class VirtualNetwork {
     func send(_ payload: Bytes, from sender: SimulatedProcess, shard: Int, over link: VirtualLink) {
         guard !link.isBroken else { return }
         let end = 1 - link.end(of: sender)
+        if simulation.plant == .leadershipNotClaimed {
+            for item in PeerPayloadItem.items(of: payload) where item.kind != .leadershipNews || !item.content.isEmpty {
+                forward(item.payload, to: end, shard: shard, over: link)
+            }
+            return
+        }
         let loss = simulation.plan
         guard loss.rawLoss > 0 || loss.clientLoss > 0, simulation.hasFaults else {
             return forward(payload, to: end, shard: shard, over: link)
@@ -113,6 +119,11 @@ final class VirtualNetwork {
             default: straggle(item.payload, to: end, shard: shard, over: link)
             }
         }
+    }
+
+    /// Sends a ping, which is an empty payload.
+    func ping(_ connection: Int, from sender: SimulatedProcess, over link: VirtualLink) {
+        if !link.isBroken { forward(Bytes(), to: 1 - link.end(of: sender), shard: connection, over: link) }
     }
 
     private func forward(_ payload: Bytes, to end: Int, shard: Int, over link: VirtualLink) {
@@ -156,6 +167,7 @@ final class VirtualNetwork {
 
     /// A message on its own, past others.
     private func straggle(_ payload: Bytes, to end: Int, shard: Int, over link: VirtualLink) {
+        guard !link.dropped.contains(link.connection(of: shard)) else { return }
         let wait = Interval(nanoseconds: random.next(below: random.oneIn(4) ? 400_000_000 : 10_000_000))
         link.ends[end].loop(after: wait) { [unowned self] in deliver(payload, end: end, shard: shard, over: link) }
     }
@@ -163,6 +175,8 @@ final class VirtualNetwork {
     private func deliver(_ payload: Bytes, end: Int, shard: Int, over link: VirtualLink) {
         guard link.isUp[end], !link.isClosed[end], !link.isBroken || link.deliversLeftovers[end] else { return }
         let receiver = link.ends[end]
+        link.arrivals[end][link.connection(of: shard), default: 0] += 1
+        guard !payload.isEmpty else { return }
         receiver.charge(forReceiving: payload)
         guard shard > 0, let route = link.route(of: receiver) else {
             return receiver.received(payload, from: link.ends[1 - end].node)

@@ -1,3 +1,4 @@
+import PeerLink
 import Primitives
 import Replication
 
@@ -19,6 +20,7 @@ extension FaultPlan {
         } else if options.plant == nil {
             drawLoad(seed: options.seed)
         }
+        if options.plant != .fixedStallLimit { shard.fit(failureTimeout: options.liveness.minimumSilence) }
         load.idleQueues = options.idleQueues ?? load.idleQueues
         load.workCost = options.workCost ?? load.workCost
     }

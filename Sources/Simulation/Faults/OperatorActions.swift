@@ -119,10 +119,7 @@ final class OperatorActions {
             process.shard.balancer.handOver(now: simulation.now)
             process.setNeedsFlush()
         }
-        process.loop(after: .seconds(6)) { [self] in
-            process.shard.balancer.revive(now: simulation.now)
-            process.setNeedsFlush()
-        }
+        process.loop(after: .seconds(6)) { process.revive() }
     }
 
     private func stopForMaintenance(_ node: NodeID) {

@@ -2,6 +2,9 @@ extension PlantedBug {
     /// The invariant that this bug violates, by the name that its check reports.
     package var invariant: String {
         switch self {
+        case .silentConnectionKept: "bounded failover"
+        case .fixedStallLimit: "short faults cause no election"
+        case .leadershipNotClaimed: "liveness"
         case .voteNotPersisted, .ackBeforeFsync, .damageCut, .overwrittenWriteCounts,
             .snapshotAckBeforeFsync, .termNotPersisted, .relocationBeforeFsync:
             "durable ⊇ acknowledged"

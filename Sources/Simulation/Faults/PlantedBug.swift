@@ -59,6 +59,12 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case unverifiedCommit = "unverified-commit"
     /// Votes are granted without a look at the candidate's log.
     case blindVote = "blind-vote"
+    /// A data connection is kept although its watchdog finds it silent.
+    case silentConnectionKept = "silent-connection-kept"
+    /// A leader steps down after a second without progress, whatever the failure timeout is.
+    case fixedStallLimit = "fixed-stall-limit"
+    /// A preferred leader's requests for its leaderships are never sent.
+    case leadershipNotClaimed = "leadership-not-claimed"
     /// An append joins an entry whose term is another.
     case blindAppend = "blind-append"
     /// Leadership goes to whoever has not the whole log, by votes that trust the old leader.

@@ -89,7 +89,7 @@ extension Simulation {
     /// The process ends in order, as far as that goes: it hands over what it leads first.
     private func stop(_ process: SimulatedProcess, patience: Int) {
         process.loop(after: .milliseconds(20)) { [unowned self] in
-            guard hasFaults else { return }
+            guard hasFaults else { return process.revive() }
             guard process.shard.balancer.ledGroups > 0, patience > 0 else {
                 coverage.add(.orderlyStop)
                 return crash(process.node, isMachine: false)

@@ -129,6 +129,7 @@ extension SimulatedProcess {
         link.isUp[end] = true
         links[far.node] = link
         simulation.trace.note(node, "link up", UInt64(far.node.rawValue), 0)
+        for connection in link.connections { schedule(ConnectionWatchdog(), for: connection, of: link) }
         meet(far)
         watch { $0.connected(far.node, far.shard.incarnation, now: now, into: &$1) }
         if formation != nil {
@@ -142,6 +143,23 @@ extension SimulatedProcess {
         shard.workers.linkOpened(to: far.node, route: link.route(of: self))
         shard.linkUp(far.identity, knowing: simulation.plan.featureLevel, now: now)
         setNeedsFlush()
+    }
+
+    /// Pings a connection and resets the link when it is silent, as `PeerChannelHandler` does.
+    private func schedule(_ watchdog: ConnectionWatchdog, for connection: Int, of link: VirtualLink) {
+        loop(after: ConnectionWatchdog.interval) { [unowned self] in
+            let end = link.end(of: self)
+            guard !link.isClosed[end] else { return }
+            var watchdog = watchdog
+            let isResponsive = liveness.isResponsive(link.other(than: self).node, now: now)
+            let isSilent = watchdog.tick(received: link.arrivals[end][connection] ?? 0, isPeerResponsive: isResponsive)
+            if isSilent && simulation.plant != .silentConnectionKept {
+                simulation.coverage.add(.silentConnection)
+                return simulation.network.close(link, by: end)
+            }
+            simulation.network.ping(connection, from: self, over: link)
+            schedule(watchdog, for: connection, of: link)
+        }
     }
 
     func act(on decision: Formation.Decision) {

@@ -187,6 +187,13 @@ final class SimulatedProcess {
     /// When all of the process runs again.
     var busyUntil: Instant { max(pausedUntil, loopTime.freeAt) }
 
+    /// Ends the draining of the node, as `NodeBroker` does at an operator's request.
+    func revive() {
+        shard.balancer.revive(now: now)
+        shard.balancer.reclaimLeaderships(now: now)
+        setNeedsFlush()
+    }
+
     func crash() {
         isAlive = false
         links = [:]

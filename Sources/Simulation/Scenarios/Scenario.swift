@@ -24,7 +24,7 @@ package enum Scenario: String, CaseIterable, Sendable {
     package var goal: CoveragePoint {
         switch self {
         case .massRestart, .massPause: .overloadedLoop
-        case .droppedConnection: .droppedConnection
+        case .droppedConnection: .silentConnection
         case .shortFaults: .shortFault
         case .misplacedLeader: .misplacedLeader
         case .damagedLeader: .damagedLeader
@@ -53,6 +53,18 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .survivorInTransfer: try MemberScenarios(script: script).loseMajorityDuringTransfer()
         case .survivorAheadOfMetadata: try MemberScenarios(script: script).loseMajorityDuringMove()
         case .uncommittedPromotion: try MemberScenarios(script: script).checkQuorumDuringPromotion()
+        }
+    }
+}
+
+extension PlantedBug {
+    /// The scenario that runs with this bug, if random faults do not show it.
+    var scenario: Scenario? {
+        switch self {
+        case .silentConnectionKept: .droppedConnection
+        case .fixedStallLimit: .shortFaults
+        case .leadershipNotClaimed: .misplacedLeader
+        default: nil
         }
     }
 }
