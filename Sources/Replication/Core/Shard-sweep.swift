@@ -49,7 +49,7 @@ extension Shard {
             doubts.renewTermIfDue(replica)
             if replica.snapshots.isDamaged { snapshotTaker.renew(replica) }
         }
-        logBudget.enforce()
+        logBudget.enforce(activeGroups: groups.count)
     }
 
     private func sweepLeader(_ replica: Replica, _ leadership: Leadership, _ timeouts: SweepTimeouts) {

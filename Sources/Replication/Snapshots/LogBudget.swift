@@ -24,8 +24,9 @@ package final class LogBudget {
     private static let leastGain = 512
     /// A disk alarm divides the budget by this.
     private static let alarmDivisor = 64
-    /// The work of one sweep, counted in entries. Each replica counts as `replicaWork` more.
-    private static let workLimit = 256 * replicaWork
+    /// The replicas that a small sweep examines at most.
+    private static let batchSize = 256
+    /// Examining a replica costs as much as measuring this many entries.
     private static let replicaWork = 1_000
     /// A replica that cannot take a snapshot is left out for this long.
     private static let retryDelay = Interval.milliseconds(100)
@@ -63,13 +64,16 @@ package final class LogBudget {
     func forget(_ group: GroupID) { releasable.remove(group) }
 
     /// Takes a bounded number of snapshots if the budget is exceeded. Called at the end of a sweep.
-    func enforce() {
+    ///
+    /// - Parameter activeGroups: the size of the sweep. Large sweeps are rare, so each has to release more.
+    func enforce(activeGroups: Int) {
         let share = shard.configuration.obsoleteLogLimit / shard.configuration.shards
         let limit = hasDiskAlarm ? share / Self.alarmDivisor : share
         guard isReleasing || releasable.total > limit else { return }
         let target = limit / 4 * 3
+        let workLimit = max(Self.batchSize, activeGroups / 8) * Self.replicaWork
         var work = 0
-        while releasable.total > target, work < Self.workLimit, let (group, bytes) = releasable.largest {
+        while releasable.total > target, work < workLimit, let (group, bytes) = releasable.largest {
             releasable.remove(group)
             guard let replica = shard.replicas[group] else { continue }
             work += Self.replicaWork + replica.locations.count
