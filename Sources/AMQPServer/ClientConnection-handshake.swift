@@ -25,6 +25,7 @@ extension ClientConnection {
         stage = .open
         let servesLink = capabilities.links && broker.node.topology.isEnabled(.links)
         send(.connectionOpenOk(ConnectionOpenOk(knownHosts: servesLink ? LinkFrame.capability : "")), channel: 0)
+        if gateway.isInMinority { gateway.announceMinority() }
     }
 
     private func logIn(_ attempt: (@escaping (Refusal?) -> Void) -> Void) {

@@ -14,6 +14,10 @@ package enum BrokerBug: Sendable {
     case answersAlone
     /// A node reports that it has applied a metadata change before its other event loops have.
     case reportsForMainLoop
+    /// A node sends commands to queues although its metadata lease has expired.
+    case ignoresLease
+    /// A declaration is answered while other nodes may still use a deleted queue of the same name.
+    case declaresUnfenced
     /// The STOMP adapter writes the receipt of a SEND without waiting for its confirm.
     case writesReceiptsEarly
     /// A subscription's cumulative acknowledgement also settles the deliveries of the channel's other subscriptions.

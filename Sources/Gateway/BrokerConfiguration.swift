@@ -11,6 +11,8 @@ package struct BrokerConfiguration: Sendable {
     package static let product = "Warren"
     /// `version` of the server properties: `x.y.z`, since clients parse it to tell what a RabbitMQ server can do.
     package static let version = "4.3.0"
+    /// Time a `queue.declare` waits for the leader's counts before it answers with zeros.
+    static let countsTimeout = Interval.seconds(2)
 
     /// `cluster_name` of the server properties.
     package var clusterName = Topology.defaultClusterName
@@ -34,8 +36,6 @@ package struct BrokerConfiguration: Sendable {
     /// How clients log in.
     package var logins = LoginOptions()
     package var queueDefaults = QueueDefaults()
-    /// Time a `queue.declare` waits for the leader's counts before it answers with zeros.
-    package var countsTimeout = Interval.seconds(2)
     /// Time a consume, get or purge waits for the queue's leader before its channel is closed with 541.
     package var operationTimeout = Interval.seconds(60)
     /// Bytes of frames kept back per channel while an operation of it is under way; beyond it reading stops.
@@ -50,6 +50,8 @@ package struct BrokerConfiguration: Sendable {
     package var autoAckWindow: UInt32 = 2_000
     /// Connections accepted at most, on all event loops of the node.
     package var connectionLimit = 20_000
+    /// Whether a node in a minority closes and refuses client connections instead of blocking them.
+    package var closesConnectionsInMinority = false
     /// Event loops of the node that serve clients; they share its memory.
     package var eventLoops = 1
     /// Memory and disk space at which publishers have to wait.

@@ -6,7 +6,7 @@ import Topology
 struct Flushing {
     fileprivate var dirtyConnections: [GatewayConnection] = []
     fileprivate var dirtyQueues: [QueueHandle] = []
-    /// Queues whose commands wait until the link to the leader has drained.
+    /// Queues whose commands wait until the link to the leader has drained, or the lease is renewed.
     fileprivate var heldUp: [QueueHandle] = []
     /// Connections that sent direct replies elsewhere and are not read until a link has drained.
     var waitingForLink: [GatewayConnection] = []
@@ -57,9 +57,10 @@ extension BrokerLoop {
         swap(&handles, &flushing.dirtyQueues)
         var messages: [(NodeID, ClientMessage)] = []
         swap(&messages, &flushing.spareMessages)
+        let hasLease = handles.isEmpty || lease.admitsCommands()
         for handle in handles {
             handle.isDirty = false
-            flush(handle, &messages)
+            if hasLease { flush(handle, &messages) } else { holdUp(handle) }
             handle.noteUnanswered()
             // What a new leader knows to be applied leaves the client here.
             handle.relieve()
@@ -91,10 +92,15 @@ extension BrokerLoop {
             wait(handle, deferral)
         } else if room != nil {
             handle.markDirty()
-        } else if !handle.isHeldUp {
-            handle.isHeldUp = true
-            flushing.heldUp.append(handle)
+        } else {
+            holdUp(handle)
         }
+    }
+
+    private func holdUp(_ handle: QueueHandle) {
+        guard !handle.isHeldUp else { return }
+        handle.isHeldUp = true
+        flushing.heldUp.append(handle)
     }
 
     func enlist(_ connection: GatewayConnection) {

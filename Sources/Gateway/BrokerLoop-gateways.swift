@@ -66,7 +66,7 @@ extension BrokerLoop {
                 case .toMachine:
                     let group = GroupID(try reader.readVarint())
                     try node.sendToMQTTStore(group, payload[reader.offset..<payload.count], from: sender)
-                case nil: throw .invalid("gateway payload version")
+                case .lease, nil: throw .invalid("gateway payload version")
                 }
             }
         } catch {

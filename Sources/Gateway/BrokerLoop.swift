@@ -46,6 +46,7 @@ package final class BrokerLoop {
     private(set) lazy var deadLetters = DeadLetterPublisher(self)
     private(set) lazy var notices = NoticePublisher(self)
     private(set) lazy var streams = StreamRequests(self)
+    package private(set) lazy var lease = LoopLease(self)
     package private(set) lazy var bridge: (any TopicBridge)? = configuration.topicBridge?.init(self)
     package internal(set) var tracing = Tracing()
     /// The simulator's deliberate bugs. `planted(…)` is always false in a server.
@@ -174,6 +175,7 @@ package final class BrokerLoop {
         last.sweep = now
         if isHome { tellUsage() }
         endQuestions()
+        lease.answerDeclarations()
         takeSample()
         admitBodies()
         // A link that was lost with what it had too much does not drain.
@@ -229,6 +231,8 @@ package final class BrokerLoop {
         _ clientProtocol: ClientProtocol, transport: (any ConnectionTransport)? = nil, endpoints: ConnectionEndpoints
     ) -> GatewayConnection? {
         if isShuttingDown { return nil }
+        let isRemote = transport != nil && transport?.principal == nil
+        if isRemote && lease.status.isInMinority && configuration.closesConnectionsInMinority { return nil }
         // Some more than the limit are let in to be told so.
         guard connectionCount.admit(limit: configuration.connectionLimit + BrokerLoop.connectionSpare) else {
             logger.warning(

@@ -68,8 +68,6 @@ package protocol BrokerNode: AnyObject {
 extension BrokerNode {
     package func hasEnded(_ node: NodeID) -> Bool { false }
     package func isLinked(_ node: NodeID) -> Bool { isUp(node) }
-    package func confirmMetadata(_ completion: @escaping (Bool) -> Void) { completion(true) }
-    package func sendToMQTTStore(_ group: GroupID, _ frame: Bytes, from sender: NodeID) throws(DecodingFailure) {}
     package func trace(_ trace: String, in group: GroupID) {}
     package func alarmChanged(_ alarm: NodeAlarm, isRaised: Bool) {}
 }

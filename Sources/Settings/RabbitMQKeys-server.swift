@@ -2,7 +2,7 @@ extension RabbitMQKeys {
     /// What nothing depends on, of the server itself.
     static let serverRules: [RabbitMQKeys] = [
         passedOver(
-            "a queue stays available wherever a majority of its replicas is connected",
+            "only a majority of the nodes serves clients; see cluster.close_connections_in_minority",
             keys: ["cluster_partition_handling*", "prevent_startup_if_node_was_reset"]),
         passedOver("Warren has no mirrored queues", keys: ["mirroring_*", "log.mirroring.*"]),
         passedOver(

@@ -13,6 +13,7 @@ extension ServerConfiguration {
             configuration.secretFile = value
             return value.isEmpty ? "a file" : nil
         },
+        "cluster.close_connections_in_minority": flag(\.broker.closesConnectionsInMinority),
         "cluster.failure_timeout": { configuration, value in
             guard let milliseconds = UInt64(value), 40...60_000 ~= milliseconds else {
                 return "a number of milliseconds without a unit, from 40 to 60000"

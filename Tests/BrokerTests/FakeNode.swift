@@ -95,6 +95,10 @@ final class FakeNode: BrokerNode {
 
     func sendToGateway(_ gateway: GatewayID, _ payload: Bytes) { cluster.post(payload, from: nodeID, to: gateway) }
 
+    func sendToMQTTStore(_ group: GroupID, _ frame: Bytes, from sender: NodeID) throws(DecodingFailure) {
+        preconditionFailure("a fake cluster has no MQTT stores")
+    }
+
     func isUp(_ node: NodeID) -> Bool { true }
 
     var unlinked: Set<NodeID> = []

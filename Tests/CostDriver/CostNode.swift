@@ -30,9 +30,9 @@ final class CostNode {
     /// several turns is not measured as one.
     private var newTimers: [(delay: Interval, action: () -> Void)] = []
     private var needsFlush = false
-    private var isAnnouncing = false
+    private lazy var announcer = makeAnnouncer()
     /// The node is part of the cluster.
-    private(set) var isReady = false
+    var isReady: Bool { announcer.isAnnounced }
 
     /// The connection with a peer.
     private final class Link {
@@ -112,7 +112,7 @@ final class CostNode {
     func tick() {
         shard.tick(now: cluster.now)
         broker.take(.tick(cluster.now))
-        announce()
+        announcer.announce(metadataLeader: shard.topologyLeader)
         needsFlush = true
     }
 
@@ -171,19 +171,13 @@ final class CostNode {
 
     // MARK: The node's entry in the metadata
 
-    private func announce() {
-        guard shard.topologyLeader != nil, !isAnnouncing else { return }
-        isAnnouncing = true
-        if shard.topologyLeader == nodeID {
-            let guest = UserRecord(
-                name: "guest", passwordHash: PasswordHash(password: "guest", salt: 1), tags: ["administrator"])
-            propose(.bootstrap(TopologyBootstrap(user: guest))) { _ in }
-        }
+    private func makeAnnouncer() -> NodeAnnouncer {
+        let guest = UserRecord(
+            name: "guest", passwordHash: PasswordHash(password: "guest", salt: 1), tags: ["administrator"])
         let record = NodeRecord(
             id: nodeID, name: "node\(nodeID.rawValue)", store: shard.store, peerAddress: "", clientAddress: "",
             managementAddress: "")
-        propose(.registerNode(record)) { _ in }
-        propose(.nodeIncarnation(nodeID, incarnation)) { [unowned self] _ in isReady = true }
+        return NodeAnnouncer(self, record: record, defaults: TopologyBootstrap(user: guest))
     }
 }
 
@@ -213,6 +207,13 @@ extension CostNode: BrokerNode {
     func sendToGateway(_ gateway: GatewayID, _ payload: Bytes) {
         shard.sendToGateway(of: gateway.node, loop: gateway.shard, payload)
         needsFlush = true
+    }
+
+    /// A measured cluster has no faults, and its clients wait for each change of the metadata.
+    func confirmMetadata(_ completion: @escaping (Bool) -> Void) { completion(true) }
+
+    func sendToMQTTStore(_ group: GroupID, _ frame: Bytes, from sender: NodeID) throws(DecodingFailure) {
+        preconditionFailure("a measured cluster has no MQTT stores")
     }
 
     func isUp(_ node: NodeID) -> Bool { shard.isUp(node) }

@@ -96,6 +96,10 @@ enum PeerMessages {
     }
 
     private static func gateway(_ content: Bytes) {
+        if let message = try? LeaseMessage(decoding: content) {
+            promiseRoundTrip(
+                message, "a lease message", encode: { $0.encoded() }, decode: { try LeaseMessage(decoding: $0) })
+        }
         content.withUnsafeBytes { buffer in
             var reader = ByteReader(buffer)
             guard (try? reader.read(UInt8.self)) == GatewayMessage.version else { return }

@@ -98,6 +98,7 @@ enum PeerSeeds {
                 (.leadershipNews, Bytes([UInt8](repeating: 1, count: 32))), (.logInquiry, Bytes()),
                 (.logEnds, Bytes([UInt8](repeating: 1, count: 50))), (.reachableNodes, Bytes([1, 0, 3, 0])),
                 (.storeHistories, Bytes([0, 1] + [UInt8](repeating: 1, count: 32))),
+                (.gateway, Bytes([UInt8(5)] + [UInt8](repeating: 1, count: 30))),
                 (.repair, encoded { $0.write(noop(7).bytes) }),
                 (
                     .gateway,

@@ -10,7 +10,7 @@ extension Rules {
         "QueueClient": 33,
         "RaftCore": 34,
         "ServerConfiguration": 34,
-        "SimulatedProcess": 49,
+        "SimulatedProcess": 45,
         "Simulation": 32,
     ]
 

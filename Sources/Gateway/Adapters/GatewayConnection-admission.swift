@@ -115,6 +115,7 @@ extension GatewayConnection {
     /// - Throws: if the virtual host does not exist, the user may not enter it, or a connection limit is reached.
     package func open(_ name: String) throws(Refusal) {
         guard phase == .handshake else { throw .notAllowed("the connection is already open") }
+        guard !isRefusedInMinority else { throw .unavailable(GatewayConnection.minorityReason) }
         guard !broker.isOverConnectionLimit else {
             throw .notAllowed(
                 "connection refused: node connection limit (\(broker.configuration.connectionLimit)) is reached")

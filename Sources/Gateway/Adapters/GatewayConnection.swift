@@ -162,14 +162,14 @@ package final class GatewayConnection {
         if let alarm = broker.alarms.reason { blockForAlarm(alarm, size: bodySize) }
     }
 
-    /// Whether an alarm keeps publishers from going on.
-    package var isPublishingSuspended: Bool { broker.alarms.reason != nil }
+    /// Whether an alarm or the lack of a majority keeps publishers from going on.
+    package var isPublishingSuspended: Bool { broker.alarms.reason != nil || isInMinority }
 
-    /// Tells an adapter that limits its publishers by credit that an alarm has begun or ended.
+    /// Tells an adapter that limits its publishers by credit that `isPublishingSuspended` may have changed.
     func announceAlarm() {
         guard limitsPublishersByCredit, isOpen else { return }
         publishedDuringAlarm = 0
-        adapter?.alarmChanged(to: broker.alarms.reason)
+        adapter?.alarmChanged(to: isInMinority ? GatewayConnection.minorityReason : broker.alarms.reason)
     }
 
     /// Stops reading from a connection that has published during an alarm.
@@ -181,7 +181,7 @@ package final class GatewayConnection {
         }
         isAlarmed = true
         holdReading()
-        adapter?.alarmChanged(to: reason)
+        if !isInMinority { adapter?.alarmChanged(to: reason) }
     }
 
     /// Resumes reading, because the alarm has ended or the connection will publish nothing more.
@@ -189,7 +189,7 @@ package final class GatewayConnection {
         guard isAlarmed else { return }
         isAlarmed = false
         releaseReading()
-        adapter?.alarmChanged(to: nil)
+        if !isInMinority { adapter?.alarmChanged(to: nil) }
     }
 
     /// Stops reading from a connection that has sent a direct reply over a congested peer link.

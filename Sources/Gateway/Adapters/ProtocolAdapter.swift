@@ -13,7 +13,8 @@ package protocol AdapterConnection: AnyObject {
     /// Writes the confirms that are due. It is called at the end of a tick in which the connection was marked dirty,
     /// just before the output goes to the socket.
     func flush()
-    /// Tells the client, if the protocol can, that an alarm blocks the connection. `reason` is nil when it has ended.
+    /// Tells the client, if the protocol can, that an alarm or the lack of a majority blocks the connection. `reason`
+    /// is nil when neither does any more.
     func alarmChanged(to reason: String?)
     /// Adds the fields that only the adapter knows.
     func describe(_ snapshot: inout ConnectionSnapshot)

@@ -108,6 +108,12 @@ package final class BrokerLoops {
         }
     }
 
+    /// Tells all loops the state of the node's lease.
+    package func setLease(_ status: LeaseStatus) {
+        tell(.lease(status))
+        main.lease.update(status)
+    }
+
     /// Calls `answer` once every loop has applied the topology that the main loop has now. A client that is told of a
     /// change may rely on it at once through another connection, on any loop.
     package func whenAllKnow(_ answer: @escaping () -> Void) {

@@ -107,6 +107,7 @@ final class ClientLoop {
             waiting[node] = before - bytes
             if before >= ClientLoop.window { broker.take(.linkDrained(node)) }
         case .alarm(let reason): broker.setAlarm(reason)
+        case .lease(let status): broker.lease.update(status)
         }
     }
 
@@ -172,6 +173,10 @@ extension ClientLoop: BrokerNode {
 
     func sendToGateway(_ gateway: GatewayID, _ payload: Bytes) {
         send(.gateway(payload, shard: gateway.shard), to: gateway.node)
+    }
+
+    func sendToMQTTStore(_ group: GroupID, _ frame: Bytes, from sender: NodeID) throws(DecodingFailure) {
+        throw .invalid("event loop of a frame for an MQTT store")
     }
 
     func isUp(_ node: NodeID) -> Bool { node == nodeID || nodesUp.contains(node) }

@@ -17,6 +17,8 @@ enum LoopNews: Sendable {
     case taken(Int, for: NodeID)
     /// Why publishers have to wait, or that they need not.
     case alarm(String?)
+    /// The node's lease. It follows the topology that its grants require.
+    case lease(LeaseStatus)
 }
 
 /// What a client loop wants of the node's main loop.

@@ -20,6 +20,7 @@ extension BrokerLoop {
         topologyGeneration += 1
         certainty.note(changes, in: node.topology)
         deadLetters.topologyChanged(changes)
+        lease.topologyChanged(changes)
         for change in changes {
             switch change {
             case .virtualHostDeleted(let name):

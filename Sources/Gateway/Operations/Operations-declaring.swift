@@ -178,8 +178,14 @@ extension Operations {
         }
     }
 
-    private func tell(_ record: QueueRecord, _ counts: QueueCounts, isNew: Bool, _ answer: Answer<DeclaredQueue>) {
-        broker.statistics.churn.queuesDeclared += 1
-        answer(.success(DeclaredQueue(record: record, counts: counts, isNew: isNew)))
+    private func tell(
+        _ record: QueueRecord, _ counts: QueueCounts, isNew: Bool, _ answer: @escaping Answer<DeclaredQueue>
+    ) {
+        broker.lease.whenFenced(record) { isFenced in
+            guard isAwaited() else { return }
+            guard isFenced else { return answer(.failure(.noMetadata)) }
+            broker.statistics.churn.queuesDeclared += 1
+            answer(.success(DeclaredQueue(record: record, counts: counts, isNew: isNew)))
+        }
     }
 }

@@ -15,7 +15,7 @@ extension BrokerLoop {
     ///   writes nothing to the log and does not keep the queue from expiring. It requires the feature `links`.
     package func counts(of record: QueueRecord, asDemand: Bool = false, _ answer: @escaping (CountsAnswer) -> Void) {
         guard let handle = existing(record.group) else { return answer(.queueGone) }
-        handle.requestCounts(deadline: now + configuration.countsTimeout, isDemand: asDemand, answer)
+        handle.requestCounts(deadline: now + BrokerConfiguration.countsTimeout, isDemand: asDemand, answer)
     }
 
     /// What must not happen later than its asker waits for it is said to a queue only once that answers.

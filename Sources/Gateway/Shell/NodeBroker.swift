@@ -3,26 +3,24 @@ import LogStore
 package import Logging
 package import NIOCore
 package import Primitives
-package import QueueClient
 package import QueueHost
-package import QuorumQueue
 package import Replication
 package import Topology
 
-/// A node's brokers on its replication: passes calls and events between the event loops and `ReplicationNode`, and
-/// makes the node known to the cluster's metadata.
+/// The server's shell around ``NodeWiring``: runs it on `ReplicationNode`, NIO's event loops and the system's clocks.
 ///
 /// Confined to the node's main event loop.
 package final class NodeBroker {
     /// The replication underneath.
     package let replication: ReplicationNode
-    let queues: QueueService
+    package let queues: QueueService
     private let streamFiles: StreamFileThread
     /// The callbacks that wait for answers about images, by request number.
     var imageRequests: [UInt64: (QueueImageAnswer) -> Void] = [:]
     /// The front adapter on the main event loop; nil only while it is being put together.
     package var loop: BrokerLoop? { brokers?.main }
-    private(set) var brokers: BrokerLoops?
+    package private(set) var wiring: NodeWiring!
+    var brokers: BrokerLoops? { wiring?.brokers }
     let loops: any EventLoopGroup
     /// All event loops with their brokers, the main one first.
     private(set) var places: [LoopPlace] = []
@@ -37,24 +35,19 @@ package final class NodeBroker {
     /// Set before the start of a node that has definitions to load, and taken back when it has: until then it serves no
     /// clients and founds no cluster.
     package var awaitsDefinitions = false {
-        didSet { noteReadiness() }
+        didSet {
+            wiring.announcer.mayBootstrap = !awaitsDefinitions
+            noteReadiness()
+        }
     }
     /// The product's version.
     package static let version = String(cString: warren_release())
     /// As operators named it, or `cluster_name` of the configuration.
     package var clusterName: String { topology.clusterName ?? configuredName }
     private let configuredName: String
-    private var record: NodeRecord
-    private let defaults: TopologyBootstrap
     private let onFailure: (String) -> Void
     private let onRestart: (String) -> Void
-    private lazy var requests = MetadataRequests(replication.shard, node: self) { [unowned self] in
-        brokers?.whenAllKnow($0)
-    }
-    private(set) var isAnnounced = false
-    private var isAnnouncing = false
-    private var isBootstrapping = false
-    private var isDeclaringEvents = false
+    var isAnnounced: Bool { wiring.announcer.isAnnounced }
 
     /// - Parameters:
     ///   - record: how this node is listed in the cluster's metadata.
@@ -70,9 +63,7 @@ package final class NodeBroker {
         self.replication = replication
         queues = replication.shard.queues
         streamFiles = StreamFileThread(disk: replication.disk, eventLoop: replication.eventLoop)
-        self.record = record
         configuredName = configuration.clusterName
-        self.defaults = defaults
         self.onFailure = onFailure
         self.onRestart = onRestart
         self.loops = loops
@@ -84,7 +75,8 @@ package final class NodeBroker {
         let brokers = BrokerLoops(
             node: self, configuration: configuration, main: EventLoopExecutor(main),
             others: others.map { EventLoopExecutor($0) }, logger: logger, seed: .random(in: .min ... .max), now: .now)
-        self.brokers = brokers
+        wiring = NodeWiring(self, brokers: brokers, record: record, defaults: defaults)
+        wiring.announcer.onAnnounced = { [unowned self] in noteReadiness() }
         places = zip([main] + others, brokers.accessors).map { LoopPlace(eventLoop: $0, broker: $1) }
     }
 
@@ -109,102 +101,18 @@ package final class NodeBroker {
         onReady?()
     }
 
-    // MARK: Announcing
-
-    /// Bootstraps a new cluster's metadata and lists this start of this node in it, as soon as there is a leader.
-    private func announce() {
-        guard replication.shard.topologyLeader != nil else { return }
-        if !isBootstrapping, !awaitsDefinitions, replication.shard.topologyLeader == nodeID, !topology.isBootstrapped {
-            isBootstrapping = true
-            propose(.bootstrap(defaults)) { [weak self] _ in self?.isBootstrapping = false }
-        }
-        declareEventExchange()
-        guard !isAnnounced, !isAnnouncing else { return }
-        isAnnouncing = true
-        propose(.registerNode(record)) { [weak self] _ in
-            guard let self else { return }
-            propose(.nodeIncarnation(nodeID, incarnation)) { [weak self] result in
-                guard let self else { return }
-                isAnnouncing = false
-                // Where a later start of this node is on record, the node starts anew (`ShardEvent.outrun`).
-                if case .success(let outcome) = result, outcome != .stale { isAnnounced = true }
-                noteReadiness()
-            }
-        }
-    }
-
     /// Updates this node's entry in the metadata if its peer address has changed. The caller repeats the call from time
     /// to time, so a proposal that fails is not retried here.
-    package func announceAddresses(of record: NodeRecord) {
-        self.record = record
-        guard isAnnounced, !isAnnouncing, topology.node(nodeID)?.peerAddress != record.peerAddress else { return }
-        isAnnouncing = true
-        propose(.registerNode(record)) { [weak self] _ in self?.isAnnouncing = false }
-    }
-
-    /// The exchange for news of the cluster is there like those that every virtual host has.
-    private func declareEventExchange() {
-        let vhost = defaults.vhost
-        guard !isDeclaringEvents, replication.shard.topologyLeader == nodeID, topology.virtualHost(vhost) != nil,
-            topology.exchange(BrokerLoop.eventExchange, vhost: vhost) == nil
-        else { return }
-        isDeclaringEvents = true
-        let exchange = ExchangeRecord(
-            vhost: vhost, name: BrokerLoop.eventExchange, type: .topic, durable: true, isInternal: true)
-        propose(.declareExchange(exchange)) { [weak self] _ in self?.isDeclaringEvents = false }
-    }
+    package func announceAddresses(of record: NodeRecord) { wiring.announcer.announceAddresses(of: record) }
 }
 
-extension NodeBroker: BrokerNode {
-    package var nodeID: NodeID { replication.shard.node }
-    package var incarnation: Incarnation { replication.shard.incarnation }
-    package var members: [NodeID] { replication.shard.clusterMembers }
-    package var topology: Topology { replication.shard.topology }
-
-    package func leader(of group: GroupID) -> (node: NodeID?, term: Term) { replication.leader(of: group) }
-
-    package func commandRoom(to node: NodeID) -> Int? { replication.shard.commandRoom(to: node) }
-
-    package func send(_ message: ClientMessage, group: GroupID, to node: NodeID) {
-        queues.send(message, group: group, to: node, now: .now)
-        setNeedsFlush()
-    }
-
-    package func propose(
-        _ command: TopologyCommand, completion: @escaping (Result<TopologyOutcome, ProposeFailure>) -> Void
-    ) {
-        requests.propose(command, completion)
-    }
-
-    package func confirmMetadata(_ completion: @escaping (Bool) -> Void) { requests.confirm(completion) }
-
-    package func sendToGateway(_ gateway: GatewayID, _ payload: Bytes) {
-        if gateway.node == nodeID {
-            brokers?.take(.gatewayMessage(payload, from: nodeID, loop: gateway.shard))
-            setNeedsFlush()
-        } else {
-            replication.sendToGateway(of: gateway.node, loop: gateway.shard, payload)
-        }
-    }
-
-    package func sendToMQTTStore(_ group: GroupID, _ frame: Bytes, from sender: NodeID) throws(DecodingFailure) {
-        setNeedsFlush()
-        try replication.shard.receive(fromGateway: frame, on: sender, for: .mqttStore, group: group, now: .now)
-    }
-
-    package func isUp(_ node: NodeID) -> Bool { replication.isUp(node) }
-    package func hasEnded(_ node: NodeID) -> Bool { replication.shard.hasEnded(node) }
-    package func isLinked(_ node: NodeID) -> Bool { replication.shard.isLinked(node) }
+extension NodeBroker: WiredNode {
+    package var shard: Shard { replication.shard }
 
     package func setNeedsFlush() { replication.setNeedsFlush() }
 
-    package func trace(_ trace: String, in group: GroupID) {
-        replication.shard.tracer.trace(trace, in: group)
-        setNeedsFlush()
-    }
-
     package func alarmChanged(_ alarm: NodeAlarm, isRaised: Bool) {
-        replication.shard.note(alarm, isRaised: isRaised)
+        shard.note(alarm, isRaised: isRaised)
         if alarm == .disk { replication.setDiskAlarm(isRaised) }
     }
 
@@ -220,14 +128,9 @@ extension NodeBroker: BrokerNode {
 }
 
 extension NodeBroker: ReplicationNodeDelegate {
-    /// Everything that the brokers gathered leaves.
-    package func flush(now: Instant) {
-        brokers?.flush()
-        requests.flush()
-    }
+    package func flush(now: Instant) { wiring.flush() }
 
-    /// The other event loops hear what the tick brought.
-    package func flushed() { brokers?.flushed() }
+    package func flushed() { wiring.flushed() }
 
     package func deliver(_ output: ShardOutput) {
         let queueOutput = output.shard == 0 ? queues.takeOutput() : output.workerQueues
@@ -240,22 +143,12 @@ extension NodeBroker: ReplicationNodeDelegate {
                 self?.setNeedsFlush()
             }
         }
-        output.forEachNews(with: queueOutput) { take($0) }
+        output.forEachNews(with: queueOutput) { wiring.take($0) }
     }
 
-    package func observe(_ event: NodeEvent) { take(NodeNews(event)) }
-
-    /// Tells the brokers, and announces this node until the cluster knows it.
-    package func take(_ news: NodeNews) {
-        switch news {
-        case .tick:
-            announce()
-            noteReadiness()
-        case .leaderChanged(.topology, _, _): return announce()
-        default: break
-        }
-        brokers?.take(news)
-        requests.take(news)
+    package func observe(_ event: NodeEvent) {
+        if case .tick = event { noteReadiness() }
+        wiring.take(NodeNews(event))
     }
 
     /// Ends the process through `onFailure`.

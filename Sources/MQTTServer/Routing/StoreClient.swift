@@ -68,6 +68,7 @@ final class StoreClient {
     /// Whether the store exists or is being created.
     var isInUse: Bool { group != nil || sequence.last > 0 }
     var isAttached: Bool { if case .attached = link { true } else { false } }
+    private var hasUnsent: Bool { transmitted < batches.count || !unsentQueries.isEmpty }
     var isCongested: Bool { weight.open + weight.closed + weight.queries > StoreClient.window }
 
     /// Whether the store may have subscriptions that this gateway does not know.
@@ -138,6 +139,7 @@ final class StoreClient {
         guard group != nil else { return create() }
         guard case .attached(let leader) = link else { return }
         closeBatch()
+        guard hasUnsent, broker.lease.admitsCommands() else { return }
         var (requests, size) = ([StoreRequest](), 0)
         while let id = unsentQueries.first, queries[id]?.after ?? 0 <= sequence.answered {
             unsentQueries.popFirst()
@@ -277,6 +279,8 @@ final class StoreClient {
         case .attaching where frames.received == 0 && broker.now - linkChangedAt > StoreClient.attachTimeout:
             findLeader()
         case .detached: create()
+        // The node's lease may have been renewed.
+        case .attached where hasUnsent: host.markDirty()
         case .attaching, .attached: break
         }
     }

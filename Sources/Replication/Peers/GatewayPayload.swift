@@ -8,4 +8,6 @@ package enum GatewayPayload: UInt8, Sendable {
     case toMachine = 3
     /// Between the gateways' topic bridges.
     case bridge = 4
+    /// A request for a metadata lease, or a grant. Sent only when `ClusterFeature.fencedDeletions` is enabled.
+    case lease = 5
 }

@@ -344,15 +344,6 @@ package final class ReplicationNode {
         return shard.propose(command, now: .now)
     }
 
-    /// Sends bytes to the broker of another node's event loop; lost with the link.
-    package func sendToGateway(of peer: NodeID, loop: UInt16, _ payload: Bytes) {
-        shard.sendToGateway(of: peer, loop: loop, payload)
-        setNeedsFlush()
-    }
-
-    /// Who leads a group, as far as this node knows, and in which term.
-    package func leader(of group: GroupID) -> (node: NodeID?, term: Term) { shard.leader(of: group) }
-
     /// How long writes of the node log with their syncs took, and the bytes written.
     package var logTotals: (syncs: BucketHistogram, bytes: UInt64) { io.writer.totals }
 

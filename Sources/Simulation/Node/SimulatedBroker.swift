@@ -9,18 +9,21 @@ import QuorumQueue
 import Replication
 import Topology
 
-/// The production brokers of a process's event loops, joined to the shard as `NodeBroker` and `ReplicationNode` do it.
+/// The simulator's shell around `NodeWiring`: runs it on virtual event loops and clocks.
 final class SimulatedBroker {
     unowned let process: SimulatedProcess
-    private var brokers: BrokerLoops!
-    private var requests: MetadataRequests!
+    let shard: Shard
+    let queues: QueueService
+    private(set) var wiring: NodeWiring!
     /// The broker of the main loop.
-    var loop: BrokerLoop { brokers.main }
+    var loop: BrokerLoop { wiring.brokers.main }
     /// The brokers of all loops that have started, the main one first.
-    var loops: [BrokerLoop] { brokers.accessors.compactMap { $0() } }
+    var loops: [BrokerLoop] { wiring.brokers.accessors.compactMap { $0() } }
 
     init(_ process: SimulatedProcess, seed: UInt64) {
         self.process = process
+        shard = process.shard
+        queues = process.shard.queues
         var random = SeededRandom(seed: seed)
         let plan = LoopPlan(process.simulation.options)
         // Now and then a node restarts with fewer loops.
@@ -35,13 +38,17 @@ final class SimulatedBroker {
         configuration.mqtt.maxSessionExpiry = .max
         configuration.queueDefaults.batchesAdaptively = process.simulation.options.shards > 1
         configuration.eventLoops = executors.count
-        brokers = BrokerLoops(
+        let brokers = BrokerLoops(
             node: self, configuration: configuration, main: executors[0], others: Array(executors.dropFirst()),
             logger: Logger(label: "broker", factory: { _ in SwiftLogNoOpLogHandler() }), seed: random.next(),
             now: process.now)
+        let record = NodeRecord(
+            id: nodeID, name: "\(nodeID)", store: shard.store, peerAddress: "", clientAddress: "",
+            managementAddress: "")
+        let guest = UserRecord(name: "guest", passwordHash: PasswordHash(password: "guest", salt: 1))
+        wiring = NodeWiring(self, brokers: brokers, record: record, defaults: TopologyBootstrap(user: guest))
         loop.planted.activeBug = process.simulation.plant?.brokerBug
-        requests = MetadataRequests(process.shard, node: self) { [unowned self] in brokers.whenAllKnow($0) }
-        requests.planted = loop.planted
+        wiring.requests.planted = loop.planted
     }
 
     /// The copy of the topology on the loop that is furthest behind. Clients may rely on what it contains.
@@ -60,62 +67,15 @@ final class SimulatedBroker {
         for loop in loops { (loop.bridge as? MQTTRouter)?.planted.activeBug = bug }
     }
 
-    /// Sends everything that the brokers have gathered.
-    func flush() {
-        brokers.flush()
-        requests.flush()
-    }
-
-    /// Tells the other loops what the tick has brought.
-    func flushed() { brokers.flushed() }
-
     func take(_ news: NodeNews) {
         if case .leaderMessage(let message, let group, let node, _) = news {
             process.simulation.trace.tell("\(process.node) heard of \(group) from \(node): \(message)")
         }
-        brokers.take(news)
-        requests.take(news)
+        wiring.take(news)
     }
 }
 
-extension SimulatedBroker: BrokerNode {
-    var nodeID: NodeID { process.node }
-    var incarnation: Incarnation { process.shard.incarnation }
-    var members: [NodeID] { process.shard.clusterMembers }
-    var topology: Topology { process.shard.topology }
-
-    func leader(of group: GroupID) -> (node: NodeID?, term: Term) { process.shard.leader(of: group) }
-    func commandRoom(to node: NodeID) -> Int? { process.shard.commandRoom(to: node) }
-    func send(_ message: ClientMessage, group: GroupID, to node: NodeID) {
-        process.send(message, group: group, to: node)
-        process.setNeedsFlush()
-    }
-
-    func propose(
-        _ command: TopologyCommand, completion: @escaping (Result<TopologyOutcome, ProposeFailure>) -> Void
-    ) {
-        requests.propose(command, completion)
-    }
-
-    func confirmMetadata(_ completion: @escaping (Bool) -> Void) { requests.confirm(completion) }
-
-    func sendToGateway(_ gateway: GatewayID, _ payload: Bytes) {
-        if gateway.node == nodeID {
-            brokers.take(.gatewayMessage(payload, from: nodeID, loop: gateway.shard))
-        } else {
-            process.shard.sendToGateway(of: gateway.node, loop: gateway.shard, payload)
-        }
-        process.setNeedsFlush()
-    }
-
-    func sendToMQTTStore(_ group: GroupID, _ frame: Bytes, from sender: NodeID) throws(DecodingFailure) {
-        process.setNeedsFlush()
-        try process.shard.receive(fromGateway: frame, on: sender, for: .mqttStore, group: group, now: process.now)
-    }
-
-    func isUp(_ node: NodeID) -> Bool { process.shard.isUp(node) }
-    func hasEnded(_ node: NodeID) -> Bool { process.shard.hasEnded(node) }
-    func isLinked(_ node: NodeID) -> Bool { process.shard.isLinked(node) }
+extension SimulatedBroker: WiredNode {
     func setNeedsFlush() { process.setNeedsFlush() }
     var instant: Instant { process.now }
     var wallTime: WallTime { process.wall }

@@ -80,10 +80,7 @@ final class SimulatedProcess {
 
     var plantedLog = PlantedLogState()
 
-    var isAnnounced = false
-    var announcing: UInt64?
-    var isRegistering = false
-    var bootstrapping: UInt64?
+    var isAnnounced: Bool { broker.wiring.announcer.isAnnounced }
 
     init(
         _ simulation: Simulation, node: NodeID, peers: [NodeID], disk: VirtualDisk, log: NodeLog<VirtualDisk>,
@@ -220,7 +217,7 @@ final class SimulatedProcess {
         isFlushing = true
         for _ in 0..<4 {
             needsFlush = false
-            broker.flush()
+            broker.wiring.flush()
             let output = flush(shard)
             let queueOutput = shard.queues.takeOutput()
             start(output, of: shard)
@@ -228,7 +225,7 @@ final class SimulatedProcess {
             deliver(output, queueOutput)
             if !needsFlush { break }
         }
-        broker.flushed()
+        broker.wiring.flushed()
         isFlushing = false
         for peer in peers { publishedDigests[peer] = shard.leaders.digest(for: peer) }
         if needsFlush || shard.hasPostponedWork { setNeedsFlush() }
@@ -276,9 +273,6 @@ final class SimulatedProcess {
     func deliver(_ output: ShardOutput, _ queueOutput: QueueOutput) {
         // Without streams there is only the search for orphaned files, which must not draw random numbers.
         if simulation.streams != nil { streamFiles.run(queueOutput.streamJobs, of: output.shard) }
-        if output.leaderChanges.contains(where: { $0.group == .topology }) { announce() }
-        for applied in output.topologyApplied { topologyApplied(applied) }
-        for counter in output.topologyExpired { topologyEnded(counter, isDone: false) }
         output.forEachNews(with: queueOutput) { broker.take($0) }
         for event in output.events { heed(event) }
     }
@@ -301,7 +295,6 @@ final class SimulatedProcess {
     func ticked() {
         simulation.setVolume(of: node) { $0.knownStores = shard.rollbacks.knownStores }
         if !workers.isEmpty { shard.histories.noteDurable(frame: log.lastFrame) }
-        announce()
         broker.take(.tick(now))
         clients.tick()
         receiveDigests()
@@ -338,9 +331,10 @@ final class SimulatedProcess {
         }
     }
 
-    /// Sends a queue client's message to the node that leads the group.
-    func send(_ message: ClientMessage, group: GroupID, to leader: NodeID) {
-        shard.queues.send(message, group: group, to: leader, now: now)
+    /// Proposes a change of the metadata without waiting for it, and returns the request's counter.
+    func propose(_ command: TopologyCommand) -> UInt64 {
+        defer { setNeedsFlush() }
+        return shard.propose(command, now: now).counter
     }
 
     // MARK: Liveness

@@ -1,0 +1,139 @@
+import Logging
+import Primitives
+import QueueHost
+import Replication
+import Topology
+
+/// Runs a node's ``MetadataLease`` on its shard, decides whether the node is in a minority, and tells the event loops.
+final class LeaseKeeper {
+    private static let renewalInterval = Interval.milliseconds(250)
+    /// How long a node has to be without a majority before its clients are told. Elections end much sooner.
+    private static let minorityDelay = Interval.seconds(3)
+    /// A longer gap between ticks counts as this long, because a paused process could not hear its peers.
+    private static let longestTick = Interval.milliseconds(200)
+
+    private let shard: Shard
+    private unowned let node: any BrokerNode
+    private let brokers: BrokerLoops
+    private var lease: MetadataLease
+    private var status = LeaseStatus(expiry: .zero, fencedThrough: .zero)
+    private var hasWork = true
+    /// Whether a replicated queue may have been deleted since the last tick ended.
+    private var hasDeletion = false
+    private var nextRenewal = Instant.zero
+    /// Until this time progress is reported at once, because a declaration may be waiting for it.
+    private var urgentUntil: Instant
+    private var reportedApplied = LogIndex.zero
+    private var reportedCleared = LogIndex.zero
+    private var lastTick: Instant
+    private var timeWithoutMajority = Interval.zero
+
+    init(_ shard: Shard, node: any BrokerNode, brokers: BrokerLoops) {
+        self.shard = shard
+        self.node = node
+        self.brokers = brokers
+        lastTick = node.instant
+        urgentUntil = lastTick + MetadataLease.duration
+        lease = MetadataLease(node: shard.node, incarnation: shard.incarnation, now: lastTick)
+        brokers.setLease(status)
+    }
+
+    func take(_ news: NodeNews) {
+        switch news {
+        case .tick(let now):
+            // Before the metadata is current, the node is still starting and has no clients.
+            let isServing = !shard.isMetadataCurrent || reachesMajority && now < status.expiry
+            timeWithoutMajority = isServing ? .zero : timeWithoutMajority + min(now - lastTick, LeaseKeeper.longestTick)
+            lastTick = now
+            if status.expiry <= now { nextRenewal = now }
+        case .nodeUp: nextRenewal = .zero
+        case .topologyApplied(let applied):
+            if applied.contains(where: { $0.changes.contains(where: \.mayDeleteReplicatedQueue) }) {
+                hasDeletion = true
+            }
+        default: return
+        }
+        hasWork = true
+    }
+
+    func receive(_ payload: Bytes, from sender: NodeID) {
+        do {
+            lease.receive(try LeaseMessage(decoding: payload), from: sender, now: node.instant)
+            hasWork = true
+        } catch {
+            brokers.main.logger.error("cannot decode a lease message: \(error)", metadata: ["node": "\(sender)"])
+        }
+    }
+
+    /// Ends a tick. Only now have the brokers been told of everything that the shard has applied.
+    func flushed() {
+        guard hasWork else { return }
+        let now = node.instant
+        if shard.topologyApplied != lease.applied { followMetadata(now: now) }
+        hasWork = false
+        for (peer, grant) in lease.advance(now: now) { send(grant, to: peer) }
+        var next = LeaseStatus(
+            fencedThrough: lease.applied, isInMinority: timeWithoutMajority >= LeaseKeeper.minorityDelay)
+        if shard.topology.isEnabled(.fencedDeletions) {
+            renewIfDue(now: now)
+            next.expiry = lease.expiry
+            next.fencedThrough = max(status.fencedThrough, lease.fencedThrough)
+        }
+        guard next != status else { return }
+        status = next
+        brokers.setLease(next)
+    }
+
+    private func followMetadata(now: Instant) {
+        let index = shard.topologyApplied
+        lease.apply(through: index, hasDeletion: hasDeletion, grantors: grantors, isCurrent: shard.isMetadataCurrent)
+        if hasDeletion { urgentUntil = now + MetadataLease.duration }
+        hasDeletion = false
+        brokers.whenAllKnow { [weak self] in
+            self?.lease.appliedByAllLoops = index
+            self?.hasWork = true
+        }
+    }
+
+    /// The members, without those that an operator has declared lost and those that are still joining.
+    private var grantors: [NodeID] {
+        let topology = shard.topology
+        return shard.clusterMembers.filter { member in
+            topology.store(of: member)?.isAwaited != true
+                && (topology.incarnation(of: member) != nil || shard.founders.contains { $0.node == member })
+        }
+    }
+
+    /// A node that suspects this one does not count, because its queues deliver nothing to this node's consumers.
+    private var reachesMajority: Bool {
+        let reached = lease.grantors.count {
+            $0 == shard.node || shard.isUp($0) && shard.isLinked($0) && !lease.isSuspected(by: $0)
+        }
+        return reached > lease.grantors.count / 2
+    }
+
+    private func renewIfDue(now: Instant) {
+        let hasProgressed = lease.appliedByAllLoops != reportedApplied || lease.cleared != reportedCleared
+        guard now >= nextRenewal || hasProgressed && now < urgentUntil else { return }
+        nextRenewal = now + LeaseKeeper.renewalInterval
+        reportedApplied = lease.appliedByAllLoops
+        reportedCleared = lease.cleared
+        for peer in shard.peerNodes { send(lease.request(suspectsReceiver: !shard.isUp(peer), now: now), to: peer) }
+    }
+
+    private func send(_ message: LeaseMessage, to peer: NodeID) {
+        guard shard.isLinked(peer) else { return }
+        shard.sendToGateway(of: peer, loop: 0, message.encoded())
+        node.setNeedsFlush()
+    }
+}
+
+extension TopologyChange {
+    fileprivate var mayDeleteReplicatedQueue: Bool {
+        switch self {
+        case .queueDeleted(let record): !record.isTransient
+        case .replaced: true
+        default: false
+        }
+    }
+}

@@ -1,0 +1,61 @@
+package import Primitives
+import Replication
+
+/// A message of the ``MetadataLease`` protocol.
+///
+/// The payload is the byte `GatewayPayload.lease`, a kind byte, and the fields in little-endian order. Further bytes
+/// are ignored, so that a later release can add fields.
+package enum LeaseMessage: Equatable, Sendable {
+    /// Identifies a request by the requester's process and monotonic clock. A lease runs from this time.
+    package struct Stamp: Equatable, Sendable {
+        var incarnation: Incarnation
+        var time: Instant
+    }
+
+    /// Asks for a grant, and reports the sender's progress.
+    case request(Stamp, applied: LogIndex, cleared: LogIndex, suspectsReceiver: Bool)
+    /// A grant that counts once its receiver has applied the metadata up to `barrier`.
+    case grant(Stamp, barrier: LogIndex)
+
+    package static func isOne(_ payload: Bytes) -> Bool {
+        !payload.isEmpty && payload[0] == GatewayPayload.lease.rawValue
+    }
+
+    package func encoded() -> Bytes {
+        var writer = ByteWriter(capacity: 32)
+        func begin(kind: UInt8, _ stamp: Stamp, _ index: LogIndex) {
+            writer.write(GatewayPayload.lease.rawValue)
+            writer.write(kind)
+            writer.write(stamp.incarnation.rawValue)
+            writer.write(stamp.time.nanoseconds)
+            writer.write(index.rawValue)
+        }
+        switch self {
+        case .request(let stamp, let applied, let cleared, let suspectsReceiver):
+            begin(kind: 1, stamp, applied)
+            writer.write(cleared.rawValue)
+            writer.write(UInt8(suspectsReceiver ? 1 : 0))
+        case .grant(let stamp, let barrier): begin(kind: 2, stamp, barrier)
+        }
+        return writer.take()
+    }
+
+    package init(decoding payload: Bytes) throws(DecodingFailure) {
+        self = try payload.withUnsafeBytes { buffer throws(DecodingFailure) -> LeaseMessage in
+            var reader = ByteReader(buffer)
+            guard try reader.read(UInt8.self) == GatewayPayload.lease.rawValue else { throw .invalid("lease message") }
+            let kind = try reader.read(UInt8.self)
+            let stamp = Stamp(
+                incarnation: Incarnation(try reader.read()), time: Instant(nanoseconds: try reader.read()))
+            let index = LogIndex(try reader.read())
+            switch kind {
+            case 1:
+                return .request(
+                    stamp, applied: index, cleared: LogIndex(try reader.read()),
+                    suspectsReceiver: try reader.read(UInt8.self) != 0)
+            case 2: return .grant(stamp, barrier: index)
+            default: throw .invalid("lease message kind")
+            }
+        }
+    }
+}

@@ -1,0 +1,120 @@
+import Logging
+package import Primitives
+import Topology
+
+/// What the event loops know of their node's ``MetadataLease``. The defaults restrict nothing.
+package struct LeaseStatus: Equatable, Sendable {
+    var expiry: Instant
+    var fencedThrough: LogIndex
+    /// Whether the node has been without a majority for so long that its clients should use another one.
+    var isInMinority: Bool
+
+    package init(
+        expiry: Instant = .distantFuture, fencedThrough: LogIndex = LogIndex(.max), isInMinority: Bool = false
+    ) {
+        self.expiry = expiry
+        self.fencedThrough = fencedThrough
+        self.isInMinority = isInMinority
+    }
+}
+
+/// Enforces the node's lease on one event loop. Commands wait while the lease has expired, and a declaration waits
+/// while another node may still use a deleted queue of the same name.
+package final class LoopLease {
+    private static let fenceTimeout = Interval.seconds(10)
+
+    private struct QueueName: Hashable {
+        let vhost: Bytes
+        let name: Bytes
+
+        init(_ record: QueueRecord) {
+            vhost = Bytes(record.vhost)
+            name = Bytes(record.name)
+        }
+    }
+
+    private struct Declaration {
+        let barrier: LogIndex
+        let deadline: Instant
+        let answer: (Bool) -> Void
+    }
+
+    private unowned let broker: BrokerLoop
+    private(set) var status = LeaseStatus()
+    private var hasHeldCommands = false
+    /// The deletions that are not fenced yet.
+    private var deletions: [QueueName: LogIndex] = [:]
+    /// The index of the last snapshot. It does not say which queues were deleted, so any name may be affected.
+    private var snapshotIndex: LogIndex
+    private var declarations: [Declaration] = []
+
+    init(_ broker: BrokerLoop) {
+        self.broker = broker
+        snapshotIndex = broker.node.topology.lastApplied
+    }
+
+    /// Returns whether the commands that clients have sent so far may go to their queues.
+    package func admitsCommands() -> Bool {
+        // The time of the last tick will not do, because the process may have been paused since.
+        if status.expiry == .distantFuture || broker.node.instant < status.expiry { return true }
+        hasHeldCommands = true
+        return broker.planted(.ignoresLease)
+    }
+
+    /// Answers true when no node can use an earlier queue of this name any more, or false after a timeout.
+    func whenFenced(_ record: QueueRecord, _ answer: @escaping (Bool) -> Void) {
+        let barrier = max(deletions[QueueName(record)] ?? .zero, record.isTransient ? .zero : snapshotIndex)
+        guard barrier > status.fencedThrough, !broker.planted(.declaresUnfenced) else { return answer(true) }
+        declarations.append(
+            Declaration(barrier: barrier, deadline: broker.now + LoopLease.fenceTimeout, answer: answer))
+    }
+
+    func topologyChanged(_ changes: [TopologyChange]) {
+        let index = broker.node.topology.lastApplied
+        guard index > status.fencedThrough else { return }
+        for change in changes {
+            switch change {
+            case .queueDeleted(let record) where !record.isTransient: deletions[QueueName(record)] = index
+            case .replaced: snapshotIndex = index
+            default: break
+            }
+        }
+    }
+
+    func update(_ next: LeaseStatus) {
+        let previous = status
+        status = next
+        if hasHeldCommands && next.expiry > previous.expiry {
+            hasHeldCommands = false
+            broker.linkDrained()
+        }
+        if next.fencedThrough != previous.fencedThrough {
+            deletions = deletions.filter { $0.value > next.fencedThrough }
+            answerDeclarations()
+        }
+        if next.isInMinority != previous.isInMinority { announceMinority() }
+    }
+
+    /// Answers the declarations that are fenced or have timed out.
+    func answerDeclarations() {
+        let waiting = declarations
+        declarations = []
+        for declaration in waiting {
+            let isFenced = declaration.barrier <= status.fencedThrough
+            if isFenced || declaration.deadline <= broker.now {
+                declaration.answer(isFenced)
+            } else {
+                declarations.append(declaration)
+            }
+        }
+    }
+
+    private func announceMinority() {
+        if broker.isHome && status.isInMinority {
+            broker.logger.warning("clients cannot be served: \(GatewayConnection.minorityReason)")
+        } else if broker.isHome {
+            broker.logger.notice("clients are served again: this node reaches a majority of the cluster")
+        }
+        for connection in broker.connections.values.sorted(by: { $0.id < $1.id }) { connection.announceMinority() }
+    }
+}

@@ -1,0 +1,52 @@
+import Primitives
+package import QueueHost
+import Replication
+package import Topology
+
+/// Passes what a node's shard learns to the brokers and to the node's other metadata clients, in the right order.
+///
+/// It is confined to the main event loop. ``WiredNode`` has the calls in the other direction.
+package final class NodeWiring {
+    package let brokers: BrokerLoops
+    package let announcer: NodeAnnouncer
+    package let requests: MetadataRequests
+    private let leases: LeaseKeeper
+    private let shard: Shard
+
+    /// - Parameters:
+    ///   - node: must outlive the wiring.
+    ///   - record: how this node is listed in the metadata.
+    ///   - defaults: the first virtual host and user of a new cluster.
+    package init(_ node: any WiredNode, brokers: BrokerLoops, record: NodeRecord, defaults: TopologyBootstrap) {
+        self.brokers = brokers
+        shard = node.shard
+        announcer = NodeAnnouncer(node, record: record, defaults: defaults)
+        requests = MetadataRequests(shard, node: node) { brokers.whenAllKnow($0) }
+        leases = LeaseKeeper(shard, node: node, brokers: brokers)
+    }
+
+    package func take(_ news: NodeNews) {
+        switch news {
+        case .tick: announcer.announce(metadataLeader: shard.topologyLeader)
+        case .leaderChanged(.topology, _, _): return announcer.announce(metadataLeader: shard.topologyLeader)
+        case .gatewayMessage(let payload, let sender, _) where LeaseMessage.isOne(payload):
+            return leases.receive(payload, from: sender)
+        default: break
+        }
+        brokers.take(news)
+        requests.take(news)
+        leases.take(news)
+    }
+
+    /// Sends what the brokers have gathered. It is called before each flush of the shard.
+    package func flush() {
+        brokers.flush()
+        requests.flush()
+    }
+
+    /// Ends the tick, after all of the shard's output has been passed to `take`.
+    package func flushed() {
+        leases.flushed()
+        brokers.flushed()
+    }
+}

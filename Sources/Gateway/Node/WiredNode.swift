@@ -1,0 +1,64 @@
+package import Primitives
+package import QueueClient
+package import QueueHost
+package import QuorumQueue
+package import Replication
+package import Topology
+
+/// A ``BrokerNode`` that runs on a real shard. A conforming type adds only the clocks, the timers, the entropy, the
+/// alarms and the scheduling of flushes, so the server and the simulator share everything else.
+package protocol WiredNode: BrokerNode {
+    /// The node's main shard.
+    var shard: Shard { get }
+    /// `shard.queues`, stored because the lookup is too slow for the message path.
+    var queues: QueueService { get }
+    /// Set once, by the initializer, because the wiring refers to the node.
+    var wiring: NodeWiring! { get }
+}
+
+extension WiredNode {
+    package var nodeID: NodeID { shard.node }
+    package var incarnation: Incarnation { shard.incarnation }
+    package var members: [NodeID] { shard.clusterMembers }
+    package var topology: Topology { shard.topology }
+
+    package func leader(of group: GroupID) -> (node: NodeID?, term: Term) { shard.leader(of: group) }
+    package func commandRoom(to node: NodeID) -> Int? { shard.commandRoom(to: node) }
+    package func isUp(_ node: NodeID) -> Bool { shard.isUp(node) }
+    package func hasEnded(_ node: NodeID) -> Bool { shard.hasEnded(node) }
+    package func isLinked(_ node: NodeID) -> Bool { shard.isLinked(node) }
+    package func confirmMetadata(_ completion: @escaping (Bool) -> Void) { wiring.requests.confirm(completion) }
+
+    package func propose(
+        _ command: TopologyCommand, completion: @escaping (Result<TopologyOutcome, ProposeFailure>) -> Void
+    ) {
+        wiring.requests.propose(command) { [lease = wiring.brokers.main.lease] result in
+            guard case .success(.queue(let record, _)) = result else { return completion(result) }
+            lease.whenFenced(record) { completion($0 ? result : .failure(.unavailable)) }
+        }
+    }
+
+    package func send(_ message: ClientMessage, group: GroupID, to node: NodeID) {
+        queues.send(message, group: group, to: node, now: instant)
+        setNeedsFlush()
+    }
+
+    package func sendToGateway(_ gateway: GatewayID, _ payload: Bytes) {
+        if gateway.node == nodeID {
+            wiring.brokers.take(.gatewayMessage(payload, from: nodeID, loop: gateway.shard))
+        } else {
+            shard.sendToGateway(of: gateway.node, loop: gateway.shard, payload)
+        }
+        setNeedsFlush()
+    }
+
+    package func sendToMQTTStore(_ group: GroupID, _ frame: Bytes, from sender: NodeID) throws(DecodingFailure) {
+        setNeedsFlush()
+        try shard.receive(fromGateway: frame, on: sender, for: .mqttStore, group: group, now: instant)
+    }
+
+    package func trace(_ trace: String, in group: GroupID) {
+        shard.tracer.trace(trace, in: group)
+        setNeedsFlush()
+    }
+}

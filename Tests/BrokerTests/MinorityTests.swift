@@ -1,0 +1,71 @@
+import AMQP
+import Gateway
+import Primitives
+import Testing
+
+/// What the clients of each event loop notice of their node's lease.
+@Suite struct MinorityTests {
+    private let blockable: FieldTable = ["capabilities": .table(["connection.blocked": true])]
+
+    private func set(_ status: LeaseStatus, in cluster: FakeCluster) {
+        cluster[1].brokers.setLease(status)
+        cluster[1].runLoops()
+        cluster.run()
+    }
+
+    @Test(arguments: [0, 1]) func publishesWaitForTheLease(loop: Int) {
+        let cluster = FakeCluster(loops: 2)
+        let client = TestClient.open(cluster, loop: loop)
+        client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
+        client.send(.confirmSelect(ConfirmSelect()))
+        _ = client.hear()
+        set(LeaseStatus(expiry: .zero), in: cluster)
+        client.publish("a", key: "q")
+        #expect(client.hear() == [])
+        set(LeaseStatus(), in: cluster)
+        #expect(client.hear() == ["ack 1"])
+    }
+
+    @Test(arguments: [0, 1]) func onlyDeclarationsOfTheDeletedNameWaitForTheFence(loop: Int) {
+        let cluster = FakeCluster(loops: 2)
+        set(LeaseStatus(fencedThrough: LogIndex(2)), in: cluster)
+        let clients = (0..<2).map { _ in TestClient.open(cluster, loop: loop) }
+        clients[0].send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
+        clients[0].send(.queueDelete(QueueDelete(queue: "q")))
+        clients[0].send(.queueDeclare(QueueDeclare(queue: "other", durable: true)))
+        #expect(clients[0].hear() == ["declare-ok q 0 0", "delete-ok 0", "declare-ok other 0 0"])
+        for client in clients {
+            client.send(.queueDeclare(QueueDeclare(queue: "q", durable: true)))
+            #expect(client.hear() == [])
+        }
+        set(LeaseStatus(), in: cluster)
+        for client in clients { #expect(client.hear() == ["declare-ok q 0 0"]) }
+    }
+
+    @Test(arguments: [0, 1]) func aConnectionStaysBlockedUntilBothTheMinorityAndAnAlarmHaveEnded(loop: Int) {
+        var configuration = BrokerConfiguration()
+        configuration.resourceLimits = ResourceLimits(memory: 1_000, diskFree: 1_000)
+        let cluster = FakeCluster(loops: 2, configuration: configuration)
+        let client = TestClient.open(cluster, loop: loop, properties: blockable)
+        let incapable = TestClient.open(cluster, loop: loop)
+        set(LeaseStatus(isInMinority: true), in: cluster)
+        #expect(client.hear() == ["connection.blocked"] && client.isReading)
+        cluster[1].broker.observe(ResourceReading(memoryUsed: 10, diskFree: 10))
+        cluster[1].runLoops()
+        client.publish("a", key: "nowhere")
+        set(LeaseStatus(), in: cluster)
+        set(LeaseStatus(isInMinority: true), in: cluster)
+        cluster[1].broker.observe(ResourceReading(memoryUsed: 10, diskFree: 10_000))
+        cluster[1].runLoops()
+        #expect(client.hear() == [])
+        set(LeaseStatus(), in: cluster)
+        #expect(client.hear() == ["connection.unblocked"] && incapable.hear() == [])
+    }
+
+    @Test func theShovelOfAnotherClusterIsDisconnected() {
+        let cluster = FakeCluster()
+        let shovel = TestClient.open(cluster, properties: ["product": "Warren", "connection_name": "Shovel s"])
+        set(LeaseStatus(isInMinority: true), in: cluster)
+        #expect(shovel.hear().first?.hasPrefix("connection.close 320") == true)
+    }
+}

@@ -1,0 +1,152 @@
+"""A node in a minority confirms nothing that could be lost, and tells its clients that it cannot serve them."""
+import contextlib
+import json
+import sys
+
+import pika
+import pytest
+from conftest import ROOT, ask, connect, discard_cluster, exchange, run, wait_for
+from test_disks import needs_root
+
+sys.path.append(str(ROOT / "Tests/Clients"))
+from protocols import PROTOCOLS, TIMEOUT, Ended, publish  # noqa: E402
+
+pytestmark = needs_root
+BY_NAME = {protocol.name: protocol for protocol in PROTOCOLS}
+
+
+@pytest.fixture
+def start_cluster(request):
+    def start(*options):
+        run("Cluster/up", "--fresh", *options)
+        wait_for(lambda: all(flag["state"] == "enabled" for flag in ask("feature-flags", 1)), what="all features")
+
+    yield start
+    discard_cluster(request)
+
+
+@pytest.fixture
+def log_in():
+    with contextlib.ExitStack() as opened:
+        def log_in(name, node, **login):
+            client = BY_NAME[name].open(BY_NAME[name].local_port(node))
+            opened.callback(client.stream.close)
+            return client.log_in(**login)
+
+        yield log_in
+
+
+def change(node, method, path, body=None):
+    status, answer = exchange(node, path, None if body is None else json.dumps(body).encode(), method)
+    assert status // 100 == 2, answer
+
+
+def is_confirmed(client, seconds):
+    client.stream.settimeout(seconds)
+    try:
+        client.await_confirms()
+    except (TimeoutError, Ended):
+        return False
+    return True
+
+
+def test_a_minority_confirms_nothing_for_a_queue_that_the_majority_has_replaced(start_cluster, log_in):
+    start_cluster("--nodes", 5)
+    # Each queue is named after its client's protocol. The last one is deleted with its virtual host.
+    queues = [("%2F", "amqp"), ("%2F", "amqp10"), ("%2F", "stomp"), ("%2F", "stream"), ("tenant", "amqp")]
+    second = sorted(node["name"] for node in ask("nodes"))[1]
+
+    def declare_all(node, size):
+        change(node, "PUT", "vhosts/tenant", {})
+        change(node, "PUT", "permissions/tenant/guest", {"configure": ".*", "write": ".*", "read": ".*"})
+        for vhost, name in queues:
+            declaration = BY_NAME[name].queue
+            key = "x-initial-cluster-size" if name == "stream" else "x-quorum-initial-group-size"
+            declaration["arguments"][key] = size
+            change(node, "PUT", f"queues/{vhost}/{name}", declaration)
+
+    declare_all(1, size=1)
+    change(1, "POST", "queues/quorum/%2F/amqp/replicas/add", {"node": second})
+    clients = [(name, log_in(name, 1, vhost=vhost.replace("%2F", "/"))) for vhost, name in queues]
+    for name, client in clients:
+        publish(client, name, b"for the old queue")
+    for inside in (2, 1):
+        for outside in (3, 4, 5):
+            run("Chaos/partition", inside, "--from", outside)
+    change(4, "DELETE", "vhosts/tenant")
+    for vhost, name in queues[:-1]:
+        change(4, "DELETE", f"queues/{vhost}/{name}")
+    declare_all(5, size=3)
+
+    for name, client in clients:
+        client.send(name, b"for the new queue")
+    assert [name for name, client in clients if is_confirmed(client, 0.3)] == []
+    publish(log_in("amqp", 3), "amqp", b"through the majority")
+    run("Chaos/heal")
+    for _, client in clients:
+        client.stream.settimeout(TIMEOUT)
+        with pytest.raises(Ended):
+            client.await_confirms()
+    publish(log_in("amqp", 1), "amqp", b"after the partition")
+    with connect(1) as connection:
+        assert connection.channel().queue_declare("amqp", passive=True).method.message_count == 2
+
+
+class Watcher:
+    """A connection that records when it is blocked and unblocked."""
+
+    def __init__(self, node):
+        self.connection = connect(node)
+        self.events = []
+        self.connection.add_on_connection_blocked_callback(lambda _, frame: self.events.append(frame.method.reason))
+        self.connection.add_on_connection_unblocked_callback(lambda *_: self.events.append("unblocked"))
+
+    def poll(self):
+        self.connection.process_data_events()
+        return self.events
+
+
+def test_clients_are_blocked_while_their_node_is_in_a_minority(queue, log_in):
+    isolated, healthy = Watcher(1), Watcher(2)
+    clients = [log_in(name, 1) for name in ("amqp", "stomp", "amqp10")]
+    for client in clients:
+        publish(client, queue, b"before")
+    run("Chaos/partition", 1)
+    try:
+        assert wait_for(isolated.poll) == ["this node cannot reach a majority of the cluster"]
+        with pytest.raises(pika.exceptions.ConnectionBlockedTimeout):
+            connect(1, blocked_connection_timeout=0.2).sleep(TIMEOUT)
+        assert clients[-1].wire.read().link_credit == 0
+        for client in clients:
+            client.send(queue, b"meanwhile")
+    finally:
+        run("Chaos/heal")
+    wait_for(lambda: isolated.poll()[1:] == ["unblocked"], what="connection.unblocked")
+    for client in clients:
+        client.await_confirms()
+    assert healthy.poll() == []
+    assert isolated.connection.channel().queue_declare(queue, passive=True).method.message_count == 6
+    for watcher in (isolated, healthy):
+        watcher.connection.close()
+
+
+def test_a_setting_closes_and_refuses_the_connections_of_a_node_in_a_minority(start_cluster, log_in, tmp_path):
+    (tmp_path / "close.conf").write_text("cluster.close_connections_in_minority = true\n")
+    start_cluster("--config", tmp_path / "close.conf")
+    clients = [log_in(name, 1) for name in BY_NAME]
+    healthy = log_in("amqp", 2)
+    run("Chaos/partition", 1)
+    for client in clients:
+        with pytest.raises(Ended):
+            client.receive()
+    with pytest.raises((Ended, ConnectionError)):
+        log_in("amqp", 1)
+    assert not ask("warren/health", 1)["in_majority"]
+    healthy.declare("orders")
+    run("Chaos/heal")
+
+    def reconnect():
+        with contextlib.suppress(Ended, ConnectionError):
+            return log_in("amqp", 1)
+
+    publish(wait_for(reconnect, what="a connection to the healed node"), "orders", b"after the partition")
