@@ -52,6 +52,7 @@ package enum CoveragePoint: String, CaseIterable, Sendable {
     case freshPublish = "publishes to queues that were just declared elsewhere"
     case publishAfterAnswer = "publishes right after a binding was made or removed"
     case replacedQueue = "queues deleted and declared again"
+    case publishToReplacedQueue = "publishes in a minority that has the quorum of a replaced queue"
     case conditionalDeletion = "queues deleted for being empty"
     case endedLease = "queues deleted automatically"
     case policyChange = "policies that were answered"

@@ -17,6 +17,7 @@ package struct BugName: ExpressibleByArgument, Sendable {
         "incarnation-reused", "away-disk-retired", "survivors-not-heard", "own-clock-counts", "old-metadata-trusted",
         "refusal-forgotten", "settled-before-stored", "buried-early", "deletion-not-sealed", "lease-not-sealed",
         "answered-by-one", "histories-merged", "late-connection-opens", "answered-for-main-loop",
+        "metadata-lease-ignored", "declared-before-fence",
         "receipt-before-confirm", "ack-across-subscriptions", "snapshot-forgets-sequences",
         "snapshot-before-stream-sync", "install-without-records", "trim-too-much", "read-past-gap",
         "shovel-repeat-stored", "refused-message-overtaken", "old-shovel-consumer-kept", "shovel-ignores-refusal",

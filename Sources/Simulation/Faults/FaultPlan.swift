@@ -233,6 +233,9 @@ struct FaultPlan {
         switch plant {
         case .leaseNotSealed: leasedQueues = .milliseconds(20)
         case .oldMetadataTrusted, .deletionNotSealed, .answeredForMainLoop: freshQueues = .milliseconds(50)
+        case .metadataLeaseIgnored, .declaredBeforeFence:
+            nodes = 5
+            freshQueues = .milliseconds(50)
         case .answeredByOne: (freshQueues, latency) = (.milliseconds(20), .milliseconds(3))
         case .lateConnectionOpens: (partition, damage) = (.seconds(2), nil)
         case .readPastGap: damage = .milliseconds(200)

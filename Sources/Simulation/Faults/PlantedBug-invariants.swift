@@ -43,6 +43,7 @@ extension PlantedBug {
         case .leaseNotSealed: "queues in use stay"
         case .historiesMerged: "histories never merge"
         case .answeredByOne, .answeredForMainLoop: "answers hold"
+        case .metadataLeaseIgnored, .declaredBeforeFence: "declarations hold"
         case .lateConnectionOpens: "older copies"
         case .snapshotBeforeStreamSync, .installWithoutRecords: "durable stream files"
         case .trimTooMuch: "stream retention"

@@ -123,6 +123,10 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case lateConnectionOpens = "late-connection-opens"
     /// A metadata change is answered when the other nodes' main loops have applied it, before their other loops have.
     case answeredForMainLoop = "answered-for-main-loop"
+    /// A node in a minority goes on using a queue that the majority has deleted.
+    case metadataLeaseIgnored = "metadata-lease-ignored"
+    /// A queue is declared again before the leases of the nodes that missed its deletion have expired.
+    case declaredBeforeFence = "declared-before-fence"
     /// The receipt of a STOMP SEND is written before the message is confirmed.
     case receiptBeforeConfirm = "receipt-before-confirm"
     /// A cumulative STOMP ACK also settles the earlier deliveries of the connection's other subscriptions.
@@ -262,6 +266,8 @@ extension PlantedBug {
         case .deletionNotSealed: .deletesUnsealed
         case .answeredByOne: .answersAlone
         case .answeredForMainLoop: .reportsForMainLoop
+        case .metadataLeaseIgnored: .ignoresLease
+        case .declaredBeforeFence: .declaresUnfenced
         case .receiptBeforeConfirm: .writesReceiptsEarly
         case .ackAcrossSubscriptions: .settlesOtherSubscriptions
         case .linkCreditIgnored: .ignoresCredit

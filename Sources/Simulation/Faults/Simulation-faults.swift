@@ -52,6 +52,7 @@ extension Simulation {
         chain(plan.disks.majority) { [unowned self] in loseMajority() }
         chain(plan.rounds) { [unowned self] in rounds.turn() }
         chain(plan.freshQueues) { [unowned self] in freshQueues.turn() }
+        chain(plan.freshQueues.map { $0 * 40 }) { [replaced = ReplacedQueues(self)] in replaced.turn() }
         chain(plan.freshQueues.map { $0 * 2 }) { [bindings = BindingRounds(self)] in bindings.turn() }
         chain(plan.leasedQueues) { [unowned self] in leasedQueues.turn() }
         chain(plan.policies) { [unowned self] in policies.turn() }
