@@ -1,7 +1,11 @@
-"""Runs the programs of the application guide, taken from its page, while their node is killed."""
+"""Runs the programs of the application guide, taken from its page, while their node fails."""
+import contextlib
+import os
 import re
 import signal
+import subprocess
 import sys
+import time
 
 import pytest
 from conftest import ROOT, wait_for
@@ -13,26 +17,81 @@ from manual import blocks, sections  # noqa: E402
 GUIDE = sections("applications")
 # More than the guide sends, so that the publisher is still at work when the nodes are killed.
 COUNT = 10_000
+FILES = {"python": "send.py", "java": "Publisher.java", "go": "send.go"}
+# The commands that hit node 1, to which the programs connect first.
+FAULTS = {
+    "kill": "Cluster/node 1 kill",
+    "stop": "Cluster/node 1 stop",
+    "pause": "Chaos/pause-node 1 --for 300",
+    "partition": "Chaos/partition 1 --for 300",
+    "stall": "Chaos/slow-disk 1 --for 300 --stall",
+}
+# The guide's promise, in seconds. The programs' own timeouts take half of it.
+LONGEST_PAUSE = 10
 
 
-@pytest.mark.parametrize("language, file", [
-    ("python", "send.py"),
-    pytest.param("java", "Publisher.java", marks=pytest.mark.long),
-    pytest.param("go", "send.go", marks=pytest.mark.long),
-])
-def test_a_publisher_and_the_consumer_survive_their_nodes(start, cluster, name, tmp_path, language, file):
-    def program(section, language, file):
+@pytest.fixture
+def programs(start, cluster, name, tmp_path):
+    """Starts the consumer, and a publisher of `count` messages."""
+    def program(section, language, file, count):
         [source] = blocks(GUIDE[section], language)
         ports = [address.split(":")[1] for address in cluster.addresses]
         source = re.sub(r"\b567([234])\b", lambda found: ports[int(found[1]) - 2], source).replace("orders", name)
-        (tmp_path / file).write_text(source.replace("< 1000", f"< {COUNT}"))
+        (tmp_path / file).write_text(source.replace("< 1000", f"< {count}"))
         return start(tmp_path / file)
 
-    consumer = program("Consume and reconnect", "python", "receive.py")
-    publisher = program("Publish with confirms and reconnect", language, file)
+    return lambda language, count: (
+        program("Consume and reconnect", "python", "receive.py", count),
+        program("Publish with confirms and reconnect", language, FILES[language], count))
+
+
+@contextlib.contextmanager
+def holding(fault):
+    with subprocess.Popen(FAULTS[fault].split(), cwd=ROOT, stdout=subprocess.PIPE) as script:
+        try:
+            # A script that holds its fault prints a line when the fault has begun.
+            assert script.stdout.readline() if "--for" in FAULTS[fault] else script.wait() == 0
+            yield
+        finally:
+            script.terminate()
+            script.communicate()
+
+
+@pytest.mark.parametrize("language, fault", [
+    pytest.param(language, fault, marks=[] if (language, fault) == ("python", "partition") else [pytest.mark.long])
+    for fault in FAULTS for language in FILES])
+def test_the_programs_continue_while_their_node_has_a_fault(programs, cluster, name, language, fault):
+    if fault in ("partition", "stall") and os.geteuid() != 0:
+        pytest.skip("packet filter and mounts are for root only")
+    if fault == "stall":
+        subprocess.run([ROOT / "Chaos/slow-disk", "1", "--prepare"], check=True)
+    consumer, publisher = programs(language, 1_000_000_000)
+    received = {int(consumer.line())}
+    with holding(fault):
+        # Some faults take seconds to show, so the programs are watched until a pause would have been too long.
+        began = last = time.monotonic()
+        while last - began < LONGEST_PAUSE:
+            received.add(int(consumer.line()))
+            assert time.monotonic() - last < LONGEST_PAUSE
+            last = time.monotonic()
+    publisher.stop()
+    # A restart returns the messages that the consumer had left on the node.
+    if fault not in ("kill", "stop"):
+        cluster.kill(1)
+    cluster.start(1)
+    missing = set(range(max(received))) - received
+    while missing:
+        missing.discard(int(consumer.line()))
+    consumer.stop()
+    wait_for(lambda: Management(cluster.options.http).request("DELETE", path("queues", "/", name))[0] == 204)
+
+
+@pytest.mark.parametrize("language", [
+    "python", pytest.param("java", marks=pytest.mark.long), pytest.param("go", marks=pytest.mark.long)])
+def test_a_publisher_and_the_consumer_survive_their_nodes(programs, cluster, name, language):
+    consumer, publisher = programs(language, COUNT)
     received = {int(consumer.line())}
     publisher.process.send_signal(signal.SIGSTOP)
-    # All nodes are killed, because some clients choose theirs at random.
     cluster.restart()
     publisher.process.send_signal(signal.SIGCONT)
     while len(received) < COUNT:
