@@ -186,6 +186,7 @@ package final class BrokerLoop {
             if handle.hasCountRequests { handle.expireCounts(now: now) }
             if handle.client.needsTick {
                 handle.client.tick(now: now)
+                if handle.client.leader == nil { node.expediteElection(of: handle.group) }
                 askAnother(handle)
                 handle.markDirty()
             } else if handle.client.isIdle {

@@ -27,6 +27,8 @@ package protocol BrokerNode: AnyObject {
     /// Who leads a queue's group, as far as this node knows, and in which term. Where that has to be asked for, nobody,
     /// and the answer comes as `NodeNews.leaderChanged`.
     func leader(of group: GroupID) -> (node: NodeID?, term: Term)
+    /// Has a queue without a leader elect one before the idle queues, because a client is waiting.
+    func expediteElection(of group: GroupID)
     /// Bytes of queues' commands that the way to a node takes in this tick, without bound to this one itself; nil while
     /// the link has more than it can take, until `NodeNews.linkDrained`.
     func commandRoom(to node: NodeID) -> Int?
@@ -68,6 +70,7 @@ package protocol BrokerNode: AnyObject {
 extension BrokerNode {
     package func hasEnded(_ node: NodeID) -> Bool { false }
     package func isLinked(_ node: NodeID) -> Bool { isUp(node) }
+    package func expediteElection(of group: GroupID) {}
     package func trace(_ trace: String, in group: GroupID) {}
     package func alarmChanged(_ alarm: NodeAlarm, isRaised: Bool) {}
 }

@@ -143,6 +143,8 @@ extension ClientLoop: BrokerNode {
         return (members.first { isUp($0) }, .zero)
     }
 
+    func expediteElection(of group: GroupID) { ask(.expediteElection(group)) }
+
     func commandRoom(to node: NodeID) -> Int? {
         let room = ClientLoop.window - waiting[node, default: 0]
         return room > 0 ? room : nil

@@ -104,6 +104,7 @@ final class LoopLink {
             node.propose(command) { [weak self] result in self?.tell(.proposed(proposal, result)) }
         case .confirmMetadata(let question):
             node.confirmMetadata { [weak self] in self?.tell(.metadataConfirmed(question, $0)) }
+        case .expediteElection(let group): node.expediteElection(of: group)
         case .findLeader(let group):
             let (leader, term) = node.leader(of: group)
             tell(.node(.leaderChanged(group, leader, term)))

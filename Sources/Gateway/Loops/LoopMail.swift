@@ -31,6 +31,7 @@ enum LoopRequest: Sendable {
     case confirmMetadata(UInt64)
     /// The answer is a `leaderChanged`.
     case findLeader(GroupID)
+    case expediteElection(GroupID)
 }
 
 /// How often the link to a node was lost, as far as a client loop had heard when it sent something: what it sent before

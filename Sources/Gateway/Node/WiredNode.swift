@@ -57,6 +57,11 @@ extension WiredNode {
         try shard.receive(fromGateway: frame, on: sender, for: .mqttStore, group: group, now: instant)
     }
 
+    package func expediteElection(of group: GroupID) {
+        shard.campaigns.expedite(group)
+        setNeedsFlush()
+    }
+
     package func trace(_ trace: String, in group: GroupID) {
         shard.tracer.trace(trace, in: group)
         setNeedsFlush()
