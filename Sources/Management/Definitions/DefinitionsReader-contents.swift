@@ -130,7 +130,7 @@ extension DefinitionsReader {
                     vhost: try host(item), name: name, durable: try item.flag("durable") ?? true,
                     autoDelete: try item.flag("auto_delete") ?? false,
                     type: item["type"]?.string.flatMap { QueueType(rawValue: $0) },
-                    hasClassicDefaults: item["classic_defaults"] == .bool(true), arguments: arguments, user: user))
+                    hasClassicDefaults: try item.flag("classic_defaults") ?? false, arguments: arguments, user: user))
         ]
     }
 
