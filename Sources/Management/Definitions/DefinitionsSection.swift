@@ -35,7 +35,7 @@ enum DefinitionsSection: String, CaseIterable {
         case .queues:
             [
                 "vhost": .text, "name": .text, "type": .text, "durable": .flag, "auto_delete": .flag,
-                "exclusive": .flag, "arguments": .other,
+                "exclusive": .flag, "classic_defaults": .flag, "arguments": .other,
             ]
         case .exchanges:
             [
