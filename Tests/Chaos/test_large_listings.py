@@ -25,6 +25,19 @@ def metric(name, text):
     return float(re.search(rf"^{name} (\S+)$", text, re.MULTILINE)[1])
 
 
+def ask_all_at_once():
+    """Returns None if a leader has moved meanwhile, because its queue may then be counted twice or not at all."""
+    terms = metric("rabbitmq_raft_term", get("metrics"))
+    paths = [
+        "api/queues", "api/queues?page=2", "api/queues?page=1&most=messages", "api/definitions", "api/vhosts",
+        "api/warren/health"]
+    with concurrent.futures.ThreadPoolExecutor(16) as pool:
+        answers = pool.map(get, paths)
+        overviews = pool.map(lambda node: get("api/overview", node), NODES * 2)
+        scrapes = pool.map(lambda node: get("metrics", node), NODES)
+    return (answers, overviews, scrapes) if metric("rabbitmq_raft_term", get("metrics")) == terms else None
+
+
 def test_concurrent_requests_for_all_queues_are_complete(sharded):
     for start in range(0, QUEUES, 500):
         queues = [{"name": name, "vhost": "/", "durable": True} for name in NAMES[start:start + 500]]
@@ -37,13 +50,7 @@ def test_concurrent_requests_for_all_queues_are_complete(sharded):
             channel.basic_publish("", name, b"message")
     wait_for(lambda: exchange(1, "health/checks/quorum")[0] == 200, seconds=120, what="the leaders")
 
-    paths = [
-        "api/queues", "api/queues?page=2", "api/queues?page=1&most=messages", "api/definitions", "api/vhosts",
-        "api/warren/health"]
-    with concurrent.futures.ThreadPoolExecutor(16) as pool:
-        answers = pool.map(get, paths)
-        overviews = pool.map(lambda node: get("api/overview", node), NODES * 2)
-        scrapes = pool.map(lambda node: get("metrics", node), NODES)
+    answers, overviews, scrapes = wait_for(ask_all_at_once, seconds=120, what="a round without an election")
     whole, page, fullest, definitions, hosts, health = answers
     assert sorted(queue["name"] for queue in whole) == NAMES
     assert [queue["name"] for queue in page["items"]] == NAMES[100:200]

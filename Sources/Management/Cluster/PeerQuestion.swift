@@ -101,7 +101,8 @@ extension NodeView {
     ) async throws -> Question.Answer? {
         let text = Bytes([UInt8](try JSONEncoder().encode(NamedQuestion(question: question))))
         let queues = question.visitsManyQueues ? try await look { $0.topology.groupCount } : 0
-        let scanTime = queues < ScanLanes.leastQueues ? 0 : queues * NodeView.microsecondsPerQueue
+        let laneTime = ScanLanes.peerWaitSeconds * 1_000_000
+        let scanTime = queues < ScanLanes.leastQueues ? 0 : laneTime + queues * NodeView.microsecondsPerQueue
         let answer: Bytes? = try await ask(within: .seconds(2) + .microseconds(Int64(scanTime))) { broker, done in
             guard let loop = broker.loop else { return done(.success(nil)) }
             loop.ask(node, text, within: patience + .microseconds(UInt64(scanTime))) { done(.success($0)) }

@@ -33,13 +33,15 @@ package final class ScanLane: TaskExecutor {
 final class ScanLanes: Sendable {
     /// A request for fewer queues is cheap, and needs no lane.
     static let leastQueues = 1_000
+    /// How long another node's question may wait for its turn.
+    static let peerWaitSeconds = 5
 
     let metrics = ScanLane()
     let health = ScanLane()
     let summaries = ScanLane()
     let pages = ScanLane()
     let lists = ScanLane()
-    let peers = ScanLane(waitLimit: .seconds(5))
+    let peers = ScanLane(waitLimit: .seconds(ScanLanes.peerWaitSeconds))
     /// The slices of all scans take turns here.
     let slices = TaskGate()
 }
