@@ -51,7 +51,8 @@ extension QueueModel {
             fail("poison messages", "message \(message.stamp.message) outlived \(message.losses) consumers")
         }
         if isSuspect(message), consumer.suspect.flatMap({ consumer.held[$0.number] }) == nil {
-            consumers[id]?.suspect = (number, time + QueueRules.isolationTime)
+            let end = time + QueueRules.isolationTime
+            consumers[id]?.suspect = (number, end)
         }
     }
 
