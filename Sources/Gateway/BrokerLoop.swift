@@ -194,7 +194,8 @@ package final class BrokerLoop {
             }
         }
         // What waited behind the counts of another queue may have begun to use it.
-        for handle in idle where handle.client.isIdle { forget(handle) }
+        // A handle that is held up stays, so that `Flushing.heldUp` never lists a queue twice.
+        for handle in idle where handle.client.isIdle && !handle.isHeldUp { forget(handle) }
         deadLetters.tick(now: now)
         notices.tick(now: now)
         streams.tick(now: now)
