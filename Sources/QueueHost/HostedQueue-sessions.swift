@@ -53,11 +53,12 @@ extension HostedQueue {
         // An earlier leader may have waited already.
         let isOverdue =
             !replica.hasUnapplied && machine.suspendedNodes.contains(gateway)
-            && host.downSince(gateway).map { host.now - $0 >= takeoverDelay } ?? true
+            && host.downSince(gateway).map { host.now - $0 >= ShardConfiguration.takeoverDelay } ?? true
+        // Gateways below level 12 would refuse a client that has reconnected, instead of waiting for the takeover.
         if leadership.takeovers[gateway] == nil, !consumers.isEmpty || mayBeOpening(gateway), !isOverdue,
-            !host.hasEnded(gateway)
+            !host.hasEnded(gateway), host.topology.isEnabled(.fencedDeletions)
         {
-            let time = host.now + takeoverDelay
+            let time = host.now + ShardConfiguration.takeoverDelay
             leadership.takeovers[gateway] = time
             service.timers.sessions.insert((replica.group, gateway), at: time)
         }
@@ -113,16 +114,10 @@ extension HostedQueue {
 
     /// How long the consumers of a node that is not heard keep their messages.
     private func disconnectedTimeout(of gateway: NodeID) -> Interval {
-        host.hasEnded(gateway) ? .zero : ownDisconnectedTimeout ?? service.configuration.sessionExpiry
-    }
-
-    private var takeoverDelay: Interval { ownDisconnectedTimeout ?? ShardConfiguration.takeoverDelay }
-
-    /// The timeout that an argument or a policy sets for this queue.
-    private var ownDisconnectedTimeout: Interval? {
+        if host.hasEnded(gateway) { return .zero }
         guard let record,
             case .int(let own)? = host.topology.effectiveArguments(of: record)["consumer-disconnected-timeout"]
-        else { return nil }
+        else { return service.configuration.sessionExpiry }
         return .milliseconds(UInt64(clamping: min(own, 1 << 40)))
     }
 }

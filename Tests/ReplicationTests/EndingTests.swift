@@ -147,14 +147,14 @@ import Topology
     }
 
     /// Whoever publishes to them would wait for ever.
-    @Test func theQueuesOfALostNodeGo() throws {
-        let nodes = founded()
+    @Test(arguments: [FeatureLevel.first, .newest]) func theQueuesOfALostNodeGo(level: FeatureLevel) throws {
+        let nodes = founded(knowing: level)
         let queue = try #require(nodes.declareQueue(placement: transient(3)))
         let other = try #require(nodes.declareQueue("other"))
         nodes.cut(NodeID(3))
-        nodes.advance(seconds: 59)
+        nodes.advance(seconds: level == .first ? 2 : 59)
         #expect(exists(queue, nodes))
-        nodes.advance(seconds: 5)
+        nodes.advance(seconds: level == .first ? 2 : 5)
         #expect(!exists(queue, nodes) && exists(other, nodes))
         // It was only cut off, and goes on.
         nodes.heal(NodeID(3))

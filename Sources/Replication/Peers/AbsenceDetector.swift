@@ -86,10 +86,11 @@ package final class AbsenceDetector {
             return
         }
         let silence = shard.now - max(state.lostAt, firstWatch ?? shard.now)
-        // A closed link alone proves nothing, because this node closes the link to every silent one.
-        let isLost =
-            state.end != .open && !state.isLinked
-            || silence >= max(shard.configuration.sessionExpiry, shard.configuration.lossDelay)
+        // A closed link alone proves nothing, because this node closes the link to every silent one. But gateways of
+        // older releases would lock clients out, and block publishers, for as long as the queues are kept.
+        let mayBePaused = state.isLinked || shard.topology.isEnabled(.fencedDeletions)
+        let limit = max(mayBePaused ? shard.configuration.sessionExpiry : .zero, shard.configuration.lossDelay)
+        let isLost = state.end != .open && !state.isLinked || silence >= limit
         let isClaimed = claims[peer]?.lostAt == state.lostAt && silence >= ShardConfiguration.takeoverDelay
         guard isLost || isClaimed else { return watch(peer) }
         if state.end != .certain {

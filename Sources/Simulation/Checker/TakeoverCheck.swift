@@ -25,7 +25,9 @@ struct TakeoverCheck {
             let view = View(observer: process.node, peer: peer)
             let since = silentSince[view] ?? process.now
             silentSince[view] = isUp ? nil : since
-            if (process.now - since).nanoseconds >= limit || process.shard.hasEnded(peer) {
+            if (process.now - since).nanoseconds >= limit || process.shard.hasEnded(peer)
+                || !isUp && !process.shard.topology.isEnabled(.fencedDeletions)
+            {
                 givenUpAt[peer] = process.now
             } else if case .suspected(let reason) = process.liveness.status(of: peer), reason.isEnd {
                 givenUpAt[peer] = process.now
