@@ -137,6 +137,25 @@ def test_a_pause_of_ten_seconds_keeps_exclusive_and_auto_delete_queues(cluster):
             channel.queue_delete(name)
 
 
+def test_an_exclusive_queue_on_a_silent_node_does_not_hold_up_the_publishers_of_its_exchange(queue):
+    with connect(2) as subscriber, connect(1) as first, connect(1) as second:
+        owner, confirming, plain = subscriber.channel(), first.channel(), second.channel()
+        own = owner.queue_declare("", exclusive=True).method.queue
+        for name in (own, queue):
+            owner.queue_bind(name, "amq.direct", queue)
+        confirming.confirm_delivery()
+        with paused(2, at_most=30), ThreadPoolExecutor() as pool:
+            # This is more than a gateway sends to one queue without an answer.
+            flood = pool.submit(lambda: [plain.basic_publish("amq.direct", queue, bytes(1 << 20)) for _ in range(16)])
+            for body in (b"pending", b"new"):
+                with pytest.raises(pika.exceptions.NackError):
+                    confirming.basic_publish("amq.direct", queue, body)
+            flood.result()
+            wait_for(lambda: plain.queue_declare(queue, passive=True).method.message_count == 18)
+        confirming.basic_publish("amq.direct", queue, b"after")
+        wait_for(lambda: owner.basic_get(own, auto_ack=True)[2] == b"after")
+
+
 @contextlib.contextmanager
 def killed(node):
     run("Chaos/kill-node", node)
@@ -147,7 +166,7 @@ def killed(node):
 @pytest.mark.parametrize("fault", [paused, killed])
 def test_clients_that_reconnect_are_not_locked_out_by_their_old_connections(queue, filled, fault):
     """To the other nodes, a pause looks the same as a loss of power."""
-    single, alone = filled(SINGLE), filled()
+    single, alone = filled({**SINGLE, "x-consumer-disconnected-timeout": 1_800_000}), filled()
     old = [Consumer(2, single), Consumer(2, alone, exclusive=True)]
     assert [consumer.next() for consumer in old] == [(b"1", False)] * 2
     for kind in ("exclusive", "auto_delete"):

@@ -25,7 +25,7 @@ package final class PooledPublisher {
     }
 
     private unowned let broker: BrokerLoop
-    private let targets = PublishTargets()
+    private let targets = PublishTargets(servesClients: true)
     private var head = EnvelopeHead()
 
     package init(_ broker: BrokerLoop) { self.broker = broker }
@@ -81,7 +81,7 @@ package final class PooledPublisher {
     /// Whether publishers on this route have to wait, because a queue or the event loop has too much unanswered.
     package func isBlocked(_ route: Route) -> Bool {
         route.queues.contains { group in
-            guard let handle = broker.queues[group] else { return false }
+            guard let handle = broker.queues[group], !handle.isUnreachable else { return false }
             return handle.client.isBlocked || (broker.largeBodies.isFull && targets.hasUnconfirmed(group))
         }
     }
