@@ -182,13 +182,20 @@ import Topology
         declare("a", key: "dead") { $0.maxLength = 0 }
         let source = try #require(cluster.queue("a"))
         source.byteLimit = 8 << 20
+        // Until the target answers, every letter that the source has sent is in memory.
+        let group = try #require(cluster.group("dead"))
+        cluster.depose(group)
         client.publish("small", key: "a")
         cluster.configure("a") { $0.maxLength = nil }
         let body = String(repeating: "x", count: 1 << 20)
         for _ in 0..<30 { client.publish(body, key: "a", frameMax: 131_072) }
         cluster.configure("a") { $0.maxLength = 0 }
-        cluster.tick(1_000)
+        cluster.tick(500)
         #expect(source.sentBytes < 17 << 20)
+
+        cluster.elect(NodeID(1), group)
+        cluster.tick(2_000)
+        #expect(source.machine.contents.blockedLetters.count == 31)
 
         cluster.configure("dead") { $0.maxLength = nil }
         cluster.tick(2_000)
