@@ -22,6 +22,12 @@ struct Flushing {
     var spareRouteBuffer: RouteBuffer?
     var spareEvents: [QueueClientEvent] = []
     fileprivate var spareMessages: [(NodeID, ClientMessage)] = []
+
+    fileprivate mutating func holdUp(_ handle: QueueHandle) {
+        guard !handle.isHeldUp else { return }
+        handle.isHeldUp = true
+        heldUp.append(handle)
+    }
 }
 
 extension BrokerLoop {
@@ -60,7 +66,7 @@ extension BrokerLoop {
         let hasLease = handles.isEmpty || lease.admitsCommands()
         for handle in handles {
             handle.isDirty = false
-            if hasLease { flush(handle, &messages) } else { holdUp(handle) }
+            if hasLease { flush(handle, &messages) } else { flushing.holdUp(handle) }
             handle.noteUnanswered()
             // What a new leader knows to be applied leaves the client here.
             handle.relieve()
@@ -93,14 +99,8 @@ extension BrokerLoop {
         } else if room != nil {
             handle.markDirty()
         } else {
-            holdUp(handle)
+            flushing.holdUp(handle)
         }
-    }
-
-    private func holdUp(_ handle: QueueHandle) {
-        guard !handle.isHeldUp else { return }
-        handle.isHeldUp = true
-        flushing.heldUp.append(handle)
     }
 
     func enlist(_ connection: GatewayConnection) {

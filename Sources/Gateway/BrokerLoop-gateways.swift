@@ -17,6 +17,8 @@ package struct GatewayMail {
     var requesterQueries: [UInt64: RequesterQuery] = [:]
     /// What other nodes were asked, by number.
     var questions: [UInt64: OpenQuestion] = [:]
+    /// The counts of connections and channels that the other nodes were last sent.
+    var usageReport = UsageReport()
     /// When each node that is unreachable was suspected.
     package internal(set) var silentSince: [NodeID: Instant] = [:]
     /// Answers what another node asks; the answer may be given later, on the event loop.

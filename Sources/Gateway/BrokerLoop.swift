@@ -35,7 +35,6 @@ package final class BrokerLoop {
     let connectionCount: ConnectionCount
     /// What the limits of users and virtual hosts are held against.
     var usage: UsageCount { connectionCount.usage }
-    var usageReport = UsageReport()
     /// By id.
     var connections: [UInt64: GatewayConnection] = [:]
     var schedule: ConnectionSchedule

@@ -48,8 +48,8 @@ extension BrokerLoop {
         for alarm in changed.resources {
             let isRaised = raised.contains(alarm)
             switch alarm {
-            case .memory: logMemory()
-            case .disk: logDisk()
+            case .memory: alarms.monitor.logMemory(to: logger)
+            case .disk: alarms.monitor.logDisk(to: logger)
             }
             node.alarmChanged(alarm, isRaised: isRaised)
             announce(isRaised ? "alarm.set" : "alarm.cleared") { ["resource": .string(alarm.rawValue)] }
@@ -150,17 +150,17 @@ extension BrokerLoop {
             channel.adapter?.fail(.invalid("the transaction was aborted because the node is low on memory"))
         }
     }
+}
 
-    private func logMemory() {
-        let state = alarms.monitor.state
+extension ResourceMonitor {
+    fileprivate func logMemory(to logger: Logger) {
         logger.warning(
             state.alarms.contains(.memory)
                 ? "memory alarm raised: publishers are blocked" : "memory alarm cleared",
             metadata: ["used": "\(state.reading.memoryUsed ?? 0)", "limit": "\(state.limits.memory)"])
     }
 
-    private func logDisk() {
-        let state = alarms.monitor.state
+    fileprivate func logDisk(to logger: Logger) {
         logger.warning(
             state.alarms.contains(.disk) ? "disk alarm raised: publishers are blocked" : "disk alarm cleared",
             metadata: ["free": "\(state.reading.diskFree ?? 0)", "limit": "\(state.limits.diskFree)"])

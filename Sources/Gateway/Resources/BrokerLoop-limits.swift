@@ -51,17 +51,17 @@ extension BrokerLoop {
     /// Tells the other nodes what this one has of everything that is limited, when it has changed and once a second.
     func tellUsage() {
         let topology = node.topology
-        if topology.accessGeneration != usageReport.generation {
-            usageReport.generation = topology.accessGeneration
-            usageReport.limited = topology.limitedOwners.flatMap { owner in
+        if topology.accessGeneration != mail.usageReport.generation {
+            mail.usageReport.generation = topology.accessGeneration
+            mail.usageReport.limited = topology.limitedOwners.flatMap { owner in
                 owner.limits.filter { $0 != .queues }.map { Usage($0, of: owner) }
             }
         }
-        guard !usageReport.limited.isEmpty || !usageReport.told.isEmpty else { return }
-        let current = usage.own(usageReport.limited)
-        guard current != usageReport.told || now - usageReport.toldAt >= Interval.seconds(1) else { return }
-        usageReport.told = current
-        usageReport.toldAt = now
+        guard !mail.usageReport.limited.isEmpty || !mail.usageReport.told.isEmpty else { return }
+        let current = usage.own(mail.usageReport.limited)
+        guard current != mail.usageReport.told || now - mail.usageReport.toldAt >= Interval.seconds(1) else { return }
+        mail.usageReport.told = current
+        mail.usageReport.toldAt = now
         for other in topology.nodes.map(\.id).sorted() where other != node.nodeID {
             post(.usage(current), to: GatewayID(node: other, shard: 0))
         }
