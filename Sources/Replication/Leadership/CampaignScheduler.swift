@@ -232,7 +232,11 @@ package final class CampaignScheduler {
         case .vote(let request) where request.term == replica.raft.term && replica.raft.vote == node:
             // The candidate gets time to win.
             replica.election.roundBegan = shard.now
-            let delay = shard.configuration.rankStep * 4 + loadDelay + jitter()
+            var delay = shard.configuration.rankStep * 4 + loadDelay + jitter()
+            // The target of a transfer may be taking over many groups, and an idle one can wait for it.
+            if request.isTransfer, replica.group != .topology, !isUrgent(replica) {
+                delay = delay + shard.configuration.transferLimit
+            }
             if replica.election.campaignAt ?? .zero < shard.now + delay { schedule(replica, campaignAfter: delay) }
         case .preVoteReply, .voteReply:
             if window.contains(replica.group), !awaitsAnswer(replica) { window.end(replica.group) }

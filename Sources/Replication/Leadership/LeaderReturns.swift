@@ -38,10 +38,12 @@ package struct LeaderReturns {
         nextGroups = min(nextGroups, now)
     }
 
-    /// Those to hand over now; the next ones come after `pause`.
-    package mutating func takeGroups(due now: Instant, pause: Interval) -> [GroupID] {
+    /// Returns the groups to hand over now. The next ones come after `pause`.
+    ///
+    /// - Parameter underWay: the unfinished transfers. They shorten the round, so that a slow target sets the pace.
+    package mutating func takeGroups(due now: Instant, pause: Interval, underWay: Int = 0) -> [GroupID] {
         guard nextGroups <= now else { return [] }
-        let due = (0..<LeaderReturns.atOnce).compactMap { _ in groups.popFirst() }
+        let due = (0..<max(0, LeaderReturns.atOnce - underWay)).compactMap { _ in groups.popFirst() }
         nextGroups = groups.isEmpty ? .distantFuture : now + pause
         return due
     }

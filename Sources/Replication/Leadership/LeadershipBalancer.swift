@@ -29,9 +29,10 @@ package final class LeadershipBalancer {
     private var returns = LeaderReturns()
     private var claims = LeadershipClaims()
     private var connectivity = Connectivity()
-    /// The leaderships that a draining node has yet to hand over, and the transfers that are under way.
+    /// The leaderships that a draining node has yet to hand over.
     private var undrained = Ring<GroupID>()
-    private var drainWindow = CampaignWindow()
+    /// The transfers whose elections are under way.
+    private var transfers = CampaignWindow()
     /// The node hands its leaderships over, and takes new ones only if no other node does.
     package private(set) var isDraining = false
 
@@ -40,7 +41,7 @@ package final class LeadershipBalancer {
     var nextDeadline: Instant {
         let next = min(returns.next, min(claims.next, connectivity.nextReview))
         guard !undrained.isEmpty else { return next }
-        return min(next, max(drainWindow.nextRoom(below: shard.configuration.shardCampaignLimit), shard.now))
+        return min(next, max(transfers.nextRoom(below: shard.configuration.shardCampaignLimit), shard.now))
     }
 
     /// Returns due leaderships to their preferred leaders, or moves them to better connected voters.
@@ -59,13 +60,16 @@ package final class LeadershipBalancer {
             if due.count < wanted.count { returns.retry(peer, at: shard.now + Self.returnRetry) }
         }
         reviewConnectivity()
-        for group in returns.takeGroups(due: shard.now, pause: shard.configuration.leaderReturnInterval) {
+        let pause = shard.configuration.leaderReturnInterval
+        for group in returns.takeGroups(due: shard.now, pause: pause, underWay: transfers.count) {
             guard let replica = shard.replicas[group] else { continue }
             if let voter = betterConnectedVoter(of: replica) {
                 transfer(replica, to: voter)
             } else {
                 returnLeadership(of: replica)
             }
+            // The election can outlast the transfer if the target is busy.
+            if let end = replica.leadership?.transferEndsAt { transfers.begin(group, until: end + Self.returnRetry) }
         }
     }
 
@@ -136,13 +140,13 @@ package final class LeadershipBalancer {
 
     /// Each transfer is an election, so only a limited number run at a time.
     private func continueDraining() {
-        drainWindow.expire(now: shard.now)
-        while !undrained.isEmpty, drainWindow.count < shard.configuration.shardCampaignLimit {
+        transfers.expire(now: shard.now)
+        while !undrained.isEmpty, transfers.count < shard.configuration.shardCampaignLimit {
             guard let group = undrained.popFirst(), let replica = shard.replicas[group], replica.isLeader else {
                 continue
             }
             handOver(replica)
-            if let end = replica.leadership?.transferEndsAt { drainWindow.begin(group, until: end) }
+            if let end = replica.leadership?.transferEndsAt { transfers.begin(group, until: end) }
         }
     }
 
@@ -180,7 +184,7 @@ package final class LeadershipBalancer {
     /// A replica has learned of a new leader. Only the preferred leader knows whether it is being drained, so it is the
     /// one that asks for a return.
     func leaderElected(_ replica: Replica) {
-        drainWindow.end(replica.group)
+        transfers.end(replica.group)
         if isMisplaced(replica) { claims.add(replica.group, now: shard.now) }
     }
 
