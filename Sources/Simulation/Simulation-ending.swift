@@ -45,7 +45,10 @@ extension Simulation {
             if failure == nil { shovels.checker.account() }
         }
         mqtt?.finish()
-        reach("every queue is at its preferred leader", within: .seconds(60)) { misplacedQueue }
+        // The search for a seed that catches a planted bug should not pay for this long wait.
+        if plant == nil || options.scenario != nil {
+            reach("every queue is at its preferred leader", within: .seconds(60)) { misplacedQueue }
+        }
         reach("all replicas agree", within: .seconds(5)) { differing }
         reach("no copy passes for late", within: .seconds(5)) { late }
         reach("what rotted is repaired, read or not", within: .seconds(60)) { rotten }

@@ -45,10 +45,15 @@ struct MemberScenarios {
     /// Lets the follower fall behind the others' snapshots, and kills it when it has stored a part of one.
     private func interruptTransfer(of queue: ScriptedQueue) throws {
         script.kill(follower)
-        let bytes = 4 * simulation.plan.shard.snapshotThreshold
-        try queue.fill(bytes: bytes, through: NodeID(1))
-        try queue.purge(through: NodeID(1))
-        try queue.fill(bytes: bytes, through: NodeID(1))
+        try queue.publish(through: NodeID(1))
+        let missed = try script.state(of: queue.group, on: NodeID(1)).lastIndex
+        try script.wait("the leader has a newer snapshot that refers to messages", within: .seconds(60)) {
+            try queue.purge(through: NodeID(1))
+            try queue.fill(bytes: Int(64 + simulation.random.next(below: 64)) << 10, through: NodeID(1))
+            let inspector = try script.inspector(of: queue.group, on: script.roles(in: queue.group).leader)
+            let base = inspector.base(of: queue.group)
+            return base > missed && inspector.locations(of: queue.group).count { $0.index <= base } >= 2
+        }
         simulation.start(follower)
         let disk = simulation.disk(of: follower)
         var inspectedFrame: UInt64 = 0

@@ -87,7 +87,7 @@ extension FaultPlan {
         switch scenario {
         case .massRestart, .massPause:
             nodes = seed.isMultiple(of: 2) ? 3 : 5
-            load = LoadPlan(workCost: .microseconds(400), idleQueues: 400 * nodes)
+            load = LoadPlan(workCost: .microseconds(400), idleQueues: 1_200)
             operation = operation * 4
         case .damagedLeader: shard.cacheLimit = 8 << 10
         case .interruptedTransfer: shard.readAhead = 4 << 10
