@@ -1,11 +1,13 @@
 """A node in a minority confirms nothing that could be lost, and tells its clients that it cannot serve them."""
 import contextlib
 import json
+import os
+import signal
 import sys
 
 import pika
 import pytest
-from conftest import ROOT, ask, connect, discard_cluster, exchange, run, wait_for
+from conftest import CLUSTER, ROOT, ask, connect, discard_cluster, exchange, run, wait_for
 from test_disks import needs_root
 
 sys.path.append(str(ROOT / "Tests/Clients"))
@@ -90,6 +92,31 @@ def test_a_minority_confirms_nothing_for_a_queue_that_the_majority_has_replaced(
     publish(log_in("amqp", 1), "amqp", b"after the partition")
     with connect(1) as connection:
         assert connection.channel().queue_declare("amqp", passive=True).method.message_count == 2
+
+
+def test_a_paused_node_acknowledges_no_mqtt_message_that_missed_the_new_queue(start_cluster, log_in):
+    def declare():
+        change(2, "PUT", "queues/%2F/readings", {"durable": True})
+        change(2, "POST", "bindings/%2F/e/amq.topic/q/readings", {"routing_key": "readings"})
+
+    start_cluster()
+    declare()
+    client = log_in("mqtt", 1)
+    # Without an MQTT store, the node would check its metadata after the pause in any case.
+    client.declare("other")
+    publish(client, "readings", b"for the old queue")
+    process = int((CLUSTER / "node-1/pid").read_text())
+    os.kill(process, signal.SIGSTOP)
+    try:
+        wait_for(lambda: not all(node["running"] for node in ask("nodes")), what="the suspicion of node 1")
+        change(2, "DELETE", "queues/%2F/readings")
+        declare()
+        client.send("readings", b"for the new queue")
+    finally:
+        os.kill(process, signal.SIGCONT)
+    confirmed = int(is_confirmed(client, TIMEOUT))
+    with connect(2) as connection:
+        assert connection.channel().queue_declare("readings", passive=True).method.message_count == confirmed
 
 
 class Watcher:

@@ -15,6 +15,8 @@ package final class PooledPublisher {
         fileprivate let exchange: String
         fileprivate let key: Bytes
         fileprivate let generation: UInt64
+        /// `MetadataCertainty.openedWays` when the route was found.
+        fileprivate let ways: UInt64
         fileprivate var queues: [GroupID] = []
         fileprivate var histories: [GroupID] = []
         /// The exchange's place in `ExchangeTallies`; nil if the exchange does not exist.
@@ -44,7 +46,9 @@ package final class PooledPublisher {
         to exchange: String, in vhost: String, key: Bytes, for connection: GatewayConnection?, hasSubscribers: Bool,
         properties: () -> BasicProperties
     ) throws(Refusal) -> Route {
-        var route = Route(vhost: vhost, exchange: exchange, key: key, generation: broker.topologyGeneration)
+        var route = Route(
+            vhost: vhost, exchange: exchange, key: key, generation: broker.topologyGeneration,
+            ways: broker.certainty.openedWays)
         let routing: Routing
         do throws(Refusal) {
             routing = try key.withUnsafeBytes { key throws(Refusal) in
@@ -119,14 +123,23 @@ package final class PooledPublisher {
             }
             for group in route.histories { broker.notices.store(head, body, in: group) }
             for group in route.queues {
-                // A queue that has been deleted, such as that of a subscriber who left, was no target.
-                let finish = { (result: PublishOutcome) in
-                    answer(result == .refused(.queueDeleted) ? .unroutable : result)
+                let target = targets.target(group, broker)
+                let finish = { [self, ways = route.ways, isTransient = target.isTransient] (result: PublishOutcome) in
+                    guard result == .refused(.queueDeleted) else { return answer(result) }
+                    // The node-local queue of a subscriber who has left was no target.
+                    if isTransient { answer(.unroutable) } else { answerForDeletedQueue(routedAt: ways, answer) }
                 }
-                if !targets.target(group, broker).publish(head, body, options, finish) { answer(.unroutable) }
+                if !target.publish(head, body, options, finish) { finish(.refused(.queueDeleted)) }
             }
         }
         answer(.unroutable)
+    }
+
+    /// Refuses a message if another queue may have taken the deleted one's place, as `Publisher.lost` does.
+    private func answerForDeletedQueue(routedAt ways: UInt64, _ answer: @escaping (PublishOutcome) -> Void) {
+        broker.confirmMetadata { [broker] isCurrent in
+            answer(isCurrent && ways == broker.certainty.openedWays ? .unroutable : .refused(.queueDeleted))
+        }
     }
 
     /// Closes the sessions that have not been used for a while.

@@ -62,6 +62,7 @@ final class PublishTarget: QueueUser {
 
     /// Whether the queue's client has too much unanswered for more messages.
     var isBlocked: Bool { handle.client.isBlocked }
+    var isTransient: Bool { handle.isTransient }
 
     /// Whether the queue has refused a message whose sender has yet to be told.
     var hasUnreportedRefusal: Bool { unconfirmed.first.map { $0.sequence <= lastRefusal } ?? false }

@@ -50,8 +50,10 @@ final class WillForwarder {
     }
 
     private func forward(_ message: MQTTMessage, _ delivery: StoreDelivery, of store: GroupID) {
-        let confirmation = Confirmation { [host] _ in
+        let confirmation = Confirmation { [self, host] outcome in
             guard host.store.group == store else { return }
+            // Another queue may have replaced a deleted one. The other targets drop the repetition by its origin.
+            guard outcome != .refused(.queueDeleted) else { return forward(message, delivery, of: store) }
             host.store.submit(.acknowledge(connection: StoreCommand.noConnection, number: delivery.number))
         }
         let targets = host.targets(of: message)
