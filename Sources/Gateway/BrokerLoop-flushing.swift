@@ -66,7 +66,7 @@ extension BrokerLoop {
         let hasLease = handles.isEmpty || lease.admitsCommands()
         for handle in handles {
             handle.isDirty = false
-            if hasLease { flush(handle, &messages) } else { flushing.holdUp(handle) }
+            if hasLease || handle.isTransient { flush(handle, &messages) } else { flushing.holdUp(handle) }
             handle.noteUnanswered()
             // What a new leader knows to be applied leaves the client here.
             handle.relieve()

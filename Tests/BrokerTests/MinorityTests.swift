@@ -26,6 +26,17 @@ import Testing
         #expect(client.hear() == ["ack 1"])
     }
 
+    @Test func aNodeLocalQueueNeedsNoLease() {
+        let cluster = FakeCluster()
+        let client = TestClient.open(cluster)
+        client.send(.queueDeclare(QueueDeclare(queue: "q", exclusive: true)))
+        client.send(.confirmSelect(ConfirmSelect()))
+        _ = client.hear()
+        set(LeaseStatus(expiry: .zero), in: cluster)
+        client.publish("a", key: "q")
+        #expect(client.hear() == ["ack 1"])
+    }
+
     @Test(arguments: [0, 1]) func onlyDeclarationsOfTheDeletedNameWaitForTheFence(loop: Int) {
         let cluster = FakeCluster(loops: 2)
         set(LeaseStatus(fencedThrough: LogIndex(2)), in: cluster)
