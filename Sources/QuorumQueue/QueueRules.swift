@@ -82,8 +82,8 @@ public struct QueueRules: Hashable, Sendable {
 
     /// A message is a *suspect* once this many consumers were lost while they held it; nil without a delivery limit.
     ///
-    /// Suspects are delivered one at a time, which is slow, so one crash must not cause that. The other half of the
-    /// limit remains for finding out which message is to blame.
+    /// Suspects are delivered one at a time, which is slow, so that begins only after half of the limit. The other half
+    /// remains for finding out which message is to blame. A limit below 2 has no crash to spare.
     var suspectThreshold: UInt8? { deliveryLimit.map { UInt8(clamping: $0 / 2 + 1) } }
 
     func isSuspect(_ state: MessageState) -> Bool { suspectThreshold.map { state.losses >= $0 } ?? false }
