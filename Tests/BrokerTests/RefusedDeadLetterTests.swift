@@ -125,6 +125,32 @@ import Topology
         #expect(source.machine.isEmpty)
     }
 
+    @Test func unrelatedChangesDoNotRereadBlockedLetters() throws {
+        let source = try declareDelay()
+        delay(1...3, key: "missing")
+        cluster.tick(2_000)
+        let sent = source.sentBytes
+        client.send(.queueDeclare(QueueDeclare(queue: "other", durable: true)))
+        client.send(.queueBind(QueueBind(queue: "other", exchange: "amq.direct", routingKey: "missing")))
+        let policy = PolicyRecord(
+            kind: .user, vhost: "/", name: "p", pattern: "^other$", scope: .queues, definition: ["max-length": .int(1)])
+        cluster.change(.putPolicy(policy))
+        cluster.tick(3_000)
+        #expect(source.sentBytes == sent && source.machine.contents.blockedLetters.count == 3)
+    }
+
+    @Test func aQueueWithoutALeaderIsSentOneLetter() throws {
+        _ = try declareDelay()
+        let target = try declareTarget("sick", length: 0)
+        let group = try #require(cluster.group("sick"))
+        cluster.depose(group)
+        delay(1...100, key: "sick")
+        cluster.tick(2_000)
+        cluster.elect(NodeID(1), group)
+        cluster.tick(100)
+        #expect((1...2).contains(target.machine.traffic.published))
+    }
+
     @Test func aFullQueueIsOfferedOneLetterASecond() throws {
         let target = try declareTarget("dead", length: 1)
         let names = ["a", "b", "c"]

@@ -31,6 +31,10 @@ final class BacklogFetcher {
     func add(_ source: DeadLetterSource) {
         guard !source.isAtFetcher else { return }
         source.isAtFetcher = true
+        let topology = source.handle.broker.node.topology
+        if source.routes?.changedIn != topology.generation {
+            source.routes = DeadLetterRoutes(of: source.handle.group, in: topology)
+        }
         sources.append(source)
     }
 
@@ -62,8 +66,11 @@ final class BacklogFetcher {
         let topology = publisher.broker.node.topology
         let waiting = source.backlog.waiting
         let letters = source.backlog.numbers
+        let hasDeletedTarget = waiting.keys.contains { topology.queue(group: $0) == nil }
+        let isOutdated = hasDeletedTarget || source.backlog.scan.routedIn < (source.routes?.changedIn ?? 0)
         source.backlog.scan.advance(
-            over: letters, targets: waiting.keys, generation: topology.generation, now: publisher.broker.now)
+            over: letters, targets: waiting.keys, isOutdated: isOutdated, generation: topology.generation,
+            now: publisher.broker.now)
         var due = waiting.filter { target, numbers in
             !claimed.contains(target) && topology.queue(group: target) != nil
                 && publisher.outbox(for: target).demand > 0 && publisher.isNext(numbers.lowest, of: source, for: target)

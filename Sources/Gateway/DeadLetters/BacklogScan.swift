@@ -1,5 +1,4 @@
 import Primitives
-import Topology
 
 /// The progress of routing all blocked letters of a queue again after the topology has changed.
 ///
@@ -16,6 +15,8 @@ struct BacklogScan {
     private static let interval = Interval.seconds(1)
     /// Unless letters wait for the next scan, the pause after one is this multiple of its duration.
     private static let pauseFactor: UInt64 = 4
+    /// Changes that seem unrelated cause a scan after this time, because MQTT subscriptions are routes too.
+    private static let refreshInterval = Interval.seconds(300)
 
     /// The oldest generation of the topology by which a letter was routed that the present scan will not visit.
     var routedIn = UInt64.max
@@ -23,6 +24,7 @@ struct BacklogScan {
     private(set) var remaining = RangeSet<UInt64>()
     private var startedAt: Instant?
     private var earliestStart = Instant.zero
+    private var nextRefresh: Instant?
     private var pauseEnd = Instant.zero
 
     /// The gains from before the start of the present scan, and those since.
@@ -47,9 +49,12 @@ struct BacklogScan {
 
     /// Ends a scan that is complete, and starts one that is due.
     ///
-    /// - Parameter targets: the queues for which letters wait.
+    /// - Parameters:
+    ///   - targets: the queues for which letters wait.
+    ///   - isOutdated: the route of a letter may have changed.
     mutating func advance(
-        over letters: RangeSet<UInt64>, targets: some Sequence<GroupID>, generation: UInt64, now: Instant
+        over letters: RangeSet<UInt64>, targets: some Sequence<GroupID>, isOutdated: Bool, generation: UInt64,
+        now: Instant
     ) {
         guard remaining.isEmpty else { return }
         if let startedAt {
@@ -58,7 +63,9 @@ struct BacklogScan {
             current = []
             self.startedAt = nil
         }
-        guard routedIn != generation || !upcoming.isEmpty, now >= earliestStart,
+        let refresh = nextRefresh ?? now + BacklogScan.refreshInterval
+        nextRefresh = refresh
+        guard isOutdated || !upcoming.isEmpty || routedIn != generation && now >= refresh, now >= earliestStart,
             now >= pauseEnd || targets.contains(where: { !allows(.max, to: $0) })
         else { return }
         remaining = letters
@@ -66,26 +73,7 @@ struct BacklogScan {
         current = upcoming
         upcoming = []
         startedAt = now
+        nextRefresh = nil
         earliestStart = now + BacklogScan.interval
-    }
-}
-
-extension TopologyChange {
-    /// The queues of a virtual host that messages may reach after this change and did not reach before.
-    func gain(in vhost: String, of topology: Topology) -> BacklogScan.Gain? {
-        guard opensWay(in: topology) else { return nil }
-        switch self {
-        case .queueCreated(let queue): return .queue(queue.group)
-        case .bindingCreated(let binding):
-            guard binding.vhost == vhost else { return nil }
-            guard case .queue(let name) = binding.destination else { return .anyQueue }
-            return topology.queue(name, vhost: vhost).map { .queue($0.group) }
-        case .bindingDeleted(let binding): return binding.vhost == vhost ? .anyQueue : nil
-        case .exchangeCreated(let exchange):
-            return exchange.vhost == vhost && topology.leadsAnywhere(exchange: exchange.name, vhost: vhost)
-                ? .anyQueue : nil
-        case .policySet(let policy), .policyCleared(let policy): return policy.vhost == vhost ? .anyQueue : nil
-        default: return .anyQueue
-        }
     }
 }

@@ -8,6 +8,7 @@ struct DeadLetterBacklog {
     static let fetchBytes = 8 << 20
     /// Smaller letters count as this size, so that their sizes need not be stored.
     static let smallSize = 16 << 10
+    private static let keyLimit = 1_024
 
     /// A letter stays here from the moment it is first blocked until it is settled.
     private(set) var numbers = RangeSet<UInt64>()
@@ -22,7 +23,11 @@ struct DeadLetterBacklog {
     /// For diagnosis: the queue that last blocked a letter and has stored none since.
     var lastObstacle: GroupID?
     /// For diagnosis: a letter without a route.
-    var unroutable: (number: UInt64, key: String)?
+    private(set) var unroutable: (number: UInt64, key: String)?
+    /// The routing keys of the letters that had no route; nil if they are too many.
+    private(set) var unroutableKeys: Set<Bytes>? = []
+    /// A letter was larger than the byte limit of its target.
+    var hasOversizedLetter = false
 
     var isEmpty: Bool { count == 0 }
 
@@ -57,6 +62,12 @@ struct DeadLetterBacklog {
         insert(number, letter)
         waiting[target, default: RangeSet()].insert(number)
         lastObstacle = target
+    }
+
+    mutating func noteUnroutable(_ number: UInt64, keys: [Bytes]) {
+        if unroutable == nil { unroutable = (number, String(decoding: keys[0])) }
+        unroutableKeys?.formUnion(keys)
+        if unroutableKeys?.count ?? 0 > DeadLetterBacklog.keyLimit { unroutableKeys = nil }
     }
 
     /// Forgets the route of a letter that is being routed again.

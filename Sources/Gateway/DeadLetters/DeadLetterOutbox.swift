@@ -25,6 +25,8 @@ final class DeadLetterOutbox {
     private static let backoff = Interval.milliseconds(50)...Interval.milliseconds(950)
     /// A queue that has not answered for this long is treated as unavailable.
     private static let stallTimeout = Interval.seconds(1)
+    /// The most `stalledBytes` of all outboxes.
+    private static let stalledLimit = 16 << 20
 
     private let group: GroupID
     private unowned let publisher: DeadLetterPublisher
@@ -36,6 +38,8 @@ final class DeadLetterOutbox {
     private var isHalted = false
     /// The size of the letters here that come from a backlog, which no prefetch limits.
     private var fetchedBytes = 0
+    /// The size of the unanswered letters that were exempted from the limits of their sources.
+    private var stalledBytes = 0 { didSet { publisher.stalledBytes += stalledBytes - oldValue } }
     private var window = DeadLetterOutbox.windowLimit
     private var backoff = DeadLetterOutbox.backoff.lowerBound
     /// Nothing is sent before this time.
@@ -55,7 +59,7 @@ final class DeadLetterOutbox {
     var demand: Int { isOpen && fetchedBytes == 0 ? window : 0 }
 
     /// Whether the queue is storing letters from a backlog.
-    var isDraining: Bool { fetchedBytes > 0 && !isHalted }
+    var isDraining: Bool { fetchedBytes > 0 && stalledBytes == 0 }
 
     /// Whether it has been empty for so long that its backoff may be forgotten.
     func isIdle(_ now: Instant) -> Bool {
@@ -77,7 +81,11 @@ final class DeadLetterOutbox {
         guard !inFlight.isEmpty, broker.now - lastUse >= DeadLetterOutbox.stallTimeout else { return send() }
         lastUse = broker.now
         halt()
-        // These cannot be taken back, but they must not keep the letters for other queues waiting.
+        // These cannot be taken back, but as far as memory allows they must not delay the letters for other queues.
+        let size = (0..<inFlight.count).reduce(0) { $0 + (inFlight[$1].letter.unsettled?.message.count ?? 0) }
+        let others = publisher.stalledBytes - stalledBytes
+        guard others == 0 || others + size <= DeadLetterOutbox.stalledLimit else { return }
+        stalledBytes = max(stalledBytes, size, 1)
         for place in 0..<inFlight.count where inFlight[place].letter.unsettled != nil {
             let letter = inFlight[place].letter
             letter.source.block(letter.number)
@@ -91,7 +99,7 @@ final class DeadLetterOutbox {
             guard broker.node.topology.queue(group: group) != nil else { return halt() }
             let target = publisher.targets.target(group, broker)
             // One letter always goes, so that busy publishers cannot starve the dead letters.
-            if !inFlight.isEmpty && target.isBlocked { return }
+            if !inFlight.isEmpty && (target.isBlocked || !target.hasReachableLeader) { return }
             // A letter that is sent now could overtake the refused one.
             if target.hasUnreportedRefusal { return }
             waiting.popFirst()
@@ -134,7 +142,10 @@ final class DeadLetterOutbox {
         } else {
             publisher.notTaken(item.letter, by: group)
         }
-        if inFlight.isEmpty { isHalted = false }
+        if inFlight.isEmpty {
+            isHalted = false
+            stalledBytes = 0
+        }
         send()
         if item.weight > 0 && fetchedBytes == 0 || !isStored && inFlight.isEmpty {
             publisher.fetcher.run(for: publisher)

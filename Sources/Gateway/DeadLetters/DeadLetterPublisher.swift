@@ -33,6 +33,8 @@ final class DeadLetterPublisher {
     private var outboxes: [GroupID: DeadLetterOutbox] = [:]
     /// The sum of the `bytes` of all sources.
     var bytes = 0
+    /// The sum of the `stalledBytes` of all outboxes.
+    var stalledBytes = 0
     /// The generation of the topology whose changes the backlogs have been told.
     private var notedGeneration: UInt64 = 0
     /// The sources with letters to route, in turn.
@@ -149,7 +151,7 @@ final class DeadLetterPublisher {
                 guard isSure || !way.queues.isEmpty && source.unsure.isEmpty else { return publishWhenSure(id) }
                 if way.queues.isEmpty, case .string("at-least-once")? = arguments["dead-letter-strategy"] {
                     noteIncomplete(id)
-                    source.backlog.unroutable = source.backlog.unroutable ?? (id.number, String(decoding: keys[0]))
+                    source.backlog.noteUnroutable(id.number, keys: keys)
                     return
                 }
             }
@@ -212,11 +214,8 @@ final class DeadLetterPublisher {
     func topologyChanged(_ changes: [TopologyChange]) {
         let topology = broker.node.topology
         notedGeneration = topology.generation
-        for source in fetcher.sources where !source.backlog.isEmpty {
-            guard let vhost = topology.queue(group: source.handle.group)?.vhost else { continue }
-            for change in changes {
-                if let gain = change.gain(in: vhost, of: topology) { source.backlog.scan.note(gain) }
-            }
+        for source in fetcher.sources {
+            source.routes?.note(changes, in: topology, backlog: &source.backlog)
         }
     }
 
@@ -344,6 +343,7 @@ final class DeadLetterPublisher {
     func notTaken(_ letter: DeadLetterID, by queue: GroupID) {
         letter.source.letters[letter.number]?.isIncomplete = true
         letter.source.backlog.lastObstacle = queue
+        letter.source.backlog.hasOversizedLetter = true
         answered(letter, by: queue)
     }
 

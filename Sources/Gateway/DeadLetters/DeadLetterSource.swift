@@ -39,6 +39,8 @@ final class DeadLetterSource {
     private var isPaused = false
 
     var backlog = DeadLetterBacklog()
+    /// Kept up to date only while the `BacklogFetcher` lists this source.
+    var routes: DeadLetterRoutes?
     /// What the queue was last told about the backlog.
     private var reported = BlockedLetters()
     private(set) var fetch: BacklogFetch?

@@ -64,6 +64,8 @@ final class PublishTarget: QueueUser {
     var isBlocked: Bool { handle.client.isBlocked }
     var isTransient: Bool { handle.isTransient }
 
+    var hasReachableLeader: Bool { handle.client.leader.map { handle.broker.node.isUp($0) } ?? false }
+
     /// Whether the queue has refused a message whose sender has yet to be told.
     var hasUnreportedRefusal: Bool { unconfirmed.first.map { $0.sequence <= lastRefusal } ?? false }
 
