@@ -2,7 +2,7 @@ import Primitives
 
 /// The blocked dead letters of one queue: which targets they wait for, and which targets have them already.
 ///
-/// It stores only ranges of delivery numbers, which are in the order of the letters. The bodies stay in the queue's log.
+/// It stores only ranges of delivery numbers, which are in the order of the letters. The bodies stay in the log.
 struct DeadLetterBacklog {
     /// The most bytes that are fetched at a time, unless one letter is larger.
     static let fetchBytes = 8 << 20
