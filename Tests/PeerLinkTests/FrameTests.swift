@@ -115,7 +115,7 @@ func digits(_ bytes: Bytes) -> String {
         let heartbeat = Heartbeat(
             node: NodeID(3), incarnation: Incarnation(9), sequence: 1 << 40, sentAt: Instant(nanoseconds: 77),
             diskAge: .milliseconds(5), loopAge: .seconds(2), digest: .max, frame: 1 << 33,
-            wall: WallTime(milliseconds: 1 << 41))
+            wall: WallTime(milliseconds: 1 << 41), failureTimeout: Interval(nanoseconds: 7))
         let bytes = encoded(heartbeat).toArray()
         func decode(_ bytes: [UInt8]) throws(DecodingFailure) -> Heartbeat {
             try Bytes(bytes).withUnsafeBytes { buffer throws(DecodingFailure) in
@@ -128,15 +128,19 @@ func digits(_ bytes: Bytes) -> String {
         for count in 0..<bytes.count {
             // Without the last fields it is that of an older version.
             let older = FrameTests.olderHeartbeat.count / 2
-            if count == older || count == older + 8 { continue }
+            if count == older || count == older + 8 || count == older + 16 { continue }
             #expect(throws: DecodingFailure.truncated) { _ = try decode(Array(bytes[0..<count])) }
         }
         var older = heartbeat
+        older.failureTimeout = nil
+        let withClock = FrameTests.olderHeartbeat + "0000000002000000" + "0000000000020000"
+        #expect(digits(encoded(older)) == withClock)
+        #expect(try decode(encoded(older).toArray()) == older)
         older.wall = nil
         #expect(digits(encoded(older)) == FrameTests.olderHeartbeat + "0000000002000000")
         older.frame = nil
         #expect(digits(encoded(older)) == FrameTests.olderHeartbeat)
-        #expect(digits(Bytes(bytes)) == FrameTests.olderHeartbeat + "0000000002000000" + "0000000000020000")
+        #expect(digits(Bytes(bytes)) == withClock + "0700000000000000")
         #expect(try decode(encoded(older).toArray()) == older)
         older.frame = 0
         #expect(try decode(encoded(older).toArray()).frame == 0)

@@ -52,6 +52,8 @@ struct PeerState {
     var store: StoreID?
     /// What its release knows; nil before it was linked.
     var featureLevel: FeatureLevel?
+    /// The failure timeout in its last heartbeat.
+    var failureTimeout: Interval?
     /// Its store was replaced by another: nothing it says counts.
     var isForeign = false
     /// A later process of the node lacks what the connection's process had: nothing that still comes by it counts.

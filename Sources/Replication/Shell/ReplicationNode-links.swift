@@ -311,7 +311,9 @@ extension ReplicationNode: PeerLinksDelegate {
 
     private func compare(failureTimeout timeout: Interval, of peer: NodeID) {
         let own = configuration.liveness.minimumSilence
-        guard peerTimeouts.updateValue(timeout, forKey: peer) != timeout, timeout != own else { return }
+        guard shard.peers[peer]?.failureTimeout != timeout else { return }
+        shard.peers[peer]?.failureTimeout = timeout
+        guard timeout != own else { return }
         logger.warning(
             "a peer has another cluster.failure_timeout; a failover can take as long as the highest value",
             metadata: [

@@ -45,8 +45,6 @@ package final class ReplicationNode {
     package let startedAt = Instant.now
     /// What the log says only once.
     private var isTold = (waiting: false, joiners: false)
-    /// The failure timeout that each peer reported last.
-    var peerTimeouts: [NodeID: Interval] = [:]
     /// What the log has yet to say of the leaderships of queues.
     var leaderships = LeadershipSummary()
     /// As the data directory has them.
