@@ -43,13 +43,13 @@ def await_preferred_leaders(expected):
 
 
 def test_many_queues_recover(alone):
-    shares = [[f"idle-{number}" for number in range(node - 1, COUNT, len(NODES))] for node in NODES]
-    for node, names in zip(NODES, shares, strict=True):
-        for first in range(0, len(names), 2000):
-            queues = [{"name": name, "vhost": "/", "durable": True, "auto_delete": False, "arguments": {}}
-                      for name in names[first:first + 2000]]
-            fetch(node, "api/definitions", json.dumps({"queues": queues}).encode())
-    expected = sorted(map(len, shares))
+    names = [f"idle-{number}" for number in range(COUNT)]
+    for first in range(0, COUNT, 2000):
+        queues = [{"name": name, "vhost": "/", "durable": True, "auto_delete": False, "arguments": {}}
+                  for name in names[first:first + 2000]]
+        fetch(1, "api/definitions", json.dumps({"queues": queues}).encode())
+    fetch(1, "api/rebalance/queues", b"{}")
+    expected = sorted(len(names[node - 1::len(NODES)]) for node in NODES)
     await_preferred_leaders(expected)
     print(f"\ndeclaring {COUNT} queues: {elections()} elections")
 
@@ -62,7 +62,8 @@ def test_many_queues_recover(alone):
     print(f"start of all nodes: ready after {ready:.1f} s, {at_start} elections")
     assert at_start <= 2 * (COUNT + 1)
 
-    busy = shares[0][-1]
+    busy = next(name for name in reversed(names)
+                if json.loads(fetch(2, f"api/queues/%2F/{name}"))["leader"].startswith("warren-1"))
     load = Load(2, [busy], b"m")
     for name, disturb in [("/metrics", lambda: fetch(1, "metrics")), ("/api/queues", lambda: fetch(1, "api/queues")),
                           ("pause of 500 ms", lambda: run("Chaos/pause-node", 1, "--for", 0.5))]:

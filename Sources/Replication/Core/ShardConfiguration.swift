@@ -22,8 +22,6 @@ package struct ShardConfiguration: Sendable {
     package var applyLimit = 2_048
     /// The step between the successors' campaigns (consensus design: rank k waits k steps).
     package var rankStep = Interval.milliseconds(15)
-    /// Random addition to a campaign's delay.
-    package var campaignJitter = Interval.milliseconds(5)
     /// A campaign without result is repeated after this and up to as much again.
     package var campaignRetry = Interval.milliseconds(50)
     /// Groups of a node that ask for votes at the same time.

@@ -23,6 +23,7 @@ protocol CampaignSchedulerHost: ShardContext {
 package final class CampaignScheduler {
     /// How long the other nodes get for an election before a draining node or a damaged former leader takes part.
     private static let yieldDelay = Interval.seconds(1)
+    private static let jitterLimit = Interval.milliseconds(5)
     /// A request for a vote counts as lost after this time plus `loadDelay`.
     private static let answerTimeout = Interval.seconds(1)
     /// Groups on standby campaign when the other nodes have won no election for this long.
@@ -96,7 +97,7 @@ package final class CampaignScheduler {
     }
 
     private func jitter() -> Interval {
-        Interval(nanoseconds: shard.random.next(below: max(1, shard.configuration.campaignJitter.nanoseconds)))
+        Interval(nanoseconds: shard.random.next(below: Self.jitterLimit.nanoseconds))
     }
 
     /// Returns how long after an unsuccessful campaign the next one starts.
@@ -126,6 +127,8 @@ package final class CampaignScheduler {
         while window.count < limit, let group = urgent.popFirst() {
             if let replica = dueReplica(group) { run(replica) }
         }
+        // The retries of idle groups must not keep these waiting for ever.
+        runStandby { $0 + Self.standbyLimit <= shard.now }
         while window.count < idleLimit, let group = idle.popFirst() {
             guard let replica = dueReplica(group) else { continue }
             if isFirstChoice(replica) {
@@ -135,7 +138,12 @@ package final class CampaignScheduler {
                 standby.append((group, shard.now))
             }
         }
-        while window.count < idleLimit, standbyEnd <= shard.now, let next = standby.popFirst() {
+        runStandby { _ in standbyUntil <= shard.now }
+    }
+
+    private func runStandby(while isDue: (_ since: Instant) -> Bool) {
+        while window.count < idleLimit, let next = standby.first, isDue(next.since) {
+            standby.popFirst()
             if let replica = dueReplica(next.group) { run(replica) }
         }
     }
