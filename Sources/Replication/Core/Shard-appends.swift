@@ -104,6 +104,7 @@ extension Shard {
     /// Starts again after what the follower has acknowledged; what still waits for the disk is superseded.
     func retransmit(_ replica: Replica, to node: NodeID) {
         replica.leadership?.waitingAppends[node] = nil
+        replica.followers.backoff[node] = nil
         step(replica) { $0.retransmit(node, into: &$1) }
     }
 }

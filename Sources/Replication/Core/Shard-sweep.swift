@@ -10,6 +10,9 @@ private struct SweepTimeouts {
     let quorumRetransmission: Interval
     /// For an append that the quorum does not need.
     let spareRetransmission: Interval
+    /// Unanswered retransmissions double their timeout up to this. At a fixed rate, those of many groups could arrive
+    /// faster than a slow follower handles them.
+    let longestBackoff: Interval
     /// The addition to the time until the next sweep.
     let pause: Interval
 
@@ -18,6 +21,7 @@ private struct SweepTimeouts {
         stall = configuration.stallLimit * min(load, 8)
         quorumRetransmission = configuration.retransmitAfter * min(load, 8)
         spareRetransmission = configuration.retransmitAfter * load
+        longestBackoff = configuration.retransmitAfter * UInt64(min(activeGroups * configuration.shards / 8, 32))
         pause = configuration.sweepInterval * (load / 8)
     }
 }
@@ -79,11 +83,16 @@ extension Shard {
             // While the link is backed up, the append may not have left yet.
             guard let heard = replica.followers.heard[peer], !(peers[peer]?.isBackedUp ?? false) else {
                 replica.followers.heard[peer] = now
+                replica.followers.backoff[peer] = nil
                 continue
             }
-            if now - heard >= (awaitsQuorum ? timeouts.quorumRetransmission : timeouts.spareRetransmission) {
+            let timeout = max(
+                awaitsQuorum ? timeouts.quorumRetransmission : timeouts.spareRetransmission,
+                min(replica.followers.backoff[peer] ?? .zero, timeouts.longestBackoff))
+            if now - heard >= timeout {
                 replica.followers.heard[peer] = now
                 retransmit(replica, to: peer)
+                replica.followers.backoff[peer] = timeout * 2
             }
         }
     }

@@ -43,5 +43,7 @@ final class Leadership {
 struct FollowerNotes {
     /// Since when each follower has had an unanswered append.
     var heard = NodeMap<Instant>()
+    /// The least time until the next retransmission to a follower that has not answered the last one.
+    var backoff = NodeMap<Interval>()
     var membership = MemberObservations()
 }
