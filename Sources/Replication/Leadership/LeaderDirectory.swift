@@ -9,6 +9,7 @@ protocol LeaderDirectoryHost: ShardContext {
     func follows(_ peer: NodeID, _ replica: Replica) -> Bool
     func retransmit(_ replica: Replica, to node: NodeID)
     func leaderSuspected(_ replica: Replica)
+    func linkedPeer(_ peer: NodeID, knows feature: ClusterFeature) -> Bool
 }
 
 /// Keeps the nodes' knowledge of who leads each group in agreement.
@@ -50,8 +51,8 @@ package final class LeaderDirectory {
     }
 
     private func tell(_ peer: NodeID, of led: [Replica]) {
-        // An older release does not accept the message.
-        guard shard.topology.isEnabled(.membership), !led.isEmpty, shard.peers[peer]?.isLinked ?? false else { return }
+        // An older release does not accept the message. The local metadata cannot tell, as it may still be behind.
+        guard !led.isEmpty, shard.linkedPeer(peer, knows: .membership) else { return }
         send(.leadershipNews, leaderships: led.map { ($0.group, $0.raft.term) }, to: peer)
     }
 
