@@ -168,7 +168,13 @@ package final class LeaderDirectory {
         }
         if !denied.isEmpty { send(.leadershipDenial, leaderships: denied, to: node) }
         for replica in shard.allReplicas where replica.isLeader && shard.follows(node, replica) {
-            if !named.contains(replica.group) { shard.retransmit(replica, to: node) }
+            guard !named.contains(replica.group) else { continue }
+            // A busy peer keeps asking until it has worked through the appends. The sweep repeats those with a backoff.
+            if replica.raft.awaitsReply(from: node) {
+                shard.stayActive(replica)
+            } else {
+                shard.retransmit(replica, to: node)
+            }
         }
     }
 
