@@ -138,7 +138,6 @@ package final class BrokerLoop {
         mail.silentSince[node] = nil
         for handle in handles {
             handle.client.nodeUp(node)
-            handle.reviewOwner()
             askAnother(handle)
             handle.markDirty()
         }
@@ -176,10 +175,6 @@ package final class BrokerLoop {
         if isHome { tellUsage() }
         endQuestions()
         lease.answerDeclarations()
-        if !mail.silentSince.isEmpty {
-            let local = queues.values.filter { $0.isTransient && !$0.isUnreachable }
-            for handle in local.sorted(by: { $0.group < $1.group }) { handle.reviewOwner() }
-        }
         takeSample()
         admitBodies()
         // A link that was lost with what it had too much does not drain.

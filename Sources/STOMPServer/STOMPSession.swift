@@ -35,7 +35,6 @@ final class STOMPSession: AdapterChannel {
         publisher = channel.publisher
         publisher.mode = .confirming
         publisher.refusesForDeletedTransientQueues = false
-        publisher.closesOnRefusal = true
         channel.adapter = self
     }
 

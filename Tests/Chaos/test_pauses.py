@@ -137,23 +137,22 @@ def test_a_pause_of_ten_seconds_keeps_exclusive_and_auto_delete_queues(cluster):
             channel.queue_delete(name)
 
 
-def test_an_exclusive_queue_on_a_silent_node_does_not_hold_up_the_publishers_of_its_exchange(queue):
-    with connect(2) as subscriber, connect(1) as first, connect(1) as second:
+def test_messages_for_an_exclusive_queue_on_a_paused_node_are_neither_refused_nor_dropped(queue):
+    with connect(2) as subscriber, connect(1) as first, connect(1) as second, ThreadPoolExecutor() as pool:
         owner, confirming, plain = subscriber.channel(), first.channel(), second.channel()
         own = owner.queue_declare("", exclusive=True).method.queue
         for name in (own, queue):
             owner.queue_bind(name, "amq.direct", queue)
         confirming.confirm_delivery()
-        with paused(2, at_most=30), ThreadPoolExecutor() as pool:
-            # This is more than a gateway sends to one queue without an answer.
-            flood = pool.submit(lambda: [plain.basic_publish("amq.direct", queue, bytes(1 << 20)) for _ in range(16)])
-            for body in (b"pending", b"new"):
-                with pytest.raises(pika.exceptions.NackError):
-                    confirming.basic_publish("amq.direct", queue, body)
-            flood.result()
-            wait_for(lambda: plain.queue_declare(queue, passive=True).method.message_count == 18)
-        confirming.basic_publish("amq.direct", queue, b"after")
-        wait_for(lambda: owner.basic_get(own, auto_ack=True)[2] == b"after")
+        with paused(2):
+            confirm = pool.submit(confirming.basic_publish, "amq.direct", queue, b"confirmed")
+            # The pause has to outlast the delay after which other clients can take a queue over.
+            time.sleep(6)
+            for _ in range(4):
+                plain.basic_publish("amq.direct", queue, bytes(100_000))
+            wait_for(lambda: plain.queue_declare(queue, passive=True).method.message_count == 5)
+        confirm.result()
+        wait_for(lambda: owner.queue_declare(own, passive=True).method.message_count == 5)
 
 
 @contextlib.contextmanager

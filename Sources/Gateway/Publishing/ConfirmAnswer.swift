@@ -6,14 +6,14 @@ package enum PublishOutcome: Hashable, Sendable {
         case queueFull = 1
         /// A target queue was deleted before it confirmed the message.
         case queueDeleted
-        /// A target queue's only node is unreachable, or this node could not verify that no queue matches.
+        /// This node knows no matching queue and could not verify that its metadata is current.
         case unavailable
 
         package var description: String {
             switch self {
             case .queueFull: "a queue is full"
             case .queueDeleted: "a queue was deleted before it stored the message"
-            case .unavailable: "a queue's node or the metadata leader did not respond"
+            case .unavailable: "this node knows no matching queue and the metadata leader did not respond"
             }
         }
     }

@@ -27,7 +27,7 @@ package final class PooledPublisher {
     }
 
     private unowned let broker: BrokerLoop
-    private let targets = PublishTargets(servesClients: true)
+    private let targets = PublishTargets()
     private var head = EnvelopeHead()
 
     package init(_ broker: BrokerLoop) { self.broker = broker }
@@ -85,7 +85,7 @@ package final class PooledPublisher {
     /// Whether publishers on this route have to wait, because a queue or the event loop has too much unanswered.
     package func isBlocked(_ route: Route) -> Bool {
         route.queues.contains { group in
-            guard let handle = broker.queues[group], !handle.isUnreachable else { return false }
+            guard let handle = broker.queues[group] else { return false }
             return handle.client.isBlocked || (broker.largeBodies.isFull && targets.hasUnconfirmed(group))
         }
     }

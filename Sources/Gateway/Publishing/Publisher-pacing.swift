@@ -65,10 +65,7 @@ extension Publisher {
         if pace.distribution != nil && connection.output.isBehindOnReplies { return false }
         guard pace.overdraft >= LargeBodies.least else { return true }
         if broker.largeBodies.isFull {
-            while let last = pace.overdrawn.last,
-                last.handle.isUnreachable && !waitsForUnreachableQueues
-                    || !last.handle.client.hasUnansweredPublishes(last.id)
-            {
+            while let last = pace.overdrawn.last, !last.handle.client.hasUnansweredPublishes(last.id) {
                 pace.overdrawn.removeLast()
             }
             guard pace.overdrawn.isEmpty else { return false }

@@ -78,8 +78,6 @@ extension Publisher {
     private func mayRefuse(_ group: GroupID) -> Bool {
         let topology = broker.node.topology
         guard let queue = topology.queue(group: group) else { return true }
-        // Its node may become unreachable.
-        if case .transient(let owner, _, _) = queue.placement, owner != broker.node.nodeID { return true }
         return topology.effectiveArguments(of: queue)["overflow"].map { $0 != .string("drop-head") } ?? false
     }
 }

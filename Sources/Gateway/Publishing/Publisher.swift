@@ -44,10 +44,6 @@ package final class Publisher {
     /// A protocol in which a refusal closes the connection turns this off, or every subscriber that leaves a topic
     /// could disconnect its publishers.
     package var refusesForDeletedTransientQueues = true
-    /// Set by a protocol in which a refused message closes the connection.
-    package var closesOnRefusal = false
-    /// Whether messages for an unreachable queue wait instead of being refused. Those of a link must stay in order.
-    var waitsForUnreachableQueues: Bool { closesOnRefusal || linkRound != nil }
     var publish = PublishState()
     /// Set if the client is a shovel or a federation link.
     var linkRound: LinkRound?

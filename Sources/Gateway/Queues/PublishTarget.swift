@@ -9,10 +9,6 @@ final class PublishTargets {
     static let idleLimit = Interval.seconds(10)
 
     fileprivate var targets: [GroupID: PublishTarget] = [:]
-    /// Clients wait for the answers, so messages for an unreachable queue are refused; see `QueueHandle.isUnreachable`.
-    fileprivate let servesClients: Bool
-
-    init(servesClients: Bool = false) { self.servesClients = servesClients }
 
     var isEmpty: Bool { targets.isEmpty }
 
@@ -77,10 +73,6 @@ final class PublishTarget: QueueUser {
         trace: String? = nil, _ answer: ((PublishOutcome) -> Void)? = nil
     ) -> Bool {
         lastUse = handle.broker.now
-        if handle.isUnreachable && all.servesClients {
-            answer?(.refused(.unavailable))
-            return true
-        }
         let sequence = handle.client.publish(session, options, head, body)
         handle.markDirty()
         guard sequence != 0 else {
@@ -111,10 +103,6 @@ final class PublishTarget: QueueUser {
         lastRefusal = sequence
         let low = (0..<unconfirmed.count).partitioningIndex { unconfirmed[$0].sequence >= sequence }
         if low < unconfirmed.count && unconfirmed[low].sequence == sequence { unconfirmed[low].isRefused = true }
-    }
-
-    func queueBecameUnreachable() {
-        while all.servesClients, let publish = unconfirmed.popFirst() { publish.answer(.refused(.unavailable)) }
     }
 
     func ended(_ end: SessionEnd) {

@@ -45,12 +45,6 @@ final class QueueHandle {
 
     /// Whether the queue ends with the one node that has it.
     let isTransient: Bool
-    /// The one node that has the queue has been silent for `silenceLimit`. The cluster keeps the queue for much longer,
-    /// so publishes are refused meanwhile. They would otherwise hold up the publishers' other queues.
-    private(set) var isUnreachable = false
-    /// The bytes that were unanswered when the queue became unreachable. They take no room from other queues.
-    private var strandedBytes = 0
-    private static let silenceLimit = Interval.seconds(3)
     /// The first offset, if the queue is a stream.
     private let initialOffset: UInt64?
 
@@ -63,29 +57,6 @@ final class QueueHandle {
         client = QueueClient(
             group: group, gateway: broker.gateway, incarnation: broker.node.incarnation, generation: generation)
         client.publishWait.isAdaptive = broker.configuration.queueDefaults.batchesAdaptively
-        isUnreachable = isTransient && isOwnerSilent
-    }
-
-    // MARK: A queue on a silent node
-
-    private var isOwnerSilent: Bool {
-        let topology = broker.node.topology
-        guard case .transient(let owner, _, _)? = topology.queue(group: group)?.placement,
-            let since = broker.mail.silentSince[owner]
-        else { return false }
-        return broker.now - since >= QueueHandle.silenceLimit && topology.isEnabled(.fencedDeletions)
-    }
-
-    /// Updates `isUnreachable`, and releases the publishers that wait for such a queue.
-    func reviewOwner() {
-        guard isTransient, isUnreachable != isOwnerSilent else { return }
-        isUnreachable.toggle()
-        strandedBytes = isUnreachable ? client.unansweredBytes : 0
-        noteUnanswered()
-        guard isUnreachable else { return }
-        for number in users.keys.sorted() { users[number]?.queueBecameUnreachable() }
-        releaseWaiters()
-        markDirty()
     }
 
     // MARK: Sessions
@@ -123,7 +94,7 @@ final class QueueHandle {
 
     /// Brings the broker's sum of unanswered bytes up to date.
     func noteUnanswered() {
-        let bytes = max(0, client.unansweredBytes - strandedBytes)
+        let bytes = client.unansweredBytes
         guard bytes != noted else { return }
         broker.largeBodies.unanswered += bytes - noted
         noted = bytes
@@ -133,10 +104,7 @@ final class QueueHandle {
 
     /// To be called when the client may have less unanswered.
     func relieve() {
-        if !waiters.isEmpty, client.isRelieved || client.isGone { releaseWaiters() }
-    }
-
-    private func releaseWaiters() {
+        guard !waiters.isEmpty, client.isRelieved || client.isGone else { return }
         let relieved = waiters
         waiters.removeAll()
         for publisher in relieved { publisher.unblock(from: self) }

@@ -82,7 +82,6 @@ final class QueueSession: QueueUser {
     /// Stores the publisher's message, head and body. `tag` is its publish number, 0 where nobody waits for it.
     @inline(__always)
     func publish(_ publisher: Publisher, _ body: UnsafeRawBufferPointer, tag: UInt64) {
-        if handle.isUnreachable && refusesWhileUnreachable(bytes: body.count, tag: tag) { return }
         if publisher.publish.options.isLinked && round != publisher.linkRound { beginRound(publisher.linkRound) }
         let sequence = handle.client.publish(id, publisher.publish.options, publisher.head, body)
         handle.markDirty()
@@ -97,23 +96,6 @@ final class QueueSession: QueueUser {
         }
         if body.count >= LargeBodies.least { handle.noteUnanswered() }
         if handle.client.isBlocked { publisher.block(on: handle) }
-    }
-
-    /// The most bytes that an unreachable queue collects from publishers who would not learn of a refusal.
-    private static let unreachableBacklogLimit = 64 << 10
-
-    /// Returns whether the message was refused.
-    @inline(never)
-    private func refusesWhileUnreachable(bytes: Int, tag: UInt64) -> Bool {
-        guard !publisher.waitsForUnreachableQueues else { return false }
-        guard tag != 0 else { return handle.client.unansweredBytes + bytes > QueueSession.unreachableBacklogLimit }
-        publisher.refuse(tag...tag, .unavailable)
-        return true
-    }
-
-    func queueBecameUnreachable() {
-        guard !publisher.waitsForUnreachableQueues else { return }
-        for tags in takePublishes(through: .max) { publisher.refuse(tags, .unavailable) }
     }
 
     private func beginRound(_ next: LinkRound?) {

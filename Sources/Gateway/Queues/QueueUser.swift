@@ -16,8 +16,6 @@ protocol QueueUser: AnyObject {
     func creditStatus(of consumer: UInt32, skippedThrough: UInt64, isActive: Bool)
     /// Another consumer has taken the place of this one.
     func consumerGone(_ consumer: UInt32)
-    /// See `QueueHandle.isUnreachable`. Unanswered commands still take effect if the queue's node returns.
-    func queueBecameUnreachable()
     /// The session is over without being asked to; nothing follows.
     func ended(_ end: SessionEnd)
 }
@@ -28,7 +26,6 @@ extension QueueUser {
     func locate(_ consumer: UInt32, offset: UInt64) {}
     func creditStatus(of consumer: UInt32, skippedThrough: UInt64, isActive: Bool) {}
     func consumerGone(_ consumer: UInt32) {}
-    func queueBecameUnreachable() {}
 }
 
 enum SessionEnd {
