@@ -86,21 +86,14 @@ final class LeaseKeeper {
 
     private func followMetadata(now: Instant) {
         let index = shard.topologyApplied
-        lease.apply(through: index, hasDeletion: hasDeletion, grantors: grantors, isCurrent: shard.isMetadataCurrent)
+        lease.apply(
+            through: index, hasDeletion: hasDeletion, grantors: shard.metadataVoters, isCurrent: shard.isMetadataCurrent
+        )
         if hasDeletion { urgentUntil = now + MetadataLease.duration }
         hasDeletion = false
         brokers.whenAllKnow { [weak self] in
             self?.lease.appliedByAllLoops = index
             self?.hasWork = true
-        }
-    }
-
-    /// The members, without those that an operator has declared lost and those that are still joining.
-    private var grantors: [NodeID] {
-        let topology = shard.topology
-        return shard.clusterMembers.filter { member in
-            topology.store(of: member)?.isAwaited != true
-                && (topology.incarnation(of: member) != nil || shard.founders.contains { $0.node == member })
         }
     }
 

@@ -1,4 +1,5 @@
 package import Primitives
+import Raft
 package import Topology
 
 // The shard's interface to the cluster's metadata.
@@ -26,5 +27,12 @@ extension Shard {
         return "upgrade all nodes first: '\(feature.rawValue)' requires support on every node, and node "
             + "\(first.rawValue) "
             + (older.isEmpty ? "has not been reachable yet" : "runs an older release")
+    }
+
+    /// The voters of the metadata group as of the last applied entry, without those that were declared lost.
+    package var metadataVoters: [NodeID] {
+        guard let replica = replicas[.topology] else { return [] }
+        let descriptor = replica.descriptor(at: replica.raft.configuration(at: replica.applied).index)
+        return descriptor.members.filter { $0.role == .voter }.map(\.node).sorted()
     }
 }

@@ -5,6 +5,18 @@ import Topology
 
 /// What operators and load balancers are told while a node loses its disk, its links or its leader.
 @Suite struct ServiceTests {
+    /// Leases need a majority of these nodes, so a node that fails while it joins must not be among them.
+    @Test func aJoiningNodeCountsOnlyOnceItVotes() {
+        let toys = ToyNodes.withHost()
+        toys.stalled = [NodeID(4)]
+        let node = toys.enter()
+        toys.advance(milliseconds: 100)
+        #expect(toys[1].clusterMembers.contains(node) && toys[1].metadataVoters == ToyNodes.nodes)
+        toys.release(node)
+        toys.advance(milliseconds: 2_000)
+        #expect(toys[1].metadataVoters == ToyNodes.nodes + [node])
+    }
+
     private static let lost = NodeID(2)
     private static let newStore = StoreID(high: 8, low: 2)
 
