@@ -36,6 +36,8 @@ final class DeadLetterOutbox {
     private var inFlight = Ring<Item>()
     /// A letter was refused or the queue is unavailable. Nothing is sent until all letters in flight are answered.
     private var isHalted = false
+    /// The letters in flight have not been answered for `stallTimeout`.
+    private var isStalled = false
     /// The size of the letters here that come from a backlog, which no prefetch limits.
     private var fetchedBytes = 0
     /// The size of the unanswered letters that were exempted from the limits of their sources.
@@ -56,10 +58,14 @@ final class DeadLetterOutbox {
     private var isOpen: Bool { !isHalted && broker.now >= nextOffer }
 
     /// How many blocked letters are worth fetching now.
-    var demand: Int { isOpen && fetchedBytes == 0 ? window : 0 }
+    var demand: Int {
+        guard isOpen, fetchedBytes == 0 else { return 0 }
+        // While unanswered letters take up memory, none are fetched for a queue that would not answer either.
+        return publisher.stalledBytes == 0 || publisher.targets.target(group, broker).hasReachableLeader ? window : 0
+    }
 
     /// Whether the queue is storing letters from a backlog.
-    var isDraining: Bool { fetchedBytes > 0 && stalledBytes == 0 }
+    var isDraining: Bool { fetchedBytes > 0 && !isStalled }
 
     /// Whether it has been empty for so long that its backoff may be forgotten.
     func isIdle(_ now: Instant) -> Bool {
@@ -80,6 +86,7 @@ final class DeadLetterOutbox {
     func tick() {
         guard !inFlight.isEmpty, broker.now - lastUse >= DeadLetterOutbox.stallTimeout else { return send() }
         lastUse = broker.now
+        isStalled = true
         halt()
         // These cannot be taken back, but as far as memory allows they must not delay the letters for other queues.
         let size = (0..<inFlight.count).reduce(0) { $0 + (inFlight[$1].letter.unsettled?.message.count ?? 0) }
@@ -144,6 +151,7 @@ final class DeadLetterOutbox {
         }
         if inFlight.isEmpty {
             isHalted = false
+            isStalled = false
             stalledBytes = 0
         }
         send()
