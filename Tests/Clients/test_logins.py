@@ -57,6 +57,10 @@ def test_names_make_up_no_lines_in_the_log(node):
     server = node()
     with pytest.raises(pika.exceptions.AMQPConnectionError):
         amqp(server, "ann\nforged", "x")
+    # A thread of its own writes the log.
+    deadline = time.monotonic() + 10
+    while "forged" not in server.text() and time.monotonic() < deadline:
+        time.sleep(0.01)
     log = server.text()
     assert "ann\\nforged" in log and "\nforged" not in log
 
