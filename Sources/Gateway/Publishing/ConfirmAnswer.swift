@@ -29,6 +29,11 @@ package enum PublishOutcome: Hashable, Sendable {
     package var isAck: Bool {
         if case .refused = self { false } else { true }
     }
+
+    /// Keeps the worse of two targets' outcomes. A deletion is the worst, because the message may need a new route.
+    package mutating func combine(with other: PublishOutcome) {
+        if self == .unroutable || isAck && !other.isAck || other == .refused(.queueDeleted) { self = other }
+    }
 }
 
 /// The outcome of consecutive publishes of one channel. Every publish is in the range of exactly one answer.

@@ -113,7 +113,7 @@ package final class PooledPublisher {
         let options = PublishOptions(expiration: properties.expiration.flatMap { UInt64($0) }, publishingID: id)
         var (open, outcome) = (route.queues.count + 1, PublishOutcome.unroutable)
         func answer(_ result: PublishOutcome) {
-            if outcome == .unroutable || !result.isAck { outcome = result }
+            outcome.combine(with: result)
             open -= 1
             if open == 0 { done(outcome) }
         }

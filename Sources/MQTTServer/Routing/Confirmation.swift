@@ -14,7 +14,7 @@ final class Confirmation {
     func expect() { open += 1 }
 
     func answer(_ result: PublishOutcome) {
-        if outcome == .unroutable || (outcome.isAck && !result.isAck) { outcome = result }
+        outcome.combine(with: result)
         open -= 1
         if open == 0 { done(outcome) }
     }
