@@ -74,7 +74,9 @@ final class Inbound {
             return refuse(packet, .notAuthorized, error.text)
         }
         let isUnroutable = targets.isEmpty && route.queueCount == 0
-        if packet.qos != .atMostOnce && (isUnroutable || (host.store.group == nil && host.router.mayLackStores)) {
+        // A message can go to the store without having a subscriber there, and must then not miss a new queue.
+        let lacksReceiver = !targets.hasSubscribers && route.queueCount == 0
+        if packet.qos != .atMostOnce && (lacksReceiver || (host.store.group == nil && host.router.mayLackStores)) {
             guard isMetadataCurrent != nil || isMetadataCurrentOrWaits() else { return false }
             guard isMetadataCurrent != false else {
                 isMetadataCurrent = nil
