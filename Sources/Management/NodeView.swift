@@ -74,6 +74,11 @@ package struct NodeView: Sendable {
         }.get()
     }
 
+    /// Suspends the caller on the event loop's monotonic timer. `Task.sleep` can hang under libfaketime.
+    func pause(for time: Interval) async throws {
+        try await eventLoop.scheduleTask(in: .nanoseconds(Int64(time.nanoseconds))) {}.futureResult.get()
+    }
+
     /// Nobody answered in time; what was asked for may still happen.
     struct Timeout: Error {}
 

@@ -7,7 +7,7 @@ import Topology
 /// Moves leaderships to the preferred leaders that the metadata names, without the delay of the automatic return.
 struct LeaderTransfers {
     private static let timeout = Interval.seconds(5)
-    private static let pollInterval = Duration.milliseconds(20)
+    private static let pollInterval = Interval.milliseconds(20)
     /// A leader refuses commands while it tries a transfer, so attempts must leave it time to serve.
     private static let retryInterval = Interval.seconds(1)
 
@@ -38,7 +38,7 @@ struct LeaderTransfers {
                 nextAttempt = .now + Self.retryInterval
                 _ = try await view.askAll(TransferRequest(group: group.rawValue))
             }
-            try await Task.sleep(for: Self.pollInterval)
+            try await view.pause(for: Self.pollInterval)
         }
     }
 

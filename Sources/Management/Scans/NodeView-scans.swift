@@ -8,7 +8,7 @@ extension NodeView {
     /// How long one slice may hold the main loop and the shards.
     private static let sliceTime = Interval.milliseconds(3)
     /// The loops have at least this long to themselves between two slices, however many scans are under way.
-    private static let slicePause = Duration.milliseconds(1)
+    private static let slicePause = Interval.milliseconds(1)
     /// The replicas that `lookAtReplicas` passes in one call.
     private static let replicaBatch = 128
 
@@ -27,7 +27,7 @@ extension NodeView {
         while values.count < items.count {
             let rest = items[values.count...]
             values += try await lanes.slices.pass {
-                try await Task.sleep(for: NodeView.slicePause)
+                try await pause(for: NodeView.slicePause)
                 return try await slice(of: rest, transform)
             }
         }
