@@ -34,8 +34,9 @@ import Topology
         loseLeaderWithoutAnswers()
         nodes.advance(milliseconds: 900)
         #expect((1...2).contains(asking.count))
-        // Requests that were lost make room for the others.
-        nodes.advance(milliseconds: 30_000)
+        // Lost requests make room after a second. The metadata takes one of the two places, and the groups that node 3
+        // should lead spend 15 seconds on standby.
+        nodes.advance(milliseconds: (CampaignTests.queues + 15) * 1_000)
         #expect(asking.count == CampaignTests.queues)
 
         nodes.cut = [NodeID(1)]
