@@ -7,6 +7,8 @@ import Replication
 /// A replica changes only if it has unapplied entries or appears in the tick's output. A periodic pass over all
 /// replicas keeps the checks from depending on that.
 struct ActiveGroups {
+    /// With fewer idle queues, as in all ordinary seeds, the checker examines every replica after every tick.
+    static let minimumIdleQueues = 100
     private static let fullPassInterval = 256
 
     private var unapplied: [GroupID] = []

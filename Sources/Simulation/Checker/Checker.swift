@@ -202,7 +202,7 @@ final class Checker {
         }
         for event in output.events { observe(event, process) }
         let groups =
-            simulation.plan.load.idleQueues == 0
+            simulation.plan.load.idleQueues < ActiveGroups.minimumIdleQueues
             ? shard.replicaGroups
             : process.activeGroups[shard.number, default: ActiveGroups()].select(in: shard, after: output)
         for group in groups {
