@@ -33,7 +33,7 @@ package final class CampaignScheduler {
 
     private unowned let shard: any CampaignSchedulerHost
     private let limit: Int
-    private let idleLimit: Int
+    private var idleLimit: IdleElectionLimit
     private var deadlines = DeadlineQueue<GroupID>()
     // Due campaigns that wait for room in the window, by priority. Those that are no longer due are skipped.
     private var urgent = Ring<GroupID>()
@@ -48,10 +48,10 @@ package final class CampaignScheduler {
     init(_ shard: any CampaignSchedulerHost) {
         self.shard = shard
         limit = shard.configuration.shardCampaignLimit
-        idleLimit = max(limit / 4, 1)
+        idleLimit = IdleElectionLimit(maximum: max(limit / 4, 1))
     }
 
-    var isMassElection: Bool { leaderless.count > idleLimit && shard.workers.isEmpty }
+    var isMassElection: Bool { leaderless.count > idleLimit.maximum && shard.workers.isEmpty }
 
     /// The additional time that a candidate gets while elections are slow.
     private var loadDelay: Interval { electionTime.value(at: shard.now) * 2 }
@@ -115,7 +115,7 @@ package final class CampaignScheduler {
     /// When the next replica asks for votes.
     var nextDeadline: Instant {
         if urgent.isEmpty && idle.isEmpty && standby.isEmpty { return deadlines.next }
-        let room = max(window.nextRoom(below: urgent.isEmpty ? idleLimit : limit), shard.now)
+        let room = max(window.nextRoom(below: urgent.isEmpty ? idleLimit.value : limit), shard.now)
         return min(deadlines.next, urgent.isEmpty && idle.isEmpty ? max(room, standbyEnd) : room)
     }
 
@@ -129,7 +129,7 @@ package final class CampaignScheduler {
         }
         // The retries of idle groups must not keep these waiting for ever.
         runStandby { $0 + Self.standbyLimit <= shard.now }
-        while window.count < idleLimit, let group = idle.popFirst() {
+        while window.count < idleLimit.value, let group = idle.popFirst() {
             guard let replica = dueReplica(group) else { continue }
             if isFirstChoice(replica) {
                 run(replica)
@@ -142,7 +142,7 @@ package final class CampaignScheduler {
     }
 
     private func runStandby(while isDue: (_ since: Instant) -> Bool) {
-        while window.count < idleLimit, let next = standby.first, isDue(next.since) {
+        while window.count < idleLimit.value, let next = standby.first, isDue(next.since) {
             standby.popFirst()
             if let replica = dueReplica(next.group) { run(replica) }
         }
@@ -273,7 +273,14 @@ package final class CampaignScheduler {
         window.end(replica.group)
         replica.election.campaignAt = nil
         replica.election.isExpedited = false
-        if let began = replica.election.roundBegan.take() { electionTime.record(shard.now - began, now: shard.now) }
+        if let began = replica.election.roundBegan.take() {
+            electionTime.record(shard.now - began, now: shard.now)
+            if !isMassElection {
+                idleLimit.reset()
+            } else if replica.isLeader, !replica.isAlone {
+                idleLimit.recordElection(taking: shard.now - began)
+            }
+        }
         guard replica.election.isLeaderless else { return }
         if !replica.isLeader { extendStandby() }
         replica.election.isLeaderless = false

@@ -34,10 +34,8 @@ struct ElectionScenarios {
         try requireRecovery {
             try script.process(NodeID(2)).pause(for: .milliseconds(500))
             try script.sleep(.milliseconds(500))
-            // A queue with a client waits for one window of other elections, but not for all idle queues.
-            let window = simulation.plan.load.workCost * 8 * UInt64(simulation.plan.shard.campaignLimit)
-            try queue.publish(
-                through: NodeID(1), invariant: Self.overload, within: .seconds(2) + window + work(perGroup: 2))
+            // A queue with a client does not wait for the elections of the idle queues.
+            try queue.publish(through: NodeID(1), invariant: Self.overload, within: .seconds(2) + work(perGroup: 4))
         }
         try requireRecovery { simulation.start(NodeID(3)) }
     }

@@ -87,8 +87,8 @@ extension FaultPlan {
         switch scenario {
         case .massRestart, .massPause:
             nodes = seed.isMultiple(of: 2) ? 3 : 5
-            // About a tenth and a twentieth of a core.
-            load = LoadPlan(workCost: .microseconds(scenario == .massPause ? 200 : 400), idleQueues: 1_200)
+            // About a twentieth of a core.
+            load = LoadPlan(workCost: .microseconds(400), idleQueues: 1_200)
             operation = operation * 4
         case .damagedLeader: shard.cacheLimit = 8 << 10
         case .interruptedTransfer: shard.readAhead = 4 << 10
