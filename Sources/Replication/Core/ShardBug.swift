@@ -11,6 +11,8 @@ package enum ShardBug: Sendable {
     case skipsSurvivorReports
     /// Nodes link without comparing the histories of the data directories.
     case mergesHistories
+    /// A former leader with a damaged entry campaigns without waiting for the other replicas.
+    case campaignsWhileDamaged
 }
 
 #if TEST_HOOKS

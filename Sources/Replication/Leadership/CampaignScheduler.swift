@@ -8,6 +8,7 @@ protocol CampaignSchedulerHost: ShardContext {
     var histories: HistoryExchange { get }
     var lossRecovery: LossRecovery { get }
     var balancer: LeadershipBalancer { get }
+    var planted: BugSwitch<ShardBug> { get }
 
     func hearsMajority(_ replica: Replica) -> Bool
     func reaches(_ other: NodeID) -> Bool
@@ -78,7 +79,9 @@ package final class CampaignScheduler {
             return
         }
         // This leader may have stalled on an entry that it cannot read. Its longer log would win every election.
-        if !replica.damaged.isEmpty, !replica.isAlone, replica.election.lastLeader?.node == shard.node {
+        if !replica.damaged.isEmpty, !replica.isAlone, replica.election.lastLeader?.node == shard.node,
+            !shard.planted(.campaignsWhileDamaged)
+        {
             return schedule(replica, campaignAfter: Self.yieldDelay)
         }
         let rank = min(UInt64(replica.raft.successorRank), UInt64(replica.descriptor.members.count))

@@ -21,6 +21,7 @@ extension FaultPlan {
             drawLoad(seed: options.seed)
         }
         if options.plant != .fixedStallLimit { shard.fit(failureTimeout: options.liveness.minimumSilence) }
+        if options.plant == .unpacedElections { shard.campaignLimit = 1 << 20 }
         load.idleQueues = options.idleQueues ?? load.idleQueues
         load.workCost = options.workCost ?? load.workCost
     }

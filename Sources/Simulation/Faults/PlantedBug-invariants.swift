@@ -4,6 +4,8 @@ extension PlantedBug {
         switch self {
         case .silentConnectionKept: "bounded failover"
         case .fixedStallLimit: "short faults cause no election"
+        case .unpacedElections: "overload ends"
+        case .damagedLeaderCampaigns: "a damaged leader gives way"
         case .leadershipNotClaimed: "liveness"
         case .voteNotPersisted, .ackBeforeFsync, .damageCut, .overwrittenWriteCounts,
             .snapshotAckBeforeFsync, .termNotPersisted, .relocationBeforeFsync:

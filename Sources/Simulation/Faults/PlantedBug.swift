@@ -65,6 +65,10 @@ package enum PlantedBug: String, CaseIterable, Sendable {
     case fixedStallLimit = "fixed-stall-limit"
     /// A preferred leader's requests for its leaderships are never sent.
     case leadershipNotClaimed = "leadership-not-claimed"
+    /// All groups without a leader campaign at once.
+    case unpacedElections = "unpaced-elections"
+    /// A leader that stepped down because of a damaged entry campaigns again at once.
+    case damagedLeaderCampaigns = "damaged-leader-campaigns"
     /// An append joins an entry whose term is another.
     case blindAppend = "blind-append"
     /// Leadership goes to whoever has not the whole log, by votes that trust the old leader.
@@ -205,6 +209,7 @@ extension PlantedBug {
     var shardBug: ShardBug? {
         switch self {
         case .emptyStoreVotes: .acceptsAnyStore
+        case .damagedLeaderCampaigns: .campaignsWhileDamaged
         case .survivorsNotHeard: .skipsSurvivorReports
         case .historiesMerged, .olderCopyTrusted, .lostRecordsVote: .mergesHistories
         default: nil

@@ -64,6 +64,8 @@ extension PlantedBug {
         case .silentConnectionKept: .droppedConnection
         case .fixedStallLimit: .shortFaults
         case .leadershipNotClaimed: .misplacedLeader
+        case .unpacedElections: .massPause
+        case .damagedLeaderCampaigns: .damagedLeader
         default: nil
         }
     }
