@@ -78,6 +78,7 @@ package enum CoveragePoint: String, CaseIterable, Sendable {
     case silentConnection = "silent connections that a watchdog reset"
     case shortFault = "faults shorter than half the failure timeout"
     case misplacedLeader = "leaderships moved away from the preferred node"
+    case readAtDeposedLeader = "reads at a leader that has been replaced"
     case damagedLeader = "damaged entries met by a leader"
     case interruptedTransfer = "starts that found a part of a snapshot transfer"
     case survivorInTransfer = "sole survivors that were receiving a snapshot"

@@ -4,7 +4,8 @@ package import ArgumentParser
 package struct ScenarioName: ExpressibleByArgument, Sendable {
     /// The names for help and shell completion. `SimulationTests` checks them against the simulator's scenarios.
     package static let allValueStrings = [
-        "mass-restart", "mass-pause", "dropped-connection", "short-faults", "misplaced-leader", "damaged-leader",
+        "mass-restart", "mass-pause", "dropped-connection", "short-faults", "misplaced-leader", "deposed-leader",
+        "damaged-leader",
         "interrupted-transfer", "survivor-in-transfer", "survivor-ahead-of-metadata", "uncommitted-promotion",
         "unreadable-segment", "trimmed-stream", "mqtt-cut-link",
     ]

@@ -182,7 +182,7 @@ final class Clientele {
         movers.append(QueueMover(self, channel, from: queue, to: target))
     }
 
-    private func readCounts(of queue: QueueRecord) {
+    func readCounts(of queue: QueueRecord) {
         let since = simulation.checker.applied(of: queue.group)
         openCounts += 1
         process.broker.loop.counts(of: queue) { [unowned self] answer in

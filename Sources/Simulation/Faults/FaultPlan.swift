@@ -242,7 +242,6 @@ struct FaultPlan {
         case .blindTransfer: transfer = transfer ?? .milliseconds(300)
         case .lostRecordsVote: (nodes, move, damage, crash) = (3, nil, damage ?? .seconds(3), .milliseconds(800))
         case .failedSyncRetried: (syncFailure, damage, misdirection) = (.seconds(1), nil, 0)
-        case .unconfirmedRead: (reads, partition, pause) = (300, .milliseconds(800), .seconds(2))
         case .expiredSessionRevived: (partition, shard.sessionExpiry) = (.seconds(2), .milliseconds(500))
         case .emptyStoreVotes: diskLoss = .milliseconds(500)
         case .changeBeforeBarrier, .twoChangesAtOnce, .learnerCounts, .removedLeaderCountsItself, .earlyPromotion:

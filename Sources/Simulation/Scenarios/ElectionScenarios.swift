@@ -1,5 +1,6 @@
 import PeerLink
 import Primitives
+import Raft
 import Replication
 
 /// Scenarios that bound the number and the duration of elections.
@@ -108,6 +109,36 @@ struct ElectionScenarios {
         case .loopStall: process.stall(for: duration)
         case .diskStall: process.diskStalledUntil = simulation.now + duration
         }
+    }
+
+    // MARK: Reads
+
+    /// Asks a leader for a queue's counts after its successor has confirmed a message, and before it hears of that.
+    func readAtDeposedLeader() throws {
+        let queue = try ScriptedQueue(script)
+        try script.wait("a replaced leader still believes that it leads", within: .seconds(120)) {
+            try script.settle()
+            let (leader, others) = try script.roles(in: queue.group)
+            try queue.publish(through: leader)
+            try script.sleep(.milliseconds(500))
+            let process = try script.process(leader)
+            let term = try script.state(of: queue.group, on: leader).term
+            process.shard.workers.run(for: queue.group) { [group = queue.group] in
+                $0.inspector.transfer(group, to: others[0])
+            }
+            process.setNeedsFlush()
+            simulation.cut(others.map { ($0, leader) }, for: .seconds(1))
+            try queue.publish(through: others[0])
+            let state = try script.state(of: queue.group, on: leader)
+            guard state.term == term, state.role == .leader,
+                try script.state(of: queue.group, on: others[0]).term > term
+            else { return false }
+            process.loop(after: .zero) { [unowned process, record = queue.record] in
+                process.clients.readCounts(of: record)
+            }
+            return true
+        }
+        simulation.coverage.add(.readAtDeposedLeader)
     }
 
     // MARK: Preferred leaders

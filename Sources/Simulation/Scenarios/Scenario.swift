@@ -11,6 +11,7 @@ package enum Scenario: String, CaseIterable, Sendable {
     case droppedConnection = "dropped-connection"
     case shortFaults = "short-faults"
     case misplacedLeader = "misplaced-leader"
+    case deposedLeader = "deposed-leader"
     case damagedLeader = "damaged-leader"
     case interruptedTransfer = "interrupted-transfer"
     case survivorInTransfer = "survivor-in-transfer"
@@ -27,6 +28,7 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .droppedConnection: .silentConnection
         case .shortFaults: .shortFault
         case .misplacedLeader: .misplacedLeader
+        case .deposedLeader: .readAtDeposedLeader
         case .damagedLeader: .damagedLeader
         case .interruptedTransfer: .interruptedTransfer
         case .survivorInTransfer: .survivorInTransfer
@@ -44,6 +46,7 @@ package enum Scenario: String, CaseIterable, Sendable {
         case .massPause: try ElectionScenarios(script: script).pauseSurvivor()
         case .shortFaults: try ElectionScenarios(script: script).injectShortFaults()
         case .misplacedLeader: try ElectionScenarios(script: script).misplaceLeader()
+        case .deposedLeader: try ElectionScenarios(script: script).readAtDeposedLeader()
         case .droppedConnection: try NetworkScenarios(script: script).dropConnection()
         case .mqttCutLink: try NetworkScenarios(script: script).separateMQTTGateways()
         case .damagedLeader: try StorageScenarios(script: script).damageLeader()
@@ -66,6 +69,7 @@ extension PlantedBug {
         case .leadershipNotClaimed: .misplacedLeader
         case .unpacedElections: .massPause
         case .damagedLeaderCampaigns: .damagedLeader
+        case .unconfirmedRead: .deposedLeader
         default: nil
         }
     }
@@ -103,7 +107,7 @@ extension FaultPlan {
             disks.majority = .seconds(1)
         case .trimmedStream: shard.snapshotThreshold = 8 << 10
         case .droppedConnection, .misplacedLeader, .uncommittedPromotion, .unreadableSegment, .mqttCutLink,
-            .shortFaults:
+            .shortFaults, .deposedLeader:
             break
         }
     }
