@@ -56,7 +56,8 @@ def wait_for(condition, seconds=20, what="the condition"):
 
 
 def connect(node, **parameters):
-    parameters.setdefault("heartbeat", 30)
+    # A blocking connection sends no heartbeats while the test does something else.
+    parameters.setdefault("heartbeat", 150)
     return pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", 5671 + node + OFFSET, **parameters))
 
 

@@ -33,7 +33,8 @@ def connect():
     opened = []
 
     def open_connection(node=1, **parameters):
-        parameters.setdefault("heartbeat", 30)
+        # A blocking connection sends no heartbeats while the test does something else.
+        parameters.setdefault("heartbeat", 150)
         connection = pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", amqp_port(node), **parameters))
         opened.append(connection)
         return connection
