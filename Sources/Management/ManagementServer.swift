@@ -23,7 +23,7 @@ package struct ManagementServer: Sendable {
     ///   - connectionLimit: of all listeners; who comes beyond it waits until another goes.
     package init(
         view: NodeView, listeners: [ManagementListener], certificates: [TLSCertificates], trustedOrigins: [String] = [],
-        logins: ManagementLogins, connectionLimit: Int = .max, logger: Logger
+        logins: ManagementLogins, servesRemoteMetrics: Bool, connectionLimit: Int = .max, logger: Logger
     ) {
         self.view = view
         patterns = PatternWatch(view: view, logger: logger)
@@ -31,7 +31,7 @@ package struct ManagementServer: Sendable {
         router.add(middleware: BrowserProtection())
         router.add(middleware: Refusals())
         Console().addRoutes(to: router)
-        Metrics(view: view).addRoutes(to: router)
+        Metrics(view: view, servesRemoteClients: servesRemoteMetrics).addRoutes(to: router)
         let api = router.group("api")
         let checks = HealthChecks(view: view, managementListeners: listeners, certificates: certificates)
         checks.addOpenRoutes(to: api)

@@ -14,10 +14,12 @@ package struct NodeView: Sendable {
     let changeOrder = ChangeOrder()
     let lanes = ScanLanes()
     let keeper: HistoryKeeper
+    let faults: ConfigurationFaults
 
     /// Called on the node's main event loop.
     /// - Parameter historyMemory: most bytes of the cluster's history; 0 for none.
-    package init(_ broker: NodeBroker, eventLoop: any EventLoop, historyMemory: Int) {
+    package init(_ broker: NodeBroker, eventLoop: any EventLoop, historyMemory: Int, faults: ConfigurationFaults) {
+        self.faults = faults
         keeper = HistoryKeeper(limit: historyMemory)
         self.broker = NIOLoopBound(broker, eventLoop: eventLoop)
         self.eventLoop = eventLoop

@@ -38,6 +38,8 @@ struct Overview {
         var unstarted_links: UnstartedLinks?
         /// Absent if there are none.
         var mqtt_stores: [MQTTStoreHealth]?
+        /// Absent if there are none.
+        var configuration_faults: [ConfigurationFault]?
         // The configuration's `node_tags` are not kept.
         var node_tags = JSON.object([:])
         // RabbitMQ's switches, as tools ask for them.
@@ -103,6 +105,7 @@ struct Overview {
         let orphans = try await view.messagesWithoutLeader().map(\.held)
         let held = (nodes.map(\.held) + orphans).reduce(HeldMessages(), +)
         let own = managementListeners
+        let faults = nodes.flatMap { $0.faults ?? [] }
         return try await view.look { broker in
             let topology = broker.topology
             let node = Nodes.name(of: broker.nodeID, in: topology)
@@ -121,7 +124,8 @@ struct Overview {
                 listeners: nodes.flatMap(\.listeners) + own.map { ListenerView(node, $0.protocolName, $0.address) },
                 contexts: topology.nodes.compactMap { ContextView($0) }, cluster_tags: topology.clusterTags,
                 unstarted_links: UnstartedLinks(in: topology, for: principal),
-                mqtt_stores: MQTTStoreHealth.all(broker, for: principal))
+                mqtt_stores: MQTTStoreHealth.all(broker, for: principal),
+                configuration_faults: faults.isEmpty ? nil : faults)
         }
     }
 }
@@ -200,6 +204,8 @@ struct NodeTotals: Codable, Sendable {
     var listeners: [ListenerView]
     /// Nil from an older release.
     var protocols: [ProtocolTotals]?
+    /// Nil from an older release.
+    var faults: [ConfigurationFault]?
 
     var held: HeldMessages {
         HeldMessages(
@@ -257,7 +263,7 @@ struct TotalsQuestion: PeerQuestion {
                 ],
                 listeners: (broker.loop?.listeners ?? []).map {
                     ListenerView(node, $0.kind.protocolName, $0.address)
-                }, protocols: protocols)
+                }, protocols: protocols, faults: view.faults.list(broker))
         }
     }
 }

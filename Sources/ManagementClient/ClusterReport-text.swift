@@ -9,8 +9,10 @@ extension ClusterReport {
     package var text: String {
         let title = "Cluster \(overview["cluster_name"]?.text ?? ""), as seen by \(view.names[view.observer])"
         var sections = [title.printable, nodeTable]
-        let notes = [readinessNotes, setAsideNotes, clockNotes, timeoutNotes, unstartedLinkNotes, failedLinkNotes]
-            .joined()
+        let notes = [
+            readinessNotes, configurationNotes, setAsideNotes, clockNotes, timeoutNotes, unstartedLinkNotes,
+            failedLinkNotes,
+        ].joined()
         sections += notes.map { $0.printable.wrapped(to: Self.width) }
         if let course = ClusterCourse.table(overview) { sections.append(course.text) }
         if !page.queues.isEmpty {
@@ -49,6 +51,12 @@ extension ClusterReport {
     private var readinessNotes: [String] {
         nodes.compactMap { node in
             node["not_ready"]?.string.map { "\(view.names[node.nodeName]) is not ready: \($0)." }
+        }
+    }
+
+    private var configurationNotes: [String] {
+        configurationFaults.map { fault in
+            "Configuration of \(view.names[fault["node"]?.text ?? ""]): \(fault["reason"]?.text ?? "")"
         }
     }
 

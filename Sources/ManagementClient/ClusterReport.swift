@@ -94,10 +94,21 @@ package struct ClusterReport: Sendable {
     }
 
     /// Every node is up, connected to all others and has its replicas, at least one accepts clients, and every queue
-    /// and MQTT store has a leader. Alarms do not count, because they only block publishers.
+    /// and MQTT store has a leader. No listener is closed and no restriction is misspelt. Alarms do not count, because
+    /// they only block publishers.
     package var isHealthy: Bool {
         reachesAllNodes && nodes(.drained).count < nodes.count && missingLinks.isEmpty && unreadyNodes.isEmpty
-            && leaders.leaderless.isEmpty && leaderlessStores.isEmpty
+            && leaders.leaderless.isEmpty && leaderlessStores.isEmpty && configurationClauses.isEmpty
+    }
+
+    var configurationFaults: [JSON] { overview["configuration_faults"]?.array ?? [] }
+
+    private var configurationClauses: [String] {
+        [("closed_listener", "a listener is closed"), ("misspelt_setting", "a setting is misspelt")].compactMap {
+            kind, text in
+            let names = Set(configurationFaults.filter { $0["kind"]?.string == kind }.compactMap { $0["node"]?.string })
+            return names.isEmpty ? nil : "\(text) on \(view.names.list(names.sorted()))"
+        }
     }
 
     private var mqttStores: [JSON] { overview["mqtt_stores"]?.array ?? [] }
@@ -138,6 +149,7 @@ package struct ClusterReport: Sendable {
             parts.append("\(leaderless.count) without a leader: \(named)" + (leaderless.count > 10 ? ", …" : ""))
         }
         parts += leaderlessStores.prefix(10).map { "the MQTT store of virtual host '\($0.printable)' has no leader" }
+        parts += configurationClauses
         if parts.isEmpty { return [nodes.isEmpty ? "there are no nodes" : "every node is drained"] }
         return parts
     }
@@ -165,6 +177,7 @@ package struct ClusterReport: Sendable {
             "isolated": .bool(view.isIsolated), "fault_tolerance": faultTolerance.map { .integer(Int64($0)) } ?? .null,
         ]
         members["unstarted_links"] = overview["unstarted_links"]
+        members["configuration_faults"] = overview["configuration_faults"]
         if let place = page.place {
             members["page"] = .integer(Int64(place.number))
             members["page_count"] = .integer(Int64(place.pages(for: leaders.count)))

@@ -62,13 +62,15 @@ package struct ClientListeners: Hashable, Sendable {
         tls: TLSOptions(section: "web_amqp.ssl"), options: WebSocketOptions(subprotocols: ["amqp"], prefersText: false))
     /// `enabled_plugins`: a plugin's protocol has RabbitMQ's default listener.
     var plugins: Set<String> = []
-    /// The sections, such as `stomp`, whose listeners stay closed because one of their settings is invalid.
-    var disabledSections: Set<String> = []
-    /// The listeners that stay closed because their port is taken.
+    /// The sections, such as `stomp`, whose listeners stay closed because one of their settings is invalid, each
+    /// with the warning about it.
+    var disabledSections: [String: String] = [:]
+    /// Single listeners that stay closed, for example because their port is taken.
     var closed: Set<ConfiguredListener> = []
 
     /// - Parameter tls: `ssl_options`.
     func all(tls: TLSOptions) -> [ConfiguredListener] {
+        let disabledSections = Set(disabledSections.keys)
         var stomp = stomp
         let hasWebSTOMP = !plugins.isDisjoint(with: ["rabbitmq_web_stomp", "rabbitmq_web_stomp_examples"])
         // RabbitMQ's Web STOMP plugin depends on its STOMP plugin, and enables it.
@@ -108,7 +110,7 @@ package struct ClientListeners: Hashable, Sendable {
             mqtt.plain = NamedListeners(ListenAddress(host: ListenAddress.everywhere, port: 1_883))
         }
         let web = webMQTT.listeners(.mqtt, defaultPort: hasWebMQTT ? 15_675 : nil)
-        return mqtt.listeners(.mqtt, tls: tls) + (disabledSections.contains("web_mqtt") ? [] : web)
+        return mqtt.listeners(.mqtt, tls: tls) + (disabledSections["web_mqtt"] == nil ? web : [])
     }
 }
 

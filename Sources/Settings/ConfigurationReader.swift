@@ -34,14 +34,20 @@ package struct ConfigurationReader {
             do throws(ConfigurationError) {
                 return try resolved(setting, values, beneath: [])
             } catch {
-                guard ServerConfiguration.optionalSection(of: setting.key) == nil else {
-                    // No key of an optional section accepts an empty value, so this leads to a warning.
+                guard !ConfigurationReader.mayBeUnresolved(setting) else {
+                    // An empty value leads to a warning, and closes what depends on it.
                     return Setting(key: setting.key, value: "", origin: error.description)
                 }
                 problems.append(error)
                 return setting
             }
         }
+    }
+
+    /// Whether released versions ignore a setting, so that a broken reference in it must not stop the start.
+    private static func mayBeUnresolved(_ setting: Setting) -> Bool {
+        ServerConfiguration.optionalSection(of: setting.key) != nil || setting.key.hasPrefix("prometheus.")
+            || !ServerConfiguration.isTakenOver(setting.key)
     }
 
     private func read(
@@ -90,7 +96,9 @@ package struct ConfigurationReader {
     private func resolved(
         _ setting: Setting, _ values: [String: Setting], beneath: [String]
     ) throws(ConfigurationError) -> Setting {
-        guard setting.value.contains("$("), ServerConfiguration.isTakenOver(setting.key) else { return setting }
+        guard setting.value.contains("$("), ServerConfiguration.isTakenOver(Correction.key(meantBy: setting)) else {
+            return setting
+        }
         var result = setting
         result.value = try text(setting.value, of: setting, values, beneath: beneath)
         if let loose = setting.loose {

@@ -1,26 +1,37 @@
 /// RabbitMQ's `enabled_plugins` file, which holds one Erlang list such as `[rabbitmq_management,rabbitmq_stomp].`
 package enum EnabledPlugins {
     package static let fileName = "enabled_plugins"
+    static let trustStore = "rabbitmq_trust_store"
 
+    /// The plugins whose work Warren does, whether they are built in or have to be enabled.
     private static let served = [
-        "rabbitmq_stomp", "rabbitmq_web_stomp", "rabbitmq_web_stomp_examples", "rabbitmq_web_amqp", "rabbitmq_stream",
-        "rabbitmq_stream_management", "rabbitmq_shovel", "rabbitmq_shovel_management", "rabbitmq_federation",
-        "rabbitmq_federation_management", "rabbitmq_mqtt", "rabbitmq_web_mqtt", "rabbitmq_web_mqtt_examples",
-        "rabbitmq_amqp1_0", "rabbitmq_trust_store",
-    ]
+        "amqp1_0", "auth_backend_cache", "auth_backend_http", "auth_backend_ldap", "auth_backend_oauth2",
+        "auth_mechanism_ssl", "consistent_hash_exchange", "delayed_message_exchange", "event_exchange",
+        "exchange_federation", "federation", "federation_common", "federation_management", "federation_prometheus",
+        "management", "management_agent", "mqtt", "peer_discovery_common", "prometheus", "queue_federation",
+        "random_exchange", "recent_history_exchange", "shovel", "shovel_management", "shovel_prometheus", "stomp",
+        "stream", "stream_common", "stream_management", "trust_store", "web_amqp", "web_dispatch", "web_mqtt",
+        "web_mqtt_examples", "web_stomp", "web_stomp_examples",
+    ].map { "rabbitmq_" + $0 }
 
-    /// Returns a warning for a misspelt name. Most other plugins are built in, or do not affect clients.
+    /// Returns a warning for a plugin that Warren lacks.
     static func warning(for name: String) -> String? {
         guard !served.contains(name) else { return nil }
-        return name.nearest(of: served).map { "the plugin \(name) has no effect; did you mean \($0)?" }
+        // RabbitMQ's `rabbitmq_top` is no misspelling of `rabbitmq_stomp`.
+        let nearest = name == "rabbitmq_top" ? nil : name.nearest(of: served)
+        return "the plugin \(name) has no effect" + (nearest.map { "; did you mean \($0)?" } ?? ": Warren lacks it")
+    }
+
+    /// Returns the names in an Erlang list, or in a list with only commas or spaces.
+    static func names(in text: String) -> [String] {
+        text.split(whereSeparator: \.isNewline).flatMap { line in
+            line.prefix { $0 != "%" }.split { !$0.isLetter && !$0.isNumber && $0 != "_" && $0 != "-" }
+        }.map { String($0) }
     }
 
     /// Returns the setting that the file stands for, or nil if it names no plugin.
     package static func setting(_ bytes: [UInt8], origin: String) -> Setting? {
-        let text = String(decoding: ConfigurationText.utf8(bytes) ?? [], as: UTF8.self)
-        let names = text.split(whereSeparator: \.isNewline).flatMap { line in
-            line.prefix { $0 != "%" }.split { !$0.isLetter && !$0.isNumber && $0 != "_" && $0 != "-" }
-        }
+        let names = names(in: String(decoding: ConfigurationText.utf8(bytes) ?? [], as: UTF8.self))
         return names.isEmpty ? nil : Setting(key: fileName, value: names.joined(separator: ","), origin: origin)
     }
 }

@@ -87,20 +87,6 @@ extension RabbitMQKeys {
         passedOver("use management.oauth_*, as in RabbitMQ 4", keys: ["management.uaa_*"]),
         passedOver(
             "certificates are read only from trust_store.directory", unless: "file", keys: ["trust_store.*"]),
-        passedOver("use anonymous_login_user, as in RabbitMQ 4", keys: ["amqp1_0.default_user"]),
-        passedOver("use default_vhost, as in RabbitMQ 4", keys: ["amqp1_0.default_vhost"]),
-        passedOver("like RabbitMQ 4, Warren has no such setting for AMQP 1.0", keys: ["amqp1_0.*"]),
-        passedOver("MQTT sessions are always replicated", keys: ["mqtt.durable_queue_type"]),
-        passedOver("use mqtt.max_session_expiry_interval_seconds", keys: ["mqtt.subscription_ttl"]),
-        passedOver("topics with dots need no setting", keys: ["mqtt.sparkplug"]),
-        passedOver(
-            "connection_max limits the connections of all protocols", unless: "infinity",
-            keys: ["mqtt.max_connections", "web_mqtt.max_connections"]),
-        passedOver("Warren's MQTT listeners have no such setting", keys: ["mqtt.*", "web_mqtt.*"]),
-        passedOver("Warren's streams have no such setting", keys: ["stream.*"]),
-        passedOver(
-            "Warren's STOMP and WebSocket listeners have no such setting",
-            keys: ["stomp.*", "web_amqp.*", "web_stomp.*"]),
         passedOver(
             "set src-predeclared and dest-predeclared in each shovel instead", unless: "false",
             keys: ["shovel.topology.predeclared"]),

@@ -11,6 +11,8 @@ struct RabbitMQKeys {
         case passedOver(String)
         /// A node does not start with it, for this reason.
         case refused(String)
+        /// RabbitMQ has no such key either, but released versions start with any key of its section.
+        case unknown
     }
 
     private let outcome: Outcome
@@ -26,15 +28,18 @@ struct RabbitMQKeys {
         RabbitMQKeys(outcome: .refused(reason), exceptions: exceptions, patterns: keys)
     }
 
-    /// What becomes of a setting; nil when the key is not RabbitMQ's. Of several rules the first holds.
-    static func outcome(_ key: String, _ value: String) -> Outcome? {
-        guard let rule = rules.first(where: { $0.patterns.contains { $0.matches(key) } }) else { return nil }
-        let word = value.withoutTypographicQuotes.filter { $0 != "\"" }.lowercased()
-        return rule.exceptions.contains(word) ? .holds : rule.outcome
+    static func unknown(keys: [KeyPattern]) -> RabbitMQKeys {
+        RabbitMQKeys(outcome: .unknown, exceptions: [], patterns: keys)
+    }
+
+    /// Returns the outcome of the first rule that matches, or nil if none does.
+    static func outcome(of setting: Setting) -> Outcome? {
+        guard let rule = rules.first(where: { $0.patterns.contains { $0.matches(setting.key) } }) else { return nil }
+        return rule.exceptions.contains(setting.word) ? .holds : rule.outcome
     }
 
     /// The keys that the table names one by one.
     static let names = rules.flatMap { $0.patterns.filter(\.isPlain).map(\.text) }
 
-    private static let rules = refusals + tlsRules + serverRules + pluginRules
+    private static let rules = refusals + tlsRules + serverRules + pluginRules + protocolRules
 }

@@ -6,7 +6,11 @@ extension ServerConfiguration {
     static let amqp10Section = "AMQP 1.0"
     static let anonymousLoginSection = "anonymous login"
 
+    /// RabbitMQ 3's key for the anonymous user. `settleAMQP10` reads its value.
+    private static let formerUserKey = "amqp1_0.default_user"
+
     static let amqp10Keys: [String: Parser] = [
+        formerUserKey: { _, _ in nil },
         "session_max_per_connection": number(\.broker.amqp10.sessionsPerConnection, 1...Int(UInt16.max)),
         "link_max_per_session": number(\.broker.amqp10.linksPerSession, 1...Int(UInt32.max)),
         "deprecated_features.permit.amqp_address_v1": flag(\.broker.amqp10.acceptsV1Addresses),
@@ -28,8 +32,15 @@ extension ServerConfiguration {
     /// Applies the keys that are not AMQP 1.0's own, but affect it.
     mutating func settleAMQP10(_ settings: [Setting]) {
         broker.amqp10.defaultVirtualHost = firstUser.virtualHost
+        if let user = settings.last(where: { $0.key == ServerConfiguration.formerUserKey }) {
+            if user.word == "none" || user.value.isEmpty {
+                broker.amqp10.anonymousUser = nil
+            } else if hasOrigins["anonymous_login_user"] == nil {
+                broker.amqp10.anonymousUser = user.value
+            }
+        }
         let listsAnonymous = settings.contains { $0.key.hasPrefix("auth_mechanisms.") && $0.value == "ANONYMOUS" }
-        let isUserInvalid = listeners.disabledSections.contains(ServerConfiguration.anonymousLoginSection)
+        let isUserInvalid = listeners.disabledSections[ServerConfiguration.anonymousLoginSection] != nil
         if isUserInvalid || (hasMechanisms && !listsAnonymous) { broker.amqp10.anonymousUser = nil }
     }
 }

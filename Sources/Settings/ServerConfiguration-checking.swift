@@ -7,8 +7,8 @@ extension ServerConfiguration {
         checked(settings, on: machine).problems
     }
 
-    /// What settings make, and everything that is wrong with them.
-    package static func checked(
+    /// Applies settings exactly as they are spelt, and collects their problems.
+    static func checked(
         _ settings: [Setting], on machine: Machine
     ) -> (configuration: ServerConfiguration, problems: [ConfigurationError]) {
         var configuration = ServerConfiguration()
@@ -40,6 +40,8 @@ extension ServerConfiguration {
         configuration.settleDiscovery(counting, on: machine, &problems)
         configuration.settle(on: machine, &problems)
         configuration.settlePortClashes()
+        configuration.settleDisabledSections(counting)
+        configuration.settleRestrictions(counting)
         return (configuration, problems)
     }
 
@@ -165,33 +167,5 @@ extension [Setting] {
             }
             return setting
         }
-    }
-}
-
-extension String {
-    /// The one of `names` that few changed, missing or additional letters tell from this text, whatever their case; nil
-    /// when none is so near.
-    func nearest(of names: [String]) -> String? {
-        // No known key is longer.
-        let beginning = String(prefix(100))
-        let nearest = names.map { (name: $0, distance: beginning.distance(to: $0)) }.min { $0.distance < $1.distance }
-        guard let nearest, nearest.distance <= Swift.max(1, Swift.min(3, beginning.count / 4)) else { return nil }
-        return nearest.name
-    }
-
-    /// Levenshtein's.
-    private func distance(to other: String) -> Int {
-        let (own, others) = (Array(lowercased().utf8), Array(other.lowercased().utf8))
-        var row = Array(0...others.count)
-        for (i, letter) in own.enumerated() {
-            var diagonal = row[0]
-            row[0] = i + 1
-            for (j, otherLetter) in others.enumerated() {
-                let replaced = diagonal + (letter == otherLetter ? 0 : 1)
-                diagonal = row[j + 1]
-                row[j + 1] = Swift.min(replaced, row[j] + 1, row[j + 1] + 1)
-            }
-        }
-        return row[others.count]
     }
 }

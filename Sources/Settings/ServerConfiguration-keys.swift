@@ -18,7 +18,7 @@ extension ServerConfiguration {
         trustStoreKeys,
     ]
 
-    private static let singleKeys = tables.flatMap { Array($0.keys) }.sorted()
+    static let singleKeys = tables.flatMap { Array($0.keys) }.sorted()
 
     private static func parser(_ key: String) -> Parser? {
         for table in tables {
@@ -30,7 +30,7 @@ extension ServerConfiguration {
 
     /// Whether a setting is one that works, not one that is passed over.
     static func hasEffect(_ setting: Setting) -> Bool {
-        parser(setting.key) != nil || RabbitMQKeys.outcome(setting.key, setting.value) == .holds
+        parser(setting.key) != nil || RabbitMQKeys.outcome(of: setting) == .holds
     }
 
     /// Whether a key is one that works, and is RabbitMQ's.
@@ -49,14 +49,14 @@ extension ServerConfiguration {
     /// - Throws: for an unknown key, a bad value, and for what cannot be taken over.
     mutating func apply(_ setting: Setting) throws(ConfigurationError) {
         guard let parse = ServerConfiguration.parser(setting.key) else {
-            switch RabbitMQKeys.outcome(setting.key, setting.value) {
+            switch RabbitMQKeys.outcome(of: setting) {
             case .holds?: return
             case .passedOver(let reason)?:
-                // Earlier releases ignored these sections, so a misspelt key in them cannot stop the start.
-                let isOptional = ServerConfiguration.optionalSection(of: setting.key) != nil
-                let nearest = isOptional ? setting.key.nearest(of: ServerConfiguration.singleKeys) : nil
-                let hint = nearest.flatMap { $0.prefix(8) == setting.key.prefix(8) ? "; did you mean '\($0)'?" : nil }
-                warnings.append("\(setting.origin): \(setting.key) has no effect: \(reason)\(hint ?? "")")
+                warnings.append("\(setting.origin): \(setting.key) has no effect: \(reason)")
+            case .unknown?:
+                let nearest = setting.key.nearest(of: ServerConfiguration.keys)
+                let hint = nearest.map { "; did you mean '\($0)'?" } ?? ""
+                report(ignored: "\(setting.origin): \(setting.key) has no effect: there is no such setting\(hint)")
             case .refused(let reason)?:
                 throw ConfigurationError(
                     "\(setting.origin): \(setting.shown) cannot be taken over from RabbitMQ: \(reason)")

@@ -43,6 +43,14 @@ extension ServerConfiguration {
             configuration.managementOptions.acceptsBasic = !isOn
             return nil
         },
+        // `settleRestrictions` reads the value.
+        "prometheus.tcp.ip": { configuration, value in
+            if !ListenAddress(host: value, port: 0).isLoopback {
+                configuration.warnings.append(
+                    "prometheus.tcp.ip has no effect: metrics are served on the management port")
+            }
+            return nil
+        },
         "management.history_memory": { configuration, value in
             guard case .absolute(let bytes) = ResourceLimit.absolute(value), bytes == 0 || 1 << 20...1 << 40 ~= bytes
             else { return "a size of at least 1MiB, or 0 to disable the history" }

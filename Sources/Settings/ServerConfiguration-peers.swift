@@ -62,6 +62,8 @@ extension ServerConfiguration {
 }
 
 extension ListenAddress {
+    var isWildcard: Bool { host == ListenAddress.everywhere || host == "0.0.0.0" }
+
     /// Whether only this machine reaches what listens there. A host name, even one that begins with `127.`, has a node
     /// listen on all interfaces.
     var isLoopback: Bool {

@@ -25,8 +25,27 @@ extension ServerConfiguration {
 
     /// Records that an optional section has an invalid value, and warns about the consequence.
     mutating func disable(_ section: String, because problem: ConfigurationError) {
-        listeners.disabledSections.insert(section)
-        warnings.append("\(problem); \(ServerConfiguration.optionalSections[section] ?? section)")
+        let warning = "\(problem); \(ServerConfiguration.optionalSections[section] ?? section)"
+        listeners.disabledSections[section] = warning
+        warnings.append(warning)
+    }
+
+    /// Makes the health checks report each disabled section that would have had a listener.
+    mutating func settleDisabledSections(_ settings: [Setting]) {
+        var trial = listeners
+        trial.disabledSections = [:]
+        let wanted = trial.all(tls: tls)
+        for (section, warning) in listeners.disabledSections.sorted(by: { $0.key < $1.key }) {
+            trial.disabledSections = [section: warning]
+            // The invalid value may be the listener's own address.
+            let namesListener = settings.contains {
+                $0.key.hasPrefix(section + ".") && $0.value != "none"
+                    && ($0.key.contains(".listener") || $0.key.hasSuffix(".port"))
+            }
+            if namesListener || trial.all(tls: tls) != wanted {
+                managementOptions.faults.closedListeners.append(warning)
+            }
+        }
     }
 
     static let protocolKeys: [String: Parser] = [
@@ -36,7 +55,7 @@ extension ServerConfiguration {
 
     private static let stompKeys: [String: Parser] = [
         "enabled_plugins": { configuration, value in
-            let names = value.split { $0 == "," || $0 == " " }.map { String($0) }
+            let names = EnabledPlugins.names(in: value)
             configuration.listeners.plugins = Set(names)
             configuration.warnings += names.compactMap(EnabledPlugins.warning)
             return nil
@@ -167,14 +186,12 @@ extension ServerConfiguration {
         for listener in clientListeners {
             let address = listener.address
             let isTaken = used.contains { other in
-                let hosts = [address.host, other.host]
-                return other.port == address.port
-                    && (hosts[0] == hosts[1] || hosts.contains { $0 == "::" || $0 == "0.0.0.0" })
+                other.port == address.port && (address.host == other.host || address.isWildcard || other.isWildcard)
             }
             if isTaken && address.port != 0 && !listener.isRequired {
                 listeners.closed.insert(listener)
                 let name = listener.kind.displayName
-                warnings.append("port \(address.port) is used by another listener; the \(name) listener stays closed")
+                report(closure: "port \(address.port) is used by another listener; the \(name) listener stays closed")
             } else {
                 used.append(address)
             }
@@ -214,6 +231,6 @@ extension ServerConfiguration {
             settled[keyPath: web].encrypted.isOff = true
         }
         listeners = settled
-        warnings += problems
+        for problem in problems { report(closure: problem) }
     }
 }

@@ -11,7 +11,7 @@ extension ServerConfiguration {
     /// Applies the trust store to `ssl_options`. Other sections do not inherit it, as in RabbitMQ.
     mutating func settleTrustStore(_ settings: [Setting], _ problems: inout [ConfigurationError]) {
         let own = settings.filter { $0.key.hasPrefix("trust_store.") }
-        guard listeners.plugins.contains("rabbitmq_trust_store") else {
+        guard listeners.plugins.contains(EnabledPlugins.trustStore) else {
             for setting in own where ServerConfiguration.trustStoreKeys[setting.key] != nil {
                 warnings.append(
                     "\(setting.origin): \(setting.key) has no effect: rabbitmq_trust_store is not in enabled_plugins")
@@ -19,6 +19,7 @@ extension ServerConfiguration {
             return
         }
         var options = TrustStoreOptions(directory: dataDirectory + "/trust_store/whitelist")
+        var invalid: [String] = []
         for setting in own {
             var expected: String?
             if setting.key == ServerConfiguration.directoryKey {
@@ -31,12 +32,17 @@ extension ServerConfiguration {
                 let isFile = ["file", "rabbit_trust_store_file_provider"].contains(setting.value)
                 if !isFile { expected = "file, because certificates are read only from a directory" }
             }
-            if let expected {
-                problems.append(ConfigurationError("\(setting.origin): \(setting.shown): expected \(expected)"))
-            }
+            if let expected { invalid.append("\(setting.origin): \(setting.shown): expected \(expected)") }
         }
         tls.trustStore = options
         tls.verifiesPeer = true
         tls.requiresCertificate = true
+        // Released versions start if the plugin is named in Erlang's syntax, because they do not recognize it.
+        let plugins = settings.last { $0.key == EnabledPlugins.fileName }?.value ?? ""
+        if plugins.split(whereSeparator: { $0 == "," || $0 == " " }).contains(EnabledPlugins.trustStore[...]) {
+            problems += invalid.map { ConfigurationError($0) }
+        } else if let reason = invalid.first {
+            closeListeners(because: reason) { $0.tls?.trustStore != nil }
+        }
     }
 }

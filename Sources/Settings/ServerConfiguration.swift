@@ -86,11 +86,11 @@ package struct ServerConfiguration: Sendable {
     /// - Parameter machine: what this server runs on, for nodes that have the same name.
     /// - Throws: everything that is wrong, each in a line.
     package init(_ settings: [Setting], on machine: Machine = Machine()) throws(ConfigurationError) {
-        let (configuration, problems) = ServerConfiguration.checked(settings, on: machine)
-        guard problems.isEmpty else {
-            throw ConfigurationError(problems.map(\.description).joined(separator: "\n"))
+        let checked = CheckedConfiguration(settings, on: machine)
+        guard checked.problems.isEmpty else {
+            throw ConfigurationError(checked.problems.map(\.description).joined(separator: "\n"))
         }
-        self = configuration
+        self = checked.configuration
     }
 
     /// Chooses the numbers of shards and event loops that are not configured. It must precede `resolveLimits`.

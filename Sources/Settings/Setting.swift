@@ -45,6 +45,9 @@ extension Setting {
     /// The setting as messages show it.
     var shown: String { "\(key) = \(isSecret ? "********" : value)" }
 
+    /// The value in lower case and without quotes, for comparing it with a keyword.
+    var word: String { value.withoutTypographicQuotes.filter { $0 != "\"" }.lowercased() }
+
     private var isSecret: Bool {
         let name = key.split(separator: ".").last ?? ""
         let hasLogin = value.contains("://") && value.contains("@")

@@ -59,7 +59,6 @@ struct Server: Service {
         let managementLogins = try configuration.managementLogins()
         let own = try configuration.ownNode()
         let certificates = try ServerCertificates(configuration)
-        for warning in certificates.warnings { logger.warning("\(warning)") }
         let definitions = try configuration.definitions.isEmpty ? nil : BootDefinitions(configuration.definitions)
         var nodeConfiguration = try nodeConfiguration(own, among: configuration.nodes)
         nodeConfiguration.encryption = certificates.peers?.peerEncryption
@@ -92,12 +91,13 @@ struct Server: Service {
                 ), eventLoop: loop)
         }.get()
         let historyMemory = configuration.managementOptions.historyMemory
-        let view = try await loop.submit { NodeView(node.value.broker, eventLoop: loop, historyMemory: historyMemory) }
-            .get()
+        let view = try await loop.submit {
+            NodeView(node.value.broker, eventLoop: loop, historyMemory: historyMemory, faults: configuration.faults)
+        }.get()
         let management = ManagementServer(
             view: view, listeners: certificates.managementListeners(configuration),
             certificates: certificates.all, trustedOrigins: configuration.managementOptions.trustedOrigins,
-            logins: managementLogins,
+            logins: managementLogins, servesRemoteMetrics: configuration.managementOptions.servesRemoteMetrics,
             connectionLimit: managementLimit, logger: logger)
         // Before the node can start anew: a handler that came later would undo that the signal is ignored then.
         let hangups = await UnixSignalsSequence(trapping: .sighup)

@@ -99,6 +99,19 @@ def test_the_banner_shows_the_remaining_fault_tolerance_on_every_page(queue, pag
     page.until(lambda: page.text("#health .calm").startswith("All 3 nodes are up."))
 
 
+def test_the_banner_and_the_status_name_a_closed_listener_of_another_node(cluster, page):
+    run("Cluster/node", 3, "stop")
+    try:
+        run("Cluster/node", 3, "start", env={"WARREN_MQTT_MAX_QUEUED_MESSAGES": "1,000"})
+        page.log_in(1)
+        page.until(lambda: "A listener is closed on warren-3@127.0.0.3." in page.text("#health .troubled"))
+        page.until(lambda: "MQTT stays off" in page.text("#health"))
+        wait_for(lambda: "a listener is closed on warren-3" in run("Cluster/status", check=False).stdout)
+    finally:
+        run("Cluster/node", 3, "stop")
+        run("Cluster/node", 3, "start")
+
+
 def test_the_banner_names_drained_nodes(cluster, page):
     page.log_in(1)
     try:

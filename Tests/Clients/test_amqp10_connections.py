@@ -83,8 +83,9 @@ def test_bad_credentials_fail_the_login(wire_connect, proton_connect):
         proton_connect(password="wrong")
 
 
-def test_anonymous_logins_can_be_turned_off(node, wire_connect):
-    server = node("anonymous_login_user=none")
+@pytest.mark.parametrize("key", ["anonymous_login_user", "amqp1_0.default_user", "amqp1_0.defualt_user"])
+def test_anonymous_logins_can_be_turned_off(node, wire_connect, key):
+    server = node(f"{key}=none")
     anonymous, without_sasl = wire_connect(port=server.amqp), wire_connect(port=server.amqp)
     assert anonymous.authenticate("ANONYMOUS", b"") == 1 and "ANONYMOUS" not in anonymous.mechanisms
     without_sasl.stream.sendall(AMQP_HEADER)

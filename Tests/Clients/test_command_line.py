@@ -177,7 +177,7 @@ def test_the_quorum_is_told_without_a_login(queue):
         (0, "ok\n", ""), (1, "", "warren: queues would lose their quorum\n")]
 
 
-@pytest.mark.parametrize("check", ["alive", "ready", "alarms", "ports"])
+@pytest.mark.parametrize("check", ["alive", "ready", "alarms", "ports", "config"])
 def test_every_node_is_well(check):
     for node in NODES:
         assert fine("check", check, node=node) == "ok\n"

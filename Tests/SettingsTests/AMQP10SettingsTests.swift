@@ -28,6 +28,8 @@ import Testing
             ("auth_mechanisms.1 = PLAIN\nanonymous_login_user = ann", nil),
             ("auth_mechanisms.1 = ANONYMOUS\nauth_mechanisms.2 = PLAIN\nanonymous_login_user = ann", "ann"),
             ("auth_mechanisms.1 = ANONYMOUS\nauth_mechanisms.1 = PLAIN", nil),
+            ("amqp1_0.default_user = none\nanonymous_login_user = ann", nil), ("amqp1_0.default_user = bob", "bob"),
+            ("anonymous_login_user = none\namqp1_0.default_user = bob", nil),
             ("mqtt.default_user = device\nmqtt.allow_anonymous = false", "guest"),
         ] as [(String, String?)])
     func theAnonymousUser(text: String, user: String?) throws {
@@ -51,7 +53,7 @@ import Testing
         ("session_max_per_connection = 0", "the default applies"),
         ("link_max_per_session = $(UNDEFINED)", "the default applies"),
         ("deprecated_features.permit.amqp_address_v1 = perhaps", "the default applies"),
-        ("amqp1_0.default_user = none", "use anonymous_login_user"), ("amqp1_0.default_vhost = v", "use default_vhost"),
+        ("amqp1_0.default_vhost = v", "use default_vhost"),
         ("amqp1_0.protocol_strict_mode = true", "RabbitMQ 4"),
     ])
     func anInvalidOrObsoleteSettingIsAWarning(line: String, warning: String) throws {

@@ -63,6 +63,21 @@ function majority(health) {
   ]
 }
 
+/** @type {Record<string, string>} */
+const faultTitles = { closed_listener: "A listener is closed", misspelt_setting: "A setting is misspelt" }
+
+/**
+ * One line for each kind of fault, because all nodes usually share a configuration.
+ * @param {Item[]} faults
+ */
+const configurationNotes = faults => [...new Set(faults.map(fault => fault.kind))].map(kind => {
+  const distinct = (/** @type {string} */ field) =>
+    [...new Set(faults.filter(fault => fault.kind === kind).map(fault => fault[field]))].filter(Boolean)
+  return h("p", { key: kind },
+    h("b", null, `${faultTitles[kind] ?? "A setting is ignored"} on ${joined(distinct("node"), "and")}. `),
+    distinct("reason").join(" · "))
+})
+
 /** @param {Item} health */
 function banner(health) {
   /** @type {string[]} */
@@ -70,13 +85,16 @@ function banner(health) {
   const isGrave = !health.in_majority || alarms.length > 0 || health.leaderless_count > 0 || isFullyDrained(health)
   /** @type {Item[]} */
   const incomplete = health.incomplete_replicas ?? []
-  const isDegraded = hasNodeTrouble(health) || incomplete.length > 0
+  /** @type {Item[]} */
+  const faults = health.configuration_faults ?? []
+  const isDegraded = hasNodeTrouble(health) || incomplete.length > 0 || faults.length > 0
     || (health.nodes > 1 && (!health.fault_tolerance || health.queue_fault_tolerance === 0))
   return h("div", { class: isGrave ? "grave" : isDegraded ? "troubled" : "calm" },
     health.in_majority ? majority(health) : minority(health),
     incomplete.length > 0 && h("p", { key: "incomplete" }, h("b", null, "Replicas that lack messages: "),
       incomplete.map((replica, index) => [index > 0 && ", ", queueLink(replica), " on " + replica.node]), "."),
     alarms.length > 0 && h("p", { key: "alarms" }, h("b", null, "Publishers are blocked: "), alarms.join(", "), "."),
+    configurationNotes(faults),
     unstartedNote(health.unstarted_links))
 }
 

@@ -60,6 +60,7 @@ struct HealthChecks {
                 return HealthVerdict(alarms: HealthChecks.alarms(broker).filter { $0.node == own }, in: "node")
             }
         }
+        ConfigurationFaults.addChecks(to: checks, view: view)
         checks.get("port-listener/:port") { _, context in
             guard let port = Int(try context.part("port")) else {
                 throw HTTPError(.badRequest, message: "Invalid port")

@@ -7,11 +7,19 @@ import Topology
 /// RabbitMQ's, nobody has to log in.
 struct Metrics {
     let view: NodeView
+    let servesRemoteClients: Bool
 
     func addRoutes(to router: Router<ManagementContext>) {
-        router.get("metrics") { _, _ in try await view.scan(in: view.lanes.metrics, aggregated) }
-        router.get("metrics/per-object") { _, _ in try await view.scan(in: view.lanes.metrics, perObject) }
-        router.get("metrics/detailed") { request, _ in
+        router.get("metrics") { _, context in
+            try admit(context)
+            return try await view.scan(in: view.lanes.metrics, aggregated)
+        }
+        router.get("metrics/per-object") { _, context in
+            try admit(context)
+            return try await view.scan(in: view.lanes.metrics, perObject)
+        }
+        router.get("metrics/detailed") { request, context in
+            try admit(context)
             let parameters = request.query
             return try await view.scan(in: view.lanes.metrics) {
                 try await detailed(
@@ -21,8 +29,14 @@ struct Metrics {
         }
     }
 
+    private func admit(_ context: ManagementContext) throws {
+        guard servesRemoteClients || context.isLoopback else {
+            throw HTTPError(.forbidden, message: "metrics are served only to this machine")
+        }
+    }
+
     private func node() async throws -> NodeFigures {
-        try await view.look(at: { [NodeFigures.Part($0)] }) { NodeFigures($0, $1) }
+        try await view.look(at: { [NodeFigures.Part($0)] }) { NodeFigures($0, $1, faults: view.faults.list($0)) }
     }
 
     private static func answer(_ metrics: Exposition) -> Response {
@@ -45,6 +59,11 @@ struct Metrics {
             .gauge, "warren_queues_without_fault_tolerance",
             "Replicated queues led by this node that would lose their quorum if one more replica failed",
             Double(queues.count { $0.isLeader && $0.isCritical }))
+        metrics.family(
+            .gauge, "warren_configuration_faults", "Closed listeners, and misspelt or ignored settings of this node",
+            ConfigurationFault.Kind.allCases.map { kind in
+                ([("kind", kind.rawValue)], Double(node.faults.count { $0.kind == kind.rawValue }))
+            })
         metrics.traffic(node)
         metrics.endings(node)
         metrics.times(node)

@@ -31,6 +31,7 @@ struct NodeFigures: Sendable {
     var clockError: Int64
     var leaderlessGroups: Int
     let shards: Int
+    let faults: [ConfigurationFault]
     var peers: [(name: String, status: PeerStatus)]
 
     /// What an event loop's broker has.
@@ -58,7 +59,8 @@ struct NodeFigures: Sendable {
         return files?.count { $0.hasPrefix("segment-") } ?? 0
     }
 
-    init(_ broker: NodeBroker, _ parts: [Part]) {
+    init(_ broker: NodeBroker, _ parts: [Part], faults: [ConfigurationFault]) {
+        self.faults = faults
         let replication = broker.replication
         let shard = replication.shard
         let topology = broker.topology

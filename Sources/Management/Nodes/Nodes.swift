@@ -49,12 +49,18 @@ struct Nodes {
     ///
     /// - Parameter patience: how long they may take for that.
     func list(within patience: Interval = NodeView.patience) async throws -> [NodeStatus] {
+        try await survey(within: patience).nodes
+    }
+
+    /// The same, with the configuration faults of the nodes that answer.
+    func survey(within patience: Interval) async throws -> (nodes: [NodeStatus], faults: [ConfigurationFault]) {
         var nodes = try await view.look { Nodes.list($0) }
-        for figures in try await view.askAll(NodeQuestion(), within: patience) {
+        let answers = try await view.askAll(NodeQuestion(), within: patience)
+        for figures in answers {
             if let place = nodes.firstIndex(where: { $0.isMeant(by: figures) }) { nodes[place].show(figures) }
         }
         nodes.noteMissingLinks()
-        return nodes
+        return (nodes, answers.flatMap { $0.configuration_faults ?? [] })
     }
 
     fileprivate static func links(_ broker: NodeBroker) -> [NodeLink] {
@@ -131,6 +137,7 @@ package struct NodeOwnFigures: Codable, Hashable, Sendable {
     package var late_copies: Int?
     /// Milliseconds that its clock is ahead of most nodes' clocks; negative when it is behind.
     package var clock_error: Int64?
+    package var configuration_faults: [ConfigurationFault]?
 }
 
 /// How many queues should have a copy on a node, and how many have it again.
@@ -170,7 +177,7 @@ struct NodeQuestion: PeerQuestion {
                 rejoining: RejoinView(unreadiness?.obstacle), set_aside: setAside,
                 voteless_copies: broker.replication.shard.readiness.votelessReplicas,
                 late_copies: lateReplicas,
-                clock_error: broker.replication.shard.clock.error)
+                clock_error: broker.replication.shard.clock.error, configuration_faults: view.faults.list(broker))
         }
     }
 }

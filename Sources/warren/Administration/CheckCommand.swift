@@ -10,7 +10,8 @@ struct CheckCommand: NodeCommand {
             ready   The node can serve clients and has restored any data that it lost.
             quorum  Every queue has a leader and would keep its majority without this node.
             alarms  No memory or disk alarm is active.
-            ports   The node is listening on all of its ports.
+            ports   Every configured listener is open.
+            config  No listener is closed, and no restriction is misspelt or ignored.
 
             The exit status is 0 if the check passes, 1 if it fails, and 69 if the node is unreachable. A failed check \
             prints the reason. During a rolling restart, wait for 'ready' on the restarted node, then for 'quorum' \
@@ -18,7 +19,7 @@ struct CheckCommand: NodeCommand {
             """)
 
     enum Check: String, ExpressibleByArgument, CaseIterable {
-        case alive, ready, quorum, alarms, ports
+        case alive, ready, quorum, alarms, ports, config
     }
 
     @OptionGroup var connection: NodeOptions
@@ -38,6 +39,9 @@ struct CheckCommand: NodeCommand {
             } catch .unauthorized where check == .quorum {
                 // Whoever may not log in is told whether, and not which queues.
                 verdict = try await client.check(["quorum"])
+            } catch .refused(404, _) where path == ["listeners"] {
+                // An older release has only the checks of single ports.
+                continue
             }
             // A node that is out of service answers, too, and nobody should start it again for that.
             guard verdict.isOk || check == .alive else {
@@ -55,7 +59,8 @@ struct CheckCommand: NodeCommand {
         case .ready: [["ready-to-serve-clients"]]
         case .quorum: [["quorum-queues-without-elected-leaders", "all-vhosts"], ["node-is-quorum-critical"]]
         case .alarms: [["alarms"]]
-        case .ports: try await client.listenerPorts().map { ["port-listener", "\($0)"] }
+        case .ports: try await client.listenerPorts().map { ["port-listener", "\($0)"] } + [["listeners"]]
+        case .config: [["configuration"]]
         }
     }
 }

@@ -8,9 +8,9 @@ struct StatusCommand: NodeCommand {
         abstract: "Shows the cluster's nodes, queues and health.",
         discussion: """
             The last two lines give the remaining fault tolerance and a summary. The exit status is 0 only if the \
-            cluster is healthy: every node is up, connected to all others and has its replicas, and every queue has \
-            a leader. This covers all queues, although the table shows only one page. Resource alarms are reported, \
-            but do not change the exit status.
+            cluster is healthy: every node is up, connected to all others and has its replicas, no listener is \
+            closed, no restriction of access is misspelt, and every queue has a leader. This covers all queues, \
+            although the table shows only one page. Resource alarms are reported, but do not change the exit status.
             """)
 
     @OptionGroup var connection: NodeOptions

@@ -17,6 +17,9 @@ struct ConfigCommand: AsyncParsableCommand {
 
         @OptionGroup var sources: ConfigurationSources
 
+        @Flag(help: "Also exit with 1 if there is a warning, such as for a listener that would stay closed.")
+        var strict = false
+
         func run() throws {
             let (settings, configuration, problems) = sources.checked(readsDefinitions: true)
             for warning in configuration.warnings { complain("warning", warning) }
@@ -25,6 +28,7 @@ struct ConfigCommand: AsyncParsableCommand {
                 throw ExitCode.failure
             }
             for setting in ServerConfiguration.effective(settings) { print(setting.line) }
+            if strict && !configuration.warnings.isEmpty { throw ExitCode.failure }
         }
 
         private func complain(_ kind: String, _ line: String) {

@@ -44,13 +44,14 @@ struct ConfigurationSources: ParsableArguments {
     ) -> (settings: [Setting], configuration: ServerConfiguration, problems: [ConfigurationError]) {
         var problems: [ConfigurationError] = []
         let settings = settings(problems: &problems)
-        var (configuration, others) = ServerConfiguration.checked(settings, on: .this)
         let variables = ProcessInfo.processInfo.environment
-        configuration.warnings += ConfigurationFile.strangers(variables, keys: ServerConfiguration.keys)
-        // A service has a directory for its logs; without one a file lies where the server runs.
-        configuration.log.directory = configuration.log.directory ?? variables["LOGS_DIRECTORY"]
-        problems += others + configuration.problemsAtStart(besides: others, readsDefinitions: readsDefinitions)
-        return (settings, configuration, problems)
+        let checked = CheckedConfiguration(settings, variables: variables, on: .this) { configuration, known in
+            // A service has a directory for its logs. Without one, a log file is in the working directory.
+            configuration.log.directory = configuration.log.directory ?? variables["LOGS_DIRECTORY"]
+            configuration.closeListenersWithoutCertificates()
+            return configuration.problemsAtStart(besides: known, readsDefinitions: readsDefinitions)
+        }
+        return (checked.settings, checked.configuration, problems + checked.problems)
     }
 
     /// The setting that an `enabled_plugins` file beside the configuration file stands for.

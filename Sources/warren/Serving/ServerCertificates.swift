@@ -14,8 +14,6 @@ import UnixSignals
 struct ServerCertificates {
     /// For the client listeners, by the section of their settings.
     private var clients: [String: TLSCertificates] = [:]
-    /// Why the certificates of optional listeners could not be read. Those listeners stay closed.
-    private(set) var warnings: [String] = []
     /// For HTTPS; nil without it.
     let management: TLSCertificates?
     /// For the way between the nodes; nil for plain text.
@@ -26,12 +24,7 @@ struct ServerCertificates {
         peers = configuration.encryptsPeers ? try TLSCertificates(configuration.peerTLS) : nil
         for listener in configuration.clientListeners {
             guard let options = listener.tls, clients[options.section] == nil else { continue }
-            do {
-                clients[options.section] = try TLSCertificates(options)
-            } catch {
-                guard !listener.isRequired else { throw error }
-                warnings.append("\(error); the listener on \(listener.address) stays closed")
-            }
+            clients[options.section] = try TLSCertificates(options)
         }
     }
 
@@ -42,7 +35,7 @@ struct ServerCertificates {
     /// Where clients are served, and whether the node must stop if the address cannot be bound.
     func clientListeners(_ configuration: ServerConfiguration) -> [(description: ListenerDescription, isRequired: Bool)]
     {
-        configuration.clientListeners.compactMap { listener in
+        configuration.clientListeners.map { listener in
             let adapter: any ProtocolAdapter.Type =
                 switch listener.clientProtocol {
                 case .stomp: STOMPConnection.self
@@ -55,7 +48,7 @@ struct ServerCertificates {
             description.expectsProxyHeader = listener.expectsProxyHeader
             description.webSocket = listener.webSocket
             description.certificates = listener.tls.flatMap { clients[$0.section] }
-            return listener.tls != nil && description.certificates == nil ? nil : (description, listener.isRequired)
+            return (description, listener.isRequired)
         }
     }
 

@@ -30,6 +30,24 @@ extension ServerConfiguration {
         return secrets
     }
 
+    /// Closes the optional TLS listeners whose certificates cannot be read.
+    mutating func closeListenersWithoutCertificates() {
+        for listener in clientListeners where !listener.isRequired {
+            guard let options = listener.tls, let error = failure({ _ = try TLSCertificates(options) }) else {
+                continue
+            }
+            closeListeners(because: located("\(error)").description) { $0 == listener }
+        }
+    }
+
+    /// What the health checks compare the running node with.
+    var faults: ConfigurationFaults {
+        let known = managementOptions.faults
+        return ConfigurationFaults(
+            listeners: clientListeners.map { ($0.kind, $0.address) }, closed: known.closedListeners,
+            misspelt: known.misspelt, ignored: known.ignored)
+    }
+
     /// What a start looks at besides the settings: the files that they name.
     ///
     /// - Parameters:

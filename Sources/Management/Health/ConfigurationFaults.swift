@@ -1,0 +1,68 @@
+package import Gateway
+import Hummingbird
+
+/// One way in which a running node differs from what its configuration says.
+package struct ConfigurationFault: Codable, Hashable, Sendable {
+    enum Kind: String, CaseIterable {
+        case closedListener = "closed_listener"
+        case misspeltSetting = "misspelt_setting"
+        case ignoredSetting = "ignored_setting"
+    }
+
+    var node: String
+    /// A `Kind`. It is text because a newer peer may know more kinds.
+    var kind: String
+    /// Nil for a user who may not see the nodes.
+    var reason: String?
+}
+
+/// Compares a node with its configuration, so that a configured listener is open or a health check fails.
+package struct ConfigurationFaults: Sendable {
+    private let listeners: [(kind: ListenerKind, address: ListenAddress)]
+    private let known: [ConfigurationFault.Kind: [String]]
+
+    /// - Parameter listeners: those that the node tries to open. The other parameters have a line for each fault.
+    package init(
+        listeners: [(kind: ListenerKind, address: ListenAddress)], closed: [String], misspelt: [String],
+        ignored: [String]
+    ) {
+        self.listeners = listeners
+        known = [.closedListener: closed, .misspeltSetting: misspelt, .ignoredSetting: ignored]
+    }
+
+    func list(_ broker: NodeBroker) -> [ConfigurationFault] {
+        let node = Nodes.name(of: broker.nodeID, in: broker.topology)
+        return ConfigurationFault.Kind.allCases.flatMap { kind in
+            reasons(kind, broker).map { ConfigurationFault(node: node, kind: kind.rawValue, reason: $0) }
+        }
+    }
+
+    func reasons(_ kind: ConfigurationFault.Kind, _ broker: NodeBroker) -> [String] {
+        known[kind, default: []] + (kind == .closedListener ? unboundListeners(broker) : [])
+    }
+
+    private func unboundListeners(_ broker: NodeBroker) -> [String] {
+        // The readiness check covers a node that is starting, drained or stopping.
+        guard broker.isReady, !broker.isDrained, let loop = broker.loop, !loop.isShuttingDown else { return [] }
+        return listeners.filter { kind, address in
+            // A socket has the resolved host, so it counts unless it has exactly another listener's address.
+            let others = listeners.map(\.address).filter { $0 != address }
+            return !loop.listeners.contains {
+                $0.kind == kind && [0, $0.address.port].contains(address.port) && !others.contains($0.address)
+            }
+        }.map { "the \($0.displayName) listener on \($1) could not be opened; the node's log has the cause" }
+    }
+
+    /// These checks need no login, so they reveal no settings.
+    static func addChecks(to checks: RouterGroup<ManagementContext>, view: NodeView) {
+        checks.get("listeners") { _, _ in
+            let closed = try await view.look { view.faults.reasons(.closedListener, $0) }
+            return HealthVerdict(closed.isEmpty ? nil : "a configured listener is closed; 'warren status' shows why")
+        }
+        checks.get("configuration") { _, _ in
+            let faults = try await view.look { view.faults.list($0) }
+            return HealthVerdict(
+                faults.isEmpty ? nil : "a setting is misspelt or not in effect; 'warren status' shows which")
+        }
+    }
+}

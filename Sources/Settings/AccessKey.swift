@@ -1,0 +1,81 @@
+import Gateway
+
+/// A key that can restrict who gets in, and that an ignored key or an unknown variable may be a misspelling of.
+///
+/// Keys whose every misspelling stops the start are not listed.
+struct AccessKey: Sendable {
+    /// The key of a list ends with a dot, which a name or number follows.
+    let name: String
+    /// Whether a value can admit fewer clients than the default. Invalid values count if they may be meant to.
+    let restricts: @Sendable (_ value: String) -> Bool
+
+    var isList: Bool { name.hasSuffix(".") }
+
+    /// Any value fits a name or a password, so only the spelling shows that one is meant.
+    var toleratedMistakes: Int { name.hasSuffix("_user") || name.hasSuffix("_pass") ? 1 : 2 }
+
+    static let all: [AccessKey] = logins + listeners + certificates
+
+    private static let webSections = ["web_stomp", "web_mqtt", "web_amqp"]
+    private static let serverTLSSections = ["ssl_options", "management.ssl"] + webSections.map { $0 + ".ssl" }
+    static let backendTLSSections = ["auth_ldap.ssl_options", "auth_http.ssl_options", "auth_oauth2.https"]
+
+    private static let logins: [AccessKey] = [
+        keys(["mqtt.allow_anonymous", "stomp.implicit_connect"], unless: "true"),
+        keys(["anonymous_login_user", "anonymous_login_pass", "amqp1_0.default_user"], unless: "guest"),
+        keys(each(["", "mqtt", "stomp"], "default_user", "default_pass"), unless: "guest"),
+        keys(each(["default_permissions"], "configure", "write", "read"), unless: ".*"),
+        keys(["default_user_tags.administrator", "default_user_tags."]) { Bool($0) != nil },
+        keys(["http_dispatch.auth_backends.", "ssl_cert_login_from"]),
+        keys(["auth_mechanisms."]) { AuthenticationMechanism(rawValue: $0.uppercased()) != nil },
+        keys(["loopback_users.guest", "loopback_users."]) { $0 == "true" },
+        keys(each(["mqtt", "stomp", "stream"], "ssl_cert_login"), unless: "false"),
+        keys(["mqtt.ssl_cert_client_id_from"], unless: "none"),
+        keys(["web_stomp.use_http_auth", "management.disable_basic_auth"], unless: "false"),
+        keys(["prometheus.authentication.enabled"], unless: "false"),
+        keys(["credential_validator.validation_backend"], unless: "rabbit_credential_validator_accept_everything"),
+    ].flatMap(\.self)
+
+    private static let listeners: [AccessKey] = {
+        let tcpSections = ["", "mqtt", "stomp", "stream"]
+        let addresses = each(webSections + ["management", "prometheus"], "tcp.ip", "ssl.ip")
+        return [
+            keys(each(tcpSections, "listeners.tcp", "listeners.ssl")) { $0 == "none" },
+            keys(each(["listeners"], "tcp.default", "ssl.default"), where: namesHost),
+            keys(each(tcpSections, "listeners.tcp.", "listeners.ssl."), where: namesHost),
+            keys(each(webSections, "tcp.listener", "ssl.listener")) { $0 == "none" || namesHost($0) },
+            keys(addresses + ["cluster.listen.ip"]) { Int($0) == nil && namesHost($0 + ":0") },
+            keys(each(webSections, "allow_origins."), unless: "*", "none"),
+            // Without the header, the clients of a proxy on this machine count as local.
+            keys(each(tcpSections + webSections, "proxy_protocol"), unless: "false"),
+        ].flatMap(\.self)
+    }()
+
+    private static let certificates: [AccessKey] = [
+        keys(each(serverTLSSections, "verify"), unless: "verify_none"),
+        keys(each(serverTLSSections, "fail_if_no_peer_cert"), unless: "false"),
+        keys(each(serverTLSSections + backendTLSSections, "cacertfile")),
+        keys(each(serverTLSSections + backendTLSSections, "crl_check"), unless: "false"),
+        keys(each(serverTLSSections + ["cluster.ssl_options"], "versions."), unless: "tlsv1", "tlsv1.1"),
+        keys(each(serverTLSSections + ["cluster.ssl_options"], "ciphers.")),
+        keys(each(backendTLSSections, "sni"), unless: "none"),
+        keys(each(["trust_store"], "directory", "refresh_interval"), unless: "0"),
+        keys([EnabledPlugins.fileName]) { $0.contains(EnabledPlugins.trustStore) },
+    ].flatMap(\.self)
+
+    private static func namesHost(_ value: String) -> Bool {
+        ServerConfiguration.listenAddress(value)?.isWildcard == false
+    }
+
+    private static func each(_ sections: [String], _ names: String...) -> [String] {
+        sections.flatMap { section in names.map { section.isEmpty ? $0 : "\(section).\($0)" } }
+    }
+
+    private static func keys(_ names: [String], unless permissive: String...) -> [AccessKey] {
+        keys(names, where: { !permissive.contains($0) })
+    }
+
+    private static func keys(_ names: [String], where restricts: @escaping @Sendable (String) -> Bool) -> [AccessKey] {
+        names.map { AccessKey(name: $0, restricts: restricts) }
+    }
+}

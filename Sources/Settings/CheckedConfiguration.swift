@@ -1,0 +1,87 @@
+package import Gateway
+
+/// The configuration that a node runs with: its settings, with those that restrict access corrected if misspelt.
+///
+/// A correction never stops a start and never turns a protocol on, because released versions run with the misspelling.
+/// If it cannot be applied, the listeners that it would have protected are closed instead.
+package struct CheckedConfiguration {
+    /// Completes a configuration with what only the executable knows, and returns further problems.
+    package typealias Inspection = (inout ServerConfiguration, _ known: [ConfigurationError]) -> [ConfigurationError]
+
+    package private(set) var settings: [Setting]
+    package private(set) var configuration: ServerConfiguration
+    /// A node does not start if there are any.
+    package private(set) var problems: [ConfigurationError]
+
+    /// A setting as it was written (nil for an unknown variable), and its correction.
+    private typealias Line = (written: Setting?, correction: Correction?)
+
+    private init(literal settings: [Setting], on machine: Machine, inspect: Inspection) {
+        var (configuration, problems) = ServerConfiguration.checked(settings, on: machine)
+        problems += inspect(&configuration, problems)
+        self.settings = settings
+        self.configuration = configuration
+        self.problems = problems
+    }
+
+    /// - Parameter variables: the environment. `settings` already has the variables that are spelt correctly.
+    package init(
+        _ settings: [Setting], variables: [String: String] = [:], on machine: Machine = Machine(),
+        inspect: Inspection = { _, _ in [] }
+    ) {
+        self.init(literal: settings, on: machine, inspect: inspect)
+        let origins = Set(settings.map(\.origin))
+        var unknown = variables.filter { $0.key.hasPrefix("WARREN_") && !origins.contains($0.key) }
+        if problems.isEmpty {
+            let corrections = unknown.sorted { $0.key < $1.key }.compactMap { Correction(variable: $0, value: $1) }
+            for correction in corrections { unknown[correction.written] = nil }
+            // A file may refer to such a variable, as in `default_pass = $(WARREN_DEFAULT_PASSWORD)`.
+            let needed = corrections.filter { correction in
+                settings.last { $0.key == correction.setting.key }?.value != correction.setting.value
+            }
+            var lines: [Line] = settings.map { ($0, Correction($0)) }
+            let afterFiles = settings.firstIndex { $0.origin == "--set" || variables[$0.origin] != nil }
+            lines.insert(contentsOf: needed.map { (nil, $0) }, at: afterFiles ?? lines.count)
+            correct(lines, on: machine, inspect: inspect)
+        }
+        configuration.report(unknownVariables: unknown, besides: settings)
+    }
+
+    private mutating func correct(_ lines: [Line], on machine: Machine, inspect: Inspection) {
+        let corrections = lines.enumerated().compactMap { place, line in line.correction.map { (place, $0) } }
+        let enabled = Set(configuration.clientListeners.map(\.kind))
+        var applied: Set<Int> = []
+        var failures: [Int: String] = [:]
+        // The second round is for a correction that depends on a later one.
+        for (place, correction) in corrections + corrections.reversed() where !applied.contains(place) {
+            let settings = lines.enumerated().compactMap { index, line in
+                index == place || applied.contains(index) ? line.correction?.setting : line.written
+            }
+            let trial = CheckedConfiguration(literal: settings, on: machine, inspect: inspect)
+            let hosts = trial.configuration.requiredHosts.subtracting(configuration.requiredHosts)
+            let foreign = hosts.first { !machine.isHere($0) }.map { "\($0) is not an address of this machine" }
+            let problem = trial.problems.first?.description ?? foreign
+            failures[place] = correction.isAmbiguous ? "another key is as similar" : problem
+            guard failures[place] == nil else { continue }
+            applied.insert(place)
+            self = trial
+        }
+        configuration.closeListeners(because: "it depends on a misspelt key or an unknown variable") {
+            !enabled.contains($0.kind)
+        }
+        for (place, correction) in corrections { report(correction, failure: failures[place]) }
+    }
+
+    private mutating func report(_ correction: Correction, failure: String?) {
+        let setting = correction.setting
+        let subject = setting.origin == correction.written ? setting.origin : "\(setting.origin): \(correction.written)"
+        if let failure {
+            let reason = "\(subject) cannot be applied as \(setting.key) (\(failure))"
+            configuration.report(misspelling: reason)
+            configuration.close(protectedBy: setting.key, because: "\(subject) cannot be applied")
+        } else if correction.isMisspelt {
+            let meant = setting.key == EnabledPlugins.fileName ? setting.shown : setting.key
+            configuration.report(misspelling: "\(subject) is read as \(meant); correct its spelling")
+        }
+    }
+}

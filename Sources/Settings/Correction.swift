@@ -1,0 +1,103 @@
+/// What a setting that would be ignored was meant to be, if that restricts access.
+struct Correction {
+    /// The key, variable or plugin as it was written.
+    let written: String
+    /// The setting to apply instead.
+    private(set) var setting: Setting
+    /// False for a correct variable that names an element of a list, such as `WARREN_LOOPBACK_USERS_ADMIN`.
+    private(set) var isMisspelt = true
+    /// Another key is as similar, so that applying this one could admit the wrong clients.
+    private(set) var isAmbiguous = false
+
+    /// - Parameter original: a setting of a file or of the command line.
+    init?(_ original: Setting) {
+        setting = original
+        if original.key == EnabledPlugins.fileName {
+            let names = EnabledPlugins.names(in: original.value)
+            let plugin = Spelling(EnabledPlugins.trustStore)
+            guard !names.contains(EnabledPlugins.trustStore),
+                let name = names.first(where: { Spelling($0).distance(to: plugin) != nil })
+            else { return nil }
+            written = name
+            setting.value = names.map { $0 == name ? EnabledPlugins.trustStore : $0 }.joined(separator: ",")
+            return
+        }
+        written = original.key
+        if let key = Correction.authorizationKey(original) {
+            setting.key = key
+        } else if let (section, name) = Correction.backendTLSKey(original.key) {
+            let model = AccessKey.backendTLSSections[0] + "."
+            guard match(model + name), setting.key.hasPrefix(model) else { return nil }
+            setting.key = section + setting.key.dropFirst(model.count)
+        } else {
+            guard !ServerConfiguration.hasEffect(original), match(original.key) else { return nil }
+        }
+        guard setting.key != original.key else { return nil }
+        isMisspelt = true
+    }
+
+    /// - Parameter variable: a `WARREN_` variable that is none of the known keys.
+    init?(variable: String, value: String) {
+        written = variable
+        setting = Setting(key: variable, value: value, origin: variable)
+        guard !value.isEmpty, match(variable.dropFirst("WARREN_".count).lowercased()) else { return nil }
+    }
+
+    /// Returns the key that a setting is read as if its value, which is not known yet, restricts access.
+    static func key(meantBy setting: Setting) -> String {
+        Correction(Setting(key: setting.key, value: "", origin: setting.origin))?.setting.key ?? setting.key
+    }
+
+    /// A chain of backends ignores an unknown role if it names the internal backend, which only `authz` restricts to.
+    private static func authorizationKey(_ setting: Setting) -> String? {
+        let lists = ["auth_backends.", "http_dispatch.auth_backends."]
+        guard let list = lists.first(where: setting.key.hasPrefix), setting.word.hasSuffix("internal") else {
+            return nil
+        }
+        let position = setting.key.dropFirst(list.count).prefix(while: \.isNumber)
+        let key = "\(list)\(position).authz"
+        guard !position.isEmpty, setting.key != "\(list)\(position).authn" else { return nil }
+        return Spelling(setting.key).distance(to: Spelling(key)) == nil ? nil : key
+    }
+
+    /// Splits a TLS key of a login backend. The backends ignore unknown keys in these sections.
+    private static func backendTLSKey(_ key: String) -> (section: String, name: String)? {
+        guard key.hasPrefix("auth_"), let mark = key.firstRange(of: ".ssl_options.") ?? key.firstRange(of: ".https.")
+        else { return nil }
+        return (String(key[..<mark.upperBound]), String(key[mark.upperBound...]))
+    }
+
+    /// Keys that restrict nothing, and that a misspelling may be nearer to.
+    private static let otherKeys: [Spelling] = {
+        let names = ServerConfiguration.singleKeys + RabbitMQKeys.names
+        let backends = AccessKey.backendTLSSections.map { $0 + ".certfile" }
+        return Set(names + backends).subtracting(AccessKey.all.map(\.name)).map(Spelling.init)
+    }()
+
+    /// Gives the setting the nearest key that restricts access with its value. Returns false if none is near.
+    private mutating func match(_ key: String) -> Bool {
+        let longForms = ["_password": 4, "_passwd": 2, "_username": 4]
+        let excess = longForms.first { key.hasSuffix($0.key) }?.value ?? 0
+        let spelling = Spelling(String(key.dropLast(excess)))
+        let word = setting.word
+        var matches: [(key: String, distance: Int, rank: Int)] = []
+        // A reference that could not be resolved leaves an empty value.
+        for candidate in AccessKey.all where word.isEmpty || candidate.restricts(word) {
+            let name = Spelling(candidate.name)
+            if !candidate.isList, let distance = spelling.distance(to: name, limit: candidate.toleratedMistakes) {
+                matches.append((candidate.name, distance, 2 * distance))
+            } else if candidate.isList, let (distance, length) = spelling.beginning(near: name) {
+                // Any name fits a list, so a whole key with one more mistake is more likely.
+                let element = String(decoding: key.utf8.dropFirst(length), as: UTF8.self)
+                matches.append((candidate.name + element, distance, 2 * distance + 3))
+            }
+        }
+        guard let best = matches.min(by: { $0.rank < $1.rank }) else { return false }
+        let rival = Correction.otherKeys.compactMap { spelling.distance(to: $0) }.min() ?? .max
+        guard best.distance <= rival else { return false }
+        setting.key = best.key
+        isMisspelt = best.distance > 0 || excess > 0
+        isAmbiguous = best.distance == rival
+        return true
+    }
+}

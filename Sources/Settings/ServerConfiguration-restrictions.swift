@@ -1,0 +1,115 @@
+import Discovery
+import Gateway
+
+// Restrictions of access that cannot be applied as they are written.
+extension ServerConfiguration {
+    /// The hosts that the node cannot start without binding.
+    var requiredHosts: Set<String> {
+        let management = [plainManagement, secureManagement].compactMap(\.self)
+        let addresses = clientListeners.filter(\.isRequired).map(\.address) + management
+        return Set(addresses.filter { !$0.isWildcard }.map(\.host) + [discovery?.listenHost].compactMap(\.self))
+    }
+
+    /// Keeps client listeners closed, with a warning and a failing health check.
+    package mutating func closeListeners(because reason: String, where isMeant: (ConfiguredListener) -> Bool) {
+        for listener in clientListeners where isMeant(listener) {
+            listeners.closed.insert(listener)
+            report(closure: "\(reason); the \(listener.kind.displayName) listener stays closed (\(listener.address))")
+        }
+    }
+
+    /// Closes what a key would have protected. The management API stays open to this machine, for the health checks.
+    mutating func close(protectedBy key: String, because reason: String) {
+        let section = String(key.prefix { $0 != "." })
+        switch section {
+        case "cluster", "credential_validator": break
+        case "prometheus": managementOptions.servesRemoteMetrics = false
+        case "management", "http_dispatch": confineManagement(because: reason)
+        case "listeners", "proxy_protocol": closeListeners(because: reason, where: \.isRequired)
+        case "web_stomp", "web_mqtt", "web_amqp":
+            closeListeners(because: reason) { $0.kind.protocolName.hasSuffix(section.replacing("_", with: "-")) }
+        case "mqtt", "stomp", "stream": closeListeners(because: reason) { $0.clientProtocol.rawValue == section }
+        case "ssl_options", "ssl_cert_login_from", "trust_store", "enabled_plugins":
+            closeListeners(because: reason) { $0.tls != nil }
+            if secureManagement != nil && key.hasPrefix("ssl_options") { confineManagement(because: reason) }
+        default:
+            closeListeners(because: reason) { _ in true }
+            confineManagement(because: reason)
+        }
+    }
+
+    private mutating func confineManagement(because reason: String) {
+        if !management.isLoopback { management.host = "127.0.0.1" }
+        if secureManagement?.isLoopback == false { secureManagement?.host = "127.0.0.1" }
+        report(closure: "\(reason); the management API is closed to other machines")
+    }
+
+    mutating func report(closure: String) {
+        warnings.append(closure)
+        managementOptions.faults.closedListeners.append(closure)
+    }
+
+    mutating func report(misspelling: String) {
+        warnings.append(misspelling)
+        managementOptions.faults.misspelt.append(misspelling)
+    }
+
+    mutating func report(ignored: String) {
+        warnings.append(ignored)
+        managementOptions.faults.ignored.append(ignored)
+    }
+
+    /// Reports the variables that look like settings and have no effect.
+    mutating func report(unknownVariables variables: [String: String], besides settings: [Setting]) {
+        // A file may refer to a variable of any name.
+        let unused = variables.filter { variable in !settings.contains { $0.isFromFile && $0.value == variable.value } }
+        let fileOnly = ["AUTH_BACKENDS", "AUTH_CACHE", "AUTH_HTTP", "AUTH_LDAP", "AUTH_OAUTH2", "MANAGEMENT_OAUTH"]
+        for name in unused.keys.sorted() where fileOnly.contains(where: { name.hasPrefix("WARREN_\($0)_") }) {
+            report(ignored: "\(name) has no effect: login backends are configured only in a file or with --set")
+        }
+        for line in ConfigurationFile.strangers(variables, keys: ServerConfiguration.keys) { report(ignored: line) }
+    }
+
+    // MARK: RabbitMQ's keys
+
+    /// Goes through the restrictions of RabbitMQ's for which Warren has no feature.
+    mutating func settleRestrictions(_ settings: [Setting]) {
+        let metricsHosts = ["tcp", "ssl"].filter { kind in
+            kind == "tcp" || settings.contains { $0.key.hasPrefix("prometheus.ssl.") }
+        }.map { kind in settings.last { $0.key == "prometheus.\(kind).ip" }?.word ?? ListenAddress.everywhere }
+        if metricsHosts.allSatisfy({ ListenAddress(host: $0, port: 0).isLoopback }) {
+            managementOptions.servesRemoteMetrics = false
+        }
+        for setting in settings {
+            if setting.key.hasPrefix("web_") && setting.key.hasSuffix(".crl_check") && setting.word != "false" {
+                closeListeners(because: "\(setting.origin): \(setting.shown): revocation lists are not checked") {
+                    $0.tls.map { $0.verifiesPeer && setting.key.hasPrefix($0.section) } ?? false
+                }
+            } else if isUnenforced(setting) {
+                managementOptions.faults.ignored.append(
+                    "\(setting.origin): \(setting.key) restricts access in RabbitMQ, but Warren does not enforce it")
+            }
+        }
+    }
+
+    private func isUnenforced(_ setting: Setting) -> Bool {
+        let address = ListenAddress(host: setting.word, port: 0)
+        switch setting.key {
+        case "management.login_session_timeout": return true
+        case "prometheus.tcp.ip", "prometheus.ssl.ip":
+            let hosts = [plainManagement, secureManagement].compactMap { $0?.host }
+            return managementOptions.servesRemoteMetrics && !address.isWildcard && hosts.contains { $0 != address.host }
+        case "prometheus.tcp.listener": return setting.word == "none" && plainManagement != nil
+        case "prometheus.ssl.fail_if_no_peer_cert": return setting.word == "true"
+        case "distribution.listener.interface":
+            guard let own = try? ownNode().address else { return false }
+            return !address.isWildcard && !own.isLoopback && address.host != (discovery?.listenHost ?? own.host)
+        case "amqp_client.ssl_options.cacertfile", "amqp10_client.ssl_options.cacertfile": return true
+        case "amqp_client.ssl_options.crl_check", "amqp10_client.ssl_options.crl_check": return setting.word != "false"
+        case let key where key.hasSuffix(".depth"):
+            let servers = clientListeners.compactMap(\.tls) + (secureManagement == nil ? [] : [managementTLS])
+            return key.hasPrefix("auth_") || servers.contains { $0.verifiesPeer && key == $0.section + ".depth" }
+        default: return false
+        }
+    }
+}

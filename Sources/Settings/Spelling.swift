@@ -1,0 +1,50 @@
+/// A name without its case and its kind of separators, so that keys and variables can be compared.
+struct Spelling: Sendable {
+    /// The most mistakes in a name that is still recognized.
+    static let limit = 2
+
+    private let letters: ArraySlice<UInt8>
+
+    init(_ name: String) {
+        let (dot, dash) = (UInt8(ascii: "."), UInt8(ascii: "-"))
+        letters = name.lowercased().utf8.map { $0 == dot || $0 == dash ? UInt8(ascii: "_") : $0 }[...]
+    }
+
+    /// The number of changed, missing, additional or swapped letters; nil if there are too many.
+    func distance(to other: Spelling, limit: Int = Spelling.limit) -> Int? {
+        Spelling.distance(letters, other.letters, limit: limit)
+    }
+
+    /// The beginning of this name that is nearest to `prefix`, and that leaves at least one letter.
+    func beginning(near prefix: Spelling) -> (distance: Int, length: Int)? {
+        let lengths = [0, -1, 1, -2, 2].map { prefix.letters.count + $0 }.filter { $0 > 0 && $0 < letters.count }
+        return lengths.compactMap { length -> (distance: Int, length: Int)? in
+            Spelling.distance(letters.prefix(length), prefix.letters, limit: Spelling.limit).map { ($0, length) }
+        }.min { $0.distance < $1.distance }
+    }
+
+    private static func distance(_ one: ArraySlice<UInt8>, _ other: ArraySlice<UInt8>, limit: Int) -> Int? {
+        guard abs(one.count - other.count) <= limit else { return nil }
+        var (one, other) = (one, other)
+        while let letter = one.first, letter == other.first {
+            one.removeFirst()
+            other.removeFirst()
+        }
+        guard !one.isEmpty && !other.isEmpty else { return one.count + other.count }
+        guard limit > 0 else { return nil }
+        var edits = [(1, 1), (0, 1), (1, 0)]
+        if one.prefix(2).elementsEqual(other.prefix(2).reversed()) { edits.append((2, 2)) }
+        return edits.compactMap { distance(one.dropFirst($0), other.dropFirst($1), limit: limit - 1) }.min()
+            .map { $0 + 1 }
+    }
+}
+
+extension String {
+    /// The most similar of `names`, as a suggestion; nil if none is similar.
+    func nearest(of names: [String]) -> String? {
+        let spelling = Spelling(self)
+        let limit = Swift.max(1, Swift.min(3, count / 4))
+        return names.compactMap { name in spelling.distance(to: Spelling(name), limit: limit).map { (name, $0) } }
+            .min { $0.1 < $1.1 }?.0
+    }
+}

@@ -1,0 +1,76 @@
+"""A configured listener is open, or a health check fails. Misspelt and ignored restrictions are reported too."""
+import re
+import socket
+import subprocess
+import urllib.request
+
+import pytest
+from mqtt_wire import MQTT
+from peers import wait_for
+from single import BINARY, free_port
+
+
+def warren(*arguments):
+    return subprocess.run([BINARY, *arguments], check=False, capture_output=True, text=True)
+
+
+def report(server):
+    """Returns the commands that fail, the kinds of faults in the metric, and the text of `status`."""
+    url = f"http://127.0.0.1:{server.http}"
+    wait_for(lambda: server.get("health/checks/ready-to-serve-clients")[0] == 200)
+    results = {name: warren(*name.split(), "--node", url) for name in ("check ports", "check config", "status")}
+    with urllib.request.urlopen(f"{url}/metrics") as answer:
+        kinds = re.findall(r'warren_configuration_faults\{kind="(\w+)"\} [1-9]', answer.read().decode())
+    failing = [name for name, done in results.items() if done.returncode]
+    return failing, kinds, " ".join(results["status"].stdout.split())
+
+
+def assert_closed(server, reason):
+    failing, kinds, status = report(server)
+    assert (failing, kinds) == (["check ports", "check config", "status"], ["closed_listener"])
+    assert reason in status and "Unhealthy: a listener is closed on warren" in status
+
+
+@pytest.mark.parametrize("settings, reason", [
+    ("mqtt.listeners.tcp.1=127.0.0.1:{0} mqtt.max_queued_messages=1,000", "MQTT stays off"),
+    ("stream.listeners.tcp.1=555two", "the stream protocol stays off"),
+    ("stomp.listeners.tcp.1=127.0.0.1:{0} mqtt.listeners.tcp.1=127.0.0.1:{0}", "is used by another listener"),
+    ("stomp.listeners.ssl.1=127.0.0.1:{0}", "needs ssl_options.certfile"),
+    ("mqtt.listeners.ssl.1=127.0.0.1:{0} ssl_options.certfile=missing ssl_options.keyfile=missing", "stays closed")],
+    ids=["value", "address", "clash", "no certificate", "unreadable certificate"])
+def test_a_listener_that_its_settings_close_is_reported(node, settings, reason):
+    settings = settings.format(free_port()).split()
+    assert_closed(node(*settings), reason)
+    options = [f"--set={setting}" for setting in settings]
+    assert [warren("config", "check", *strict, *options).returncode for strict in ([], ["--strict"])] == [0, 1]
+
+
+def test_a_port_that_another_program_has_is_reported(node):
+    port = free_port()
+    with socket.create_server(("127.0.0.2", port)):
+        server = node(f"mqtt.listeners.tcp.1=127.0.0.1:{port}", f"mqtt.listeners.tcp.2=127.0.0.2:{port}")
+        assert_closed(server, f"the MQTT listener on 127.0.0.2:{port} could not be opened")
+
+
+def test_harmless_settings_fail_no_check(node):
+    server = node(
+        f"mqtt.listeners.tcp.1=localhost:{free_port()}", "stomp.listeners.tcp.1=127.0.0.1:0", "stream.frame_max=5",
+        "mqtt.num_acceptors.tcp=10", "ssl_options.depth=2", "prometheus.tcp.ip=127.0.0.1")
+    wait_for(lambda: server.get("health/checks/listeners")[0] == 200)
+    assert report(server)[:2] == ([], [])
+    assert warren("config", "check", "--strict", "--set=mqtt.listeners.tcp.1=1883").returncode == 0
+
+
+def test_a_misspelt_key_refuses_anonymous_clients_and_is_reported(node):
+    port = free_port()
+    failing, kinds, status = report(node(f"mqtt.listeners.tcp.1=127.0.0.1:{port}", "mqtt.allow_anonymus=false"))
+    assert [MQTT.open(port).try_connect("c", user=user).code for user in (None, "guest")] == [0x86, 0]
+    assert (failing, kinds) == (["check config", "status"], ["misspelt_setting"])
+    assert "mqtt.allow_anonymus is read as mqtt.allow_anonymous" in status
+
+
+def test_ignored_restrictions_are_reported(node, monkeypatch):
+    monkeypatch.setenv("WARREN_AUTH_BACKENDS_1", "ldap")
+    failing, kinds, status = report(node("mqtt.anonymous=false", "prometheus.ssl.fail_if_no_peer_cert=true"))
+    assert (failing, kinds) == (["check config"], ["ignored_setting"])
+    assert all(name in status for name in ("WARREN_AUTH_BACKENDS_1", "mqtt.anonymous", "prometheus.ssl"))

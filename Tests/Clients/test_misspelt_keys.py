@@ -1,0 +1,189 @@
+"""A misspelt key or variable never admits more clients than the correct one does."""
+import random
+import subprocess
+
+import pytest
+from single import BINARY
+
+WEB = ["web_mqtt.", "web_stomp.", "web_amqp."]
+TCP = ["", "mqtt.", "stomp.", "stream."]
+TLS = ["ssl_options.", "management.ssl.", *(section + "ssl." for section in WEB)]
+
+
+def each(sections, *lines):
+    return [section + line for section in sections for line in lines]
+
+
+# Brackets mark a name or number of the user's choice, which has no wrong spelling.
+WITH_VARIABLES = [
+    "mqtt.allow_anonymous = false", "anonymous_login_user = none", "anonymous_login_pass = secret",
+    "amqp1_0.default_user = none", "stomp.implicit_connect = false", "web_stomp.use_http_auth = true",
+    *each(["", "mqtt.", "stomp."], "default_user = ann", "default_pass = secret"),
+    *each(["default_permissions."], "configure = ^a", "write = ^a", "read = ^a"),
+    "default_user_tags.[administrator] = false", "loopback_users.[guest] = true", "auth_mechanisms.[1] = EXTERNAL",
+    *each(TCP[1:], "ssl_cert_login = true"), "mqtt.ssl_cert_client_id_from = distinguished_name",
+    "ssl_cert_login_from = distinguished_name", "management.disable_basic_auth = true",
+    *each(TCP, "listeners.tcp = none", "listeners.ssl = none"),
+    *each(TCP, "listeners.tcp.[1] = 127.0.0.1:1", "listeners.ssl.[1] = 127.0.0.1:2"),
+    *each(TCP + WEB, "proxy_protocol = true"),
+    *each([*WEB, "management."], "tcp.ip = 127.0.0.1", "ssl.ip = 127.0.0.1"),
+    *each(WEB, "tcp.listener = none", "ssl.listener = none", "allow_origins.[1] = https://app.example.com"),
+    *each(TLS, "verify = verify_peer", "fail_if_no_peer_cert = true", "cacertfile = other.pem"),
+    *each(TLS, "versions.[1] = tlsv1.3", "ciphers.[1] = ECDHE-ECDSA-AES256-GCM-SHA384"),
+    "enabled_plugins = rabbitmq_trust_store", "trust_store.directory = trusted", "trust_store.refresh_interval = 1",
+    "prometheus.tcp.ip = 127.0.0.1", "cluster.listen.ip = 127.0.0.1"]
+ONLY_IN_FILES = [
+    "auth_backends.[1] = http", "auth_backends.[2].authz = internal", "http_dispatch.auth_backends.[1] = http",
+    *each(["auth_http.ssl_options.", "auth_ldap.ssl_options.", "auth_oauth2.https."], "cacertfile = other.pem"),
+    *each(["auth_http.ssl_options.", "auth_ldap.ssl_options."], "sni = backend"),
+    "auth_ldap.use_ssl = true", "auth_ldap.use_starttls = true", "auth_ldap.queries.vhost_access = {constant, false}",
+    "auth_oauth2.verify_aud = true", "auth_oauth2.require_exp = true", "auth_oauth2.algorithms.[1] = RS256",
+    *each(WEB, "ssl.crl_check = true")]
+
+BASE = """
+enabled_plugins = rabbitmq_web_mqtt, rabbitmq_web_stomp, rabbitmq_web_amqp, rabbitmq_stream
+ssl_options.certfile = server.pem
+ssl_options.keyfile = server.key
+ssl_options.cacertfile = server.pem
+"""
+BACKENDS = {
+    "http": each(["auth_http."], *(f"{kind}_path = http://127.0.0.1:1" for kind in ("user", "vhost", "resource", "topic"))),
+    "ldap": ["auth_ldap.servers.1 = 127.0.0.1"],
+    "oauth2": ["auth_oauth2.resource_server_id = warren", "auth_oauth2.jwks_uri = https://127.0.0.1:1"]}
+
+
+@pytest.fixture(scope="module")
+def check(tmp_path_factory):
+    """Runs `config check`, and returns the settings in effect (None if a node would not start) and the warnings."""
+    directory = tmp_path_factory.mktemp("keys")
+    subprocess.run(
+        ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-subj",
+         "/CN=localhost", "-keyout", "server.key", "-out", "server.pem"], cwd=directory, check=True, capture_output=True)
+    (directory / "other.pem").symlink_to("server.pem")
+
+    def run(*lines, **variables):
+        (directory / "conf").write_text(BASE + "\n".join(lines))
+        done = subprocess.run(
+            [BINARY, "config", "check", "--config", "conf"], cwd=directory, env=variables, check=False,
+            capture_output=True, text=True)
+        assert done.returncode in (0, 1), done.stderr
+        settings = {line.split("  # ")[0] for line in done.stdout.splitlines()}
+        return None if done.returncode else settings, done.stderr
+
+    return run
+
+
+def context(line):
+    """Returns the other settings without which a setting has no effect."""
+    lines = []
+    if "fail_if_no_peer_cert" in line or "crl_check" in line:
+        lines.append("ssl_options.verify = verify_peer")
+    if "crl_check" in line:
+        lines.append(line.replace("crl_check = true", "port = 3"))
+    for name, settings in BACKENDS.items():
+        if line.startswith(f"auth_{name}") or (name == "http" and "auth_backends" in line):
+            lines += [f"auth_backends.2.authn = {name}", *settings]
+    return lines
+
+
+def misspellings(pattern):
+    """Returns, for each character of a key, the key with that character changed, left out, doubled and swapped."""
+    key = pattern.replace("[", "").replace("]", "")
+    free = range(pattern.find("["), pattern.find("]") - 1)
+    result = []
+    for place, letter in enumerate(key):
+        before, after = key[:place], key[place + 1:]
+        changed = before + ("z" if letter == "x" else "x") + after
+        if place + 1 in free or place - 1 in free:
+            result += [] if place in free else [[changed]]
+        elif place not in free:
+            variants = [changed, before + after, before + 2 * letter + after, before + after[:1] + letter + after[1:]]
+            result.append([variant for variant in variants if variant != key])
+    return key, result
+
+
+def closures(warnings):
+    return {line.rsplit("; ", 1)[1] for line in warnings.splitlines() if "stays closed" in line}
+
+
+@pytest.mark.parametrize("thorough", [False, pytest.param(True, marks=pytest.mark.long)], ids=["sample", "each letter"])
+@pytest.mark.parametrize("line", WITH_VARIABLES + ONLY_IN_FILES)
+def test_one_wrong_letter_admits_no_more(check, line, thorough):
+    pattern, value = line.split(" = ")
+    key, places = misspellings(pattern)
+    others, dice = context(line), random.Random(line)
+    correct, remarks = check(*others, f"{key} = {value}")
+    assert correct, remarks
+    assert f"{key} = {value}" not in others and (closures(remarks) or any(one.startswith(key) for one in correct))
+
+    def assert_no_more(settings, warnings):
+        if "another key is as similar" in warnings:
+            assert "cannot be applied; " in warnings or key.startswith("ssl_options"), warnings
+        else:
+            assert settings == correct and closures(warnings) >= closures(remarks), warnings
+            assert f"is read as {key}" in warnings
+
+    # A mistake in the name of a section usually stops the start, so the sample is from the end of the key.
+    for wrong in [dice.choice(place) for place in places] if thorough else [dice.choice(places[-6:])[0]]:
+        settings, warnings = check(*others, f"{wrong} = {value}")
+        if settings is None:
+            assert wrong in warnings
+        else:
+            assert_no_more(settings, warnings)
+        if line in WITH_VARIABLES:
+            assert_no_more(*check(*others, **{"WARREN_" + wrong.upper().replace(".", "_"): value}))
+
+
+@pytest.mark.parametrize("variable, value, setting", [
+    ("WARREN_DEFAULT_PASSWORD", "secret", "default_pass = ********"),
+    ("WARREN_DEFAULT_USERNAME", "ann", "default_user = ann"),
+    ("WARREN_LOOPBACK_USERS_ADMIN", "true", "loopback_users.admin = true"),
+    ("WARREN_LOOPBACK_USERS_GUST", "true", "loopback_users.guest = true"),
+    ("WARREN_MQTT_LISTENERS_TCP_DEFAULT", "127.0.0.1:1", "mqtt.listeners.tcp.default = 127.0.0.1:1"),
+    ("WARREN_ENABLED_PLUGINS", "rabbitmq_truststore", "enabled_plugins = rabbitmq_trust_store")])
+def test_a_variable_is_read_as_it_was_meant(check, variable, value, setting):
+    assert setting in check(**{variable: value})[0]
+
+
+def test_what_restricts_nothing_is_not_corrected(check):
+    settings, warnings = check(
+        "mqtt.allow_anonymus = true", "web_mqtt.alow_origins.1 = *", "stomp.listners.tcp.1 = 1", "mqtt.prefech = 1",
+        WARREN_LOOPBACK_USERS_GUST="false", WARREN_DEFAULT_PATH="/", WARREN_DEFAULT_USER_TAGS="administrator",
+        WARREN_MQTT_HOST="broker", WARREN_MANAGEMENT_PORT="tcp://127.0.0.1:15672")
+    assert settings == check()[0] and not closures(warnings)
+    assert "did you mean 'mqtt.prefetch'?" in warnings
+
+
+def test_a_misspelt_key_turns_no_protocol_on(check):
+    _, warnings = check("enabled_plugins = rabbitmq_stomp", "mqtt.listners.tcp.1 = 127.0.0.1:1")
+    assert closures(warnings) == {"the MQTT listener stays closed (127.0.0.1:1)"}
+
+
+def test_a_misspelt_key_may_refer_to_a_variable(check):
+    assert "stomp.default_user = ann" in check("stomp.default_usr = $(NAME)", NAME="ann")[0]
+    settings, warnings = check("stomp.default_usr = $(NAME)")
+    assert settings and "STOMP stays off" in warnings
+    assert check("default_pass = $(WARREN_DEFAULT_PASSWORD)", WARREN_DEFAULT_PASSWORD="secret")[1] == ""
+
+
+@pytest.mark.parametrize("lines, variables, closed", [
+    (["listeners.ssl.1 = 2"], {"WARREN_SSL_OPTIONS_FAIL_IF_NO_PEER_CRT": "true"}, "the AMQPS listener stays closed"),
+    (["listeners.ssl.1 = 2", "ssl_options.verify = verify_peer"], {"WARREN_SSL_OPTIONS_CACERTFIL": "missing"}, "AMQPS"),
+    (["listeners.ssl.1 = 2"], {"WARREN_SSL_OPTIONS_CCERTFILE": "other.pem"}, "the AMQPS listener stays closed"),
+    (["http_dispatch.auth_backend.1 = http"], {}, "the management API is closed to other machines"),
+    (["listeners.ssl.1 = 2", "enabled_plugins = [rabbitmq_trust_store].", "trust_store.providers.1 = http"], {}, "AMQPS")])
+def test_a_correction_that_would_stop_the_start_closes_listeners_instead(check, lines, variables, closed):
+    settings, warnings = check(*lines, **variables)
+    assert settings and closed in warnings
+
+
+def test_a_plugin_that_warren_lacks_gets_a_warning(check):
+    _, warnings = check("enabled_plugins = rabbitmq_management, rabbitmq_message_deduplication, rabbitmq_prometheus")
+    assert warnings.count("\n") == 1 and "the plugin rabbitmq_message_deduplication has no effect" in warnings
+
+
+def test_the_list_of_plugins_may_be_pasted_from_its_file(check):
+    # The clash shows that MQTT is enabled. Without its plugin, the directory would get a warning.
+    _, warnings = check(
+        "enabled_plugins = [rabbitmq_mqtt,rabbitmq_trust_store].", "trust_store.directory = t", "listeners.tcp.1 = 1883")
+    assert warnings == "warning: port 1883 is used by another listener; the MQTT listener stays closed\n"
