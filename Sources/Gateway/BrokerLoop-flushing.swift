@@ -17,7 +17,8 @@ struct Flushing {
     /// Publishers that wait for their turn or for room, in order.
     var pausedPublishers: [Publisher] = []
     var isResumptionScheduled = false
-    var isRouteRefreshScheduled = false
+    /// When cached routes will be dropped, because answers of a login backend expire.
+    var routeRefreshes: Set<Instant> = []
     fileprivate var hasAskedForFlush = false
     var spareRouteBuffer: RouteBuffer?
     var spareEvents: [QueueClientEvent] = []

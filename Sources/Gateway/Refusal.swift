@@ -30,6 +30,13 @@ package enum Refusal: Error, Hashable, Sendable {
 
     package static func missing(_ resource: TopologyResource) -> Refusal { .notFound("no \(resource)") }
 
+    /// A login backend has failed to decide on an access. The cause is only for the log.
+    static func unchecked(_ access: String) -> Refusal {
+        .unavailable("the login backend is unavailable, so \(access) cannot be checked")
+    }
+
+    package var isUnavailable: Bool { if case .unavailable = self { true } else { false } }
+
     static func exclusive(_ resource: TopologyResource) -> Refusal {
         .locked(
             "cannot obtain exclusive access to locked \(resource). It could be originally declared on another "

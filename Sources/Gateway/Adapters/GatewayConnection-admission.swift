@@ -25,7 +25,9 @@ extension GatewayConnection {
                 self.principal = principal
                 announceLogin(of: user)
                 done(nil)
-            case .failure(let error): done(refusal(credentials.user, error.description))
+            case .failure(let error):
+                let refused = refusal(credentials.user, error.description)
+                done(error.isUnavailable ? .unavailable(refused.text) : refused)
             }
         }
     }
@@ -131,6 +133,10 @@ extension GatewayConnection {
 
     private func checkAccess(of principal: Principal, to name: String) throws(Refusal) {
         guard !principal.mayEnter(name, broker.node.topology) else { return }
+        let question = AccessQuestion.virtualHost(name)
+        guard principal.authorization?.decision(on: question, now: nil) != .unavailable else {
+            throw .unchecked(question.description)
+        }
         throw .notAllowed("access to vhost '\(name)' refused for user '\(principal.name)'")
     }
 

@@ -57,7 +57,7 @@ package protocol AccessPolicy: Sendable {
     /// - Returns: nil if the backend has to be asked.
     func decision(on question: AccessQuestion, for client: LoginClient) -> Bool?
 
-    /// Asks the backend, within a time limit. A failure denies the access.
+    /// Asks the backend, within a time limit. The failure `unavailable` is temporary; others deny the access.
     ///
     /// - Parameter answer: must be called once, on the broker's event loop, either immediately or later.
     func ask(

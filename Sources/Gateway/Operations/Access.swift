@@ -53,16 +53,25 @@ package struct Access {
 
     // MARK: Permissions
 
-    package func allows(_ kind: PermissionKind, queue name: String) -> Bool { allows(kind, .queue, name) }
-    package func allows(_ kind: PermissionKind, exchange name: String) -> Bool { allows(kind, .exchange, name) }
+    package func allows(_ kind: PermissionKind, queue name: String) -> Bool { decision(kind, .queue, name) == .allowed }
 
-    private func allows(_ kind: PermissionKind, _ resource: AccessQuestion.ResourceKind, _ name: String) -> Bool {
+    package func allows(_ kind: PermissionKind, exchange name: String) -> Bool {
+        decision(kind, .exchange, name) == .allowed
+    }
+
+    func decision(_ kind: PermissionKind, _ resource: AccessQuestion.ResourceKind, _ name: String) -> AccessDecision {
         let principal = principal
         guard let authorization = principal.authorization else {
-            return principal.permissions(in: vhost, topology)?.allows(kind, name) ?? false
+            return AccessDecision(isAllowed: principal.permissions(in: vhost, topology)?.allows(kind, name) ?? false)
         }
         let name = name.isEmpty && resource == .exchange ? "amq.default" : name
-        return authorization.allows(.resource(vhost: vhost, resource, name: name, kind), now: broker.now)
+        return authorization.decision(on: .resource(vhost: vhost, resource, name: name, kind), now: broker.now)
+    }
+
+    /// Chooses the permission to check where any of several is enough. Returns nil if all are denied.
+    func best(of kinds: [PermissionKind], _ resource: AccessQuestion.ResourceKind, _ name: String) -> PermissionKind? {
+        kinds.first { decision($0, resource, name) == .allowed }
+            ?? kinds.first { decision($0, resource, name) == .unavailable }
     }
 
     /// Whether the user has lost a permission that it is using. A backend is not asked again for that.
@@ -72,50 +81,55 @@ package struct Access {
     }
 
     package func check(_ kind: PermissionKind, queue name: String) throws(Refusal) {
-        guard allows(kind, queue: name) else { throw refused(kind, .queue(name, vhost: vhost)) }
+        try require(decision(kind, .queue, name), kind, .queue(name, vhost: vhost))
     }
 
     /// Goes on after a failed check, so that a login backend is asked about all queues together.
     func check(_ kinds: [PermissionKind], queues names: [String]) throws(Refusal) {
         var first: Refusal?
         for name in names {
-            for kind in kinds where !allows(kind, queue: name) {
-                first = first ?? refused(kind, .queue(name, vhost: vhost))
+            for kind in kinds {
+                do { try check(kind, queue: name) } catch { first = first ?? error }
             }
         }
         if let first { throw first }
     }
 
     package func check(_ kind: PermissionKind, exchange name: String) throws(Refusal) {
-        guard allows(kind, exchange: name) else {
-            throw refused(kind, .exchange(name.isEmpty ? "amq.default" : name, vhost: vhost))
-        }
+        try require(decision(kind, .exchange, name), kind, .exchange(name.isEmpty ? "amq.default" : name, vhost: vhost))
     }
 
     /// Checks that the user has any permission for a resource, as RabbitMQ does before it says whether that exists.
     func checkAny(_ name: String, _ resource: TopologyResource) throws(Refusal) {
         let kind: AccessQuestion.ResourceKind = if case .exchange = resource { .exchange } else { .queue }
-        guard PermissionKind.allCases.contains(where: { allows($0, kind, name) }) else {
-            throw refused(.configure, resource)
-        }
+        let permission = best(of: PermissionKind.allCases, kind, name) ?? .configure
+        try require(decision(permission, kind, name), permission, resource)
     }
 
     /// Checks that the user may publish to a topic exchange with this key, or bind to it. Other exchanges take any.
     func check(_ kind: PermissionKind, key: String, of exchange: ExchangeRecord?) throws(Refusal) {
         guard let exchange, exchange.routingType == .topic else { return }
-        let question = AccessQuestion.topic(vhost: vhost, exchange: exchange.name, key: key, kind)
-        let rule = principal.topicPermissions(exchange: exchange.name, in: vhost, topology)
-        let isAllowed =
-            principal.authorization?.allows(question, now: broker.now)
-            ?? rule.map { (connection?.clientID?.permissions($0) ?? $0).allows(kind, key) } ?? true
-        guard isAllowed else { throw .forbidden("\(question) refused for user '\(user)'") }
+        try check(kind, topic: key, of: exchange.name)
     }
 
-    /// Checks all that RabbitMQ asks of a client that binds a queue of its own to an exchange and consumes from it.
+    /// Checks a topic permission by the exchange's name, whether or not there is such a topic exchange.
+    func check(_ kind: PermissionKind, topic key: String, of exchange: String) throws(Refusal) {
+        let question = AccessQuestion.topic(vhost: vhost, exchange: exchange, key: key, kind)
+        let decision: AccessDecision
+        if let authorization = principal.authorization {
+            decision = authorization.decision(on: question, now: broker.now)
+        } else {
+            guard let rule = principal.topicPermissions(exchange: exchange, in: vhost, topology) else { return }
+            decision = AccessDecision(isAllowed: (connection?.clientID?.permissions(rule) ?? rule).allows(kind, key))
+        }
+        guard decision == .allowed else { throw refusal(decision, of: question.description) }
+    }
+
+    /// Checks an MQTT subscription as RabbitMQ does, where the client binds a queue of its own and consumes from it.
     package func checkSubscribing(to exchange: String, key: String, through queue: String) throws(Refusal) {
         for kind in PermissionKind.allCases { try check(kind, queue: queue) }
         try check(.read, exchange: exchange)
-        try check(.read, key: key, of: topology.exchange(exchange, vhost: vhost))
+        try check(.read, topic: key, of: exchange)
     }
 
     /// Whether a topic permission limits the keys with which the user may use an exchange.
@@ -130,13 +144,22 @@ package struct Access {
 
     /// Asks the user's backend what the checks so far could not decide. See ``Authorization``.
     ///
+    /// An open connection waits for a backend that fails, because most protocols can report that only by closing.
+    ///
     /// - Parameter retry: called later, when the checks can be repeated.
     /// - Returns: false, without calling `retry`, if everything was decided.
     package func awaitDecisions(_ retry: @escaping () -> Void) -> Bool {
-        principal.authorization?.askUndecided(for: user, on: broker, retry) ?? false
+        guard let authorization = principal.authorization else { return false }
+        let deadline = broker.now + Access.outageTimeout
+        let mayWait = { connection?.isOpen == true && connection?.isOperators == false && broker.now < deadline }
+        return authorization.askUndecided(for: user, on: broker, retryingWhile: mayWait, retry)
     }
 
-    /// Calls `done`, now or later, once `checks` needs no more answers from the user's backend.
+    /// How long an operation waits for a backend that fails.
+    private static let outageTimeout = Interval.seconds(15)
+
+    /// Calls `done`, now or later, once `checks` needs no more answers from the user's backend. A backend that fails
+    /// is not asked again.
     ///
     /// - Parameter checks: is called repeatedly, and must have no other effect.
     package func whenDecided(_ checks: @escaping () -> Void, _ done: @escaping () -> Void) {
@@ -147,13 +170,20 @@ package struct Access {
     static let roundLimit = 256
 
     private func whenDecided(_ checks: @escaping () -> Void, _ done: @escaping () -> Void, rounds: Int) {
-        guard principal.authorization != nil, rounds > 0 else { return done() }
+        guard let authorization = principal.authorization, rounds > 0 else { return done() }
         checks()
-        if !awaitDecisions({ whenDecided(checks, done, rounds: rounds - 1) }) { done() }
+        let retry = { whenDecided(checks, done, rounds: rounds - 1) }
+        if !authorization.askUndecided(for: user, on: broker, retryingWhile: { false }, retry) { done() }
     }
 
-    private func refused(_ kind: PermissionKind, _ resource: TopologyResource) -> Refusal {
-        .forbidden("\(kind) access to \(resource) refused for user '\(user)'")
+    private func require(
+        _ decision: AccessDecision, _ kind: PermissionKind, _ resource: @autoclosure () -> TopologyResource
+    ) throws(Refusal) {
+        guard decision == .allowed else { throw refusal(decision, of: "\(kind) access to \(resource())") }
+    }
+
+    private func refusal(_ decision: AccessDecision, of access: String) -> Refusal {
+        decision == .unavailable ? .unchecked(access) : .forbidden("\(access) refused for user '\(user)'")
     }
 }
 

@@ -38,6 +38,8 @@ extension BrokerLoop {
         let topology = node.topology
         var name = topology.plainName(exchange: exchangeName, vhost: vhost)
         try access?.check(.write, exchange: name)
+        // The bridge delivers by topic even if its exchange is missing or has another type.
+        if isBridged != nil { try access?.check(.write, topic: String(decoding: key, as: UTF8.self), of: name) }
         // References are not kept between calls, because installing a metadata snapshot replaces them.
         guard let host = topology.virtualHostRef(vhost),
             let exchange = name.withUTF8({ topology.exchangeRef(UnsafeRawBufferPointer($0), in: host) })
@@ -46,7 +48,7 @@ extension BrokerLoop {
             guard !record.isInternal else {
                 throw .reserved("cannot publish to internal exchange '\(name)' in vhost '\(vhost)'")
             }
-            if record.routingType == .topic {
+            if record.routingType == .topic && isBridged == nil {
                 try access.check(.write, key: String(decoding: key, as: UTF8.self), of: record)
                 for key in otherKeys { try access.check(.write, key: String(decoding: key), of: record) }
             }
@@ -87,16 +89,22 @@ extension BrokerLoop {
     /// Makes all publishers route their next messages again.
     package func invalidateRoutes() { topologyGeneration += 1 }
 
-    /// Makes sure that no cached route outlives the permission behind it, which a login backend is being asked for.
-    func refreshRoutes(after delay: Interval) {
-        guard !flushing.isRouteRefreshScheduled else { return }
-        flushing.isRouteRefreshScheduled = true
-        // A route that is cached just before the first refresh may rest on an answer that expires just after it.
-        node.schedule(after: delay) { [weak self] in
-            self?.flushing.isRouteRefreshScheduled = false
-            self?.invalidateRoutes()
-            self?.node.schedule(after: delay) { [weak self] in self?.invalidateRoutes() }
+    /// Drops the cached routes soon after an answer of a login backend expires, because they may rest on it.
+    func refreshRoutes(at expiry: Instant) {
+        // Rounding up lets any number of answers share a few timers.
+        let step = Authorization.recheckInterval.nanoseconds
+        let time = Instant(nanoseconds: (expiry.nanoseconds / step + 1) * step)
+        if flushing.routeRefreshes.insert(time).inserted { refreshRoutesWhenDue(time) }
+    }
+
+    /// Checks use `now`, which can lag behind a timer. Too early a refresh would cache the route again, for good.
+    private func refreshRoutesWhenDue(_ time: Instant) {
+        guard now >= time else {
+            let delay = max(time - now, .milliseconds(100))
+            return node.schedule(after: delay) { [weak self] in self?.refreshRoutesWhenDue(time) }
         }
+        flushing.routeRefreshes.remove(time)
+        invalidateRoutes()
     }
 
     /// Routes a message that the broker itself publishes.

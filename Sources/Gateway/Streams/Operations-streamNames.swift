@@ -29,7 +29,7 @@ extension Operations {
         attempt(answer) { () throws(Refusal) in
             let found = names.map { name -> Refusal? in
                 do throws(Refusal) {
-                    _ = try stream(named: name, access.allows(.read, queue: name) ? .read : .write)
+                    _ = try stream(named: name, access.best(of: [.read, .write], .queue, name) ?? .write)
                     return nil
                 } catch {
                     return error

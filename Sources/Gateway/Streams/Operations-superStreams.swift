@@ -102,7 +102,7 @@ extension Operations {
     /// Lists the partitions of a super stream in their order, if the user may read or write it.
     package func partitions(of name: String, _ answer: @escaping Answer<[String]>) {
         attempt(answer) { () throws(Refusal) in
-            if !access.allows(.write, exchange: name) { try access.check(.read, exchange: name) }
+            try access.check(access.best(of: [.write, .read], .exchange, name) ?? .read, exchange: name)
             answer(.success(try currentPartitions(of: name).map(\.stream)))
         }
     }

@@ -89,8 +89,7 @@ package final class StreamChannel {
             return
         }
         isWriteCheckScheduled = true
-        let delay = Authorization.lifetimes.allowed + .seconds(1)
-        channel.broker.node.schedule(after: delay) { [weak self] in self?.checkWriting() }
+        channel.broker.node.schedule(after: Authorization.recheckInterval) { [weak self] in self?.checkWriting() }
     }
 
     private func checkWriting() {
@@ -99,8 +98,12 @@ package final class StreamChannel {
         let (access, streams) = (channel.access, publishers.values.map(\.stream).sorted { $0.group < $1.group })
         access.whenDecided({ try? access.check([.write], queues: streams.map(\.name)) }) { [self] in
             guard !channel.hasEnded else { return }
-            for stream in streams where !access.allows(.write, queue: stream.name) {
-                end(stream, reason: "the user's permission was revoked")
+            for stream in streams {
+                switch access.decision(.write, .queue, stream.name) {
+                case .allowed: break
+                case .denied: end(stream, reason: "the user's permission was revoked")
+                case .unavailable: end(stream, reason: "the login backend is unavailable")
+                }
             }
             scheduleWriteCheck()
         }

@@ -1,0 +1,75 @@
+package import Primitives
+
+/// The result of a permission check.
+package enum AccessDecision: Sendable {
+    case allowed
+    case denied
+    /// The login backend has failed to decide. The client may try again later.
+    case unavailable
+
+    init(isAllowed: Bool) { self = isAllowed ? .allowed : .denied }
+}
+
+/// What a login backend has answered for one login, and how long each answer may be used.
+package struct AccessAnswers {
+    /// How long an access stays allowed before the backend is asked again.
+    private static let allowedLifetime = Interval.seconds(60)
+    /// The same for an access that was denied or could not be decided.
+    private static let refusedLifetime = Interval.seconds(2)
+    /// How long after the backend has allowed an access it stays allowed while the backend fails.
+    private static let gracePeriod = Interval.seconds(300)
+    /// How long expired answers are used after a failure, so that a client does not wait for a timeout on each of them.
+    private static let renewalDelay = Interval.seconds(5)
+    private static let countLimit = 4_096
+    /// In bytes of names.
+    private static let sizeLimit = 2 << 20
+
+    private var answers: [AccessQuestion: (decision: AccessDecision, time: Instant)] = [:]
+    /// The questions in `answers`, oldest first.
+    private var order = Ring<AccessQuestion>()
+    private var size = 0
+    /// When to ask about expired answers again; nil unless the last attempt to renew one has failed.
+    private var nextRenewal: Instant?
+
+    package init() {}
+
+    /// - Parameter now: nil to use an answer of any age.
+    /// - Returns: nil if the backend has to be asked.
+    package func decision(on question: AccessQuestion, now: Instant?) -> AccessDecision? {
+        guard let answer = answers[question] else { return nil }
+        guard let now else { return answer.decision }
+        let lifetime = answer.decision == .allowed ? AccessAnswers.allowedLifetime : AccessAnswers.refusedLifetime
+        if now < answer.time + lifetime { return answer.decision }
+        guard let nextRenewal, now < nextRenewal, isInGracePeriod(question, now: now) else { return nil }
+        return .allowed
+    }
+
+    /// Whether the access stays allowed if the backend fails now.
+    func isInGracePeriod(_ question: AccessQuestion, now: Instant) -> Bool {
+        answers[question].map { $0.decision == .allowed && now < $0.time + AccessAnswers.gracePeriod } ?? false
+    }
+
+    /// - Returns: when the accesses that this allows have to be checked again; nil if it allows none.
+    package mutating func record(_ decision: AccessDecision, on question: AccessQuestion, now: Instant) -> Instant? {
+        let isRenewal = isInGracePeriod(question, now: now)
+        guard decision == .unavailable else {
+            if isRenewal { nextRenewal = nil }
+            store(decision, on: question, now: now)
+            return decision == .allowed ? now + AccessAnswers.allowedLifetime : nil
+        }
+        if !isRenewal { store(decision, on: question, now: now) }
+        // A failure on a new question alone prolongs nothing, because a client may be able to provoke one.
+        if isRenewal || nextRenewal != nil { nextRenewal = now + AccessAnswers.renewalDelay }
+        return nextRenewal
+    }
+
+    private mutating func store(_ decision: AccessDecision, on question: AccessQuestion, now: Instant) {
+        guard answers.updateValue((decision, now), forKey: question) == nil else { return }
+        order.append(question)
+        size += question.size
+        while order.count > AccessAnswers.countLimit || size > AccessAnswers.sizeLimit, let oldest = order.popFirst() {
+            answers[oldest] = nil
+            size -= oldest.size
+        }
+    }
+}
