@@ -137,7 +137,8 @@ struct Handshake {
     mutating func loggedIn(_ refusal: Refusal?) -> Action {
         guard case .loggingIn(let usesSASL) = state else { return .close }
         if usesSASL {
-            writer.send(.outcome(refusal == nil ? .ok : .authenticationFailed))
+            let failure: SASLFrame.Code = refusal?.isUnavailable == true ? .transientSystemError : .authenticationFailed
+            writer.send(.outcome(refusal == nil ? .ok : failure))
         } else {
             // The SASL header tells a client that it has to log in.
             writer.send(refusal == nil ? .amqp : .sasl)

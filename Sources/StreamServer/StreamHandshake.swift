@@ -105,11 +105,12 @@ final class StreamHandshake {
         guard mechanism == gateway.mechanism else {
             return refuse(.saslAuthenticate, correlation, .cannotChangeMechanism, "the SASL mechanism has changed")
         }
-        guard case .password(let user, let secret)? = credentials(mechanism, data) else {
+        guard let renewed = credentials(mechanism, data), case .password(let user, let secret) = renewed else {
             return refuse(.saslAuthenticate, correlation, .saslError, "invalid \(mechanism) response")
         }
-        // The user of a token is named only inside it.
-        guard user.isEmpty || user == gateway.user else {
+        // The user of a token is named only inside it, and the gateway compares that name.
+        let renewsToken = gateway.principal.expiry != nil || (renewed.isToken && gateway.principal.grants != .stored)
+        guard renewsToken || user.isEmpty || user == gateway.user else {
             return refuse(.saslAuthenticate, correlation, .cannotChangeUser, "the user has changed")
         }
         connection.begin()
@@ -136,7 +137,8 @@ final class StreamHandshake {
             try gateway.open(vhost)
             connection.opened(try gateway.openChannel(), frameLimit: frameLimit)
         } catch {
-            return refuse(.open, correlation, .virtualHostAccessFailure, error.text)
+            let code: StreamCode = error.isUnavailable ? .internalError : .virtualHostAccessFailure
+            return refuse(.open, correlation, code, error.text)
         }
         step = .done
         let (host, port) = connection.advertised

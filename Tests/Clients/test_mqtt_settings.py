@@ -105,11 +105,11 @@ def test_paho_logs_in_with_a_certificate(own_site, tmp_path):
 
 # Permissions
 
-def confine(site):
+def confine(site, exchange="amq.topic"):
     """Creates a user whose clients may use only their own topics, and returns its MQTT user name."""
     name, own = f"device-{site.vhost.strip('/')}", r"^devices\.{client_id}\."
     site.add_user(name)
-    site.put(f"topic-permissions/{quote(site.vhost)}/{name}", {"exchange": "amq.topic", "write": own, "read": own})
+    site.put(f"topic-permissions/{quote(site.vhost)}/{name}", {"exchange": exchange, "write": own, "read": own})
     return f"{site.vhost}:{name}"
 
 
@@ -126,6 +126,30 @@ def test_topic_permissions_can_name_the_client_id(site):
     assert site.open().try_connect("two", user=user, will=Will("devices/one/state")).code == 0x87
     # A client identifier is text, not a pattern.
     assert site.connect(2, ".*", user=user).try_subscribe("devices/one/#") == [0x87]
+
+
+@pytest.mark.parametrize("exchange", ["missing", "amq.fanout"])
+def test_topic_permissions_apply_without_a_topic_exchange(own_site, exchange):
+    site = own_site(f"mqtt.exchange={exchange}", "mqtt.disconnect_on_unauthorized=false")
+    user = confine(site, exchange)
+    client = site.connect(0, "one", user=user).subscribe("devices/one/#")
+    assert (client.try_subscribe("#"), client.publish("devices/two/state")) == ([0x87], 0x87)
+    assert client.publish("devices/one/state") == 0 and client.take().topic == "devices/one/state"
+    assert site.open().try_connect("two", user=user, will=Will("devices/one/state")).code == 0x87
+
+
+def test_another_user_gets_only_the_backlog_of_the_remaining_subscriptions(site):
+    user, topics = confine(site), ["devices/one/first", "secret", "devices/one/last"]
+    session = {"clean": False, "session_expiry": 600}
+    owner, publisher = site.connect(0, "one", **session).subscribe("devices/one/#", "secret"), site.connect()
+    for topic in topics:
+        assert publisher.publish(topic) == 0 and owner.message().topic == topic
+    owner.unsubscribe("secret")
+    owner.disconnect()
+    # This connection ends before the second message is due, and must not make the backlog the user's own.
+    site.connect(1, "one", user=user, receive_maximum=1, **session).disconnect()
+    client = site.connect(2, "one", user=user, **session)
+    assert [client.take().topic, client.take().topic] == [topics[0], topics[2]]
 
 
 def test_a_refusal_can_leave_the_connection_open(own_site):

@@ -8,6 +8,7 @@ import time
 
 import pika
 import pytest
+import stream_wire
 from conftest import Management
 from oauth_provider import Provider, encode, openssl
 from protocols import PROTOCOLS, Ended, publish
@@ -235,6 +236,17 @@ def test_a_renewal_with_an_unfit_token_closes_the_connection(shared, claims):
     connection = connect(server, provider.token())
     with pytest.raises(pika.exceptions.ConnectionClosedByBroker):
         connection.update_secret(provider.token(**claims), "renewal")
+
+
+def test_a_stream_client_renews_its_token_under_any_user_name(node, provider):
+    protocol, port = next(each for each in PROTOCOLS if each.is_stream), free_port()
+    node(*settings(provider), *protocol.listener(port))
+    with protocol.open_stream(port) as stream:
+        client = stream_wire.StreamWire(stream)
+        assert client.log_in("guest", provider.token()) == 1
+        for subject, code in [("alice", 1), ("bob", 8)]:
+            login = stream_wire.entry(f"\0guest\0{provider.token(sub=subject)}".encode())
+            assert client.request(stream_wire.SASL_AUTHENTICATE, stream_wire.text("PLAIN") + login)[0] == code
 
 
 def test_unknown_key_ids_share_one_download_and_rotation_follows(node, provider):

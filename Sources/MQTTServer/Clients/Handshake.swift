@@ -85,7 +85,10 @@ final class Handshake {
     }
 
     private func loggedIn(_ refusal: Refusal?, vhost: String?) {
-        guard refusal == nil else { return connection.close(with: .badCredentials, publishesWill: false) }
+        if let refusal {
+            return connection.close(
+                with: refusal.isUnavailable ? .serverUnavailable : .badCredentials, publishesWill: false)
+        }
         let vhost = vhost ?? options.defaultVirtualHost
         gateway.prepareToOpen(vhost) { [self] in
             do throws(MQTTError) { try open(vhost) } catch { connection.fail(error) }
@@ -102,6 +105,7 @@ final class Handshake {
         do {
             try gateway.open(vhost)
         } catch {
+            guard !error.isUnavailable else { throw MQTTError(.serverUnavailable, error.text) }
             guard topology.virtualHost(vhost) != nil else { throw MQTTError(.badCredentials, error.text) }
             let mayEnter = gateway.principal.mayEnter(vhost, topology)
             throw MQTTError(mayEnter ? .quotaExceeded : .notAuthorized, error.text)
@@ -136,10 +140,15 @@ final class Handshake {
         session.host.store.ask(.sessions(selection)) { [self] answer in
             guard !connection.isClosed else { return }
             guard case .sessions(let found, _) = answer, let stored = found.first else { return claim(session) }
+            session.hasForeignBacklog = !request.cleanStart && stored.queued > 0 && !isOwner(of: stored)
             require(
                 { [self] () throws(Refusal) in try checkTaking(stored, for: session) },
                 then: { [self] in claim(session) })
         }
+    }
+
+    private func isOwner(of stored: SessionSummary) -> Bool {
+        !stored.user.isEmpty && stored.user == Bytes(gateway.user)
     }
 
     private func mayReadEverything(_ session: MQTTSession) -> Bool {
@@ -150,7 +159,7 @@ final class Handshake {
 
     /// Checks, before anything changes, that a user may discard or resume the session of another user.
     private func checkTaking(_ stored: SessionSummary, for session: MQTTSession) throws(Refusal) {
-        guard stored.user != Bytes(gateway.user), stored.queued > 0 || !stored.subscriptions.isEmpty else { return }
+        guard !isOwner(of: stored), stored.queued > 0 || !stored.subscriptions.isEmpty else { return }
         try gateway.access.check(request.cleanStart ? .configure : .read, queue: session.queueName(for: .atLeastOnce))
         if !request.cleanStart { try session.checkPermissions(for: stored.subscriptions) }
     }

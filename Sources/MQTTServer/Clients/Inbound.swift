@@ -70,6 +70,7 @@ final class Inbound {
             route = try self.route(message, targets)
         } catch {
             guard !session.awaitsDecisions() else { return false }
+            guard !error.isUnavailable else { return refuse(packet, .unspecifiedError, error.text) }
             guard !host.broker.configuration.mqtt.disconnectsUnauthorized else { throw MQTTError(error) }
             return refuse(packet, .notAuthorized, error.text)
         }
@@ -154,7 +155,7 @@ final class Inbound {
         }
     }
 
-    /// Answers a message that is not published. Before MQTT 5.0, that looks like any other acknowledgement.
+    /// Answers a message that is not published. Before MQTT 5.0, a denial looks like any other acknowledgement.
     private func refuse(_ packet: Publish, _ reason: ReasonCode, _ text: String) -> Bool {
         logRefusal(text)
         if packet.qos != .atMostOnce { complete(expectAnswer(to: packet.qos, packet.packetID), reason) }

@@ -44,6 +44,8 @@ final class MQTTSession {
     private var deliveries: Outbox?
     /// How often the current SUBSCRIBE packet has waited for the user's login backend.
     private var decisionRounds: UInt8 = 0
+    /// Whether the session may hold messages that were queued for another user, and that this user may not read.
+    var hasForeignBacklog = false
 
     init(_ request: Connect, _ connection: MQTTConnection, in host: VirtualHostRouter) {
         (id, clientID, stamp) = (connection.gateway.id, Bytes(request.clientID), host.router.nextStamp())
@@ -147,6 +149,13 @@ final class MQTTSession {
         if !Topic.isShared(filter) { host.set(subscription, for: filter, of: self) }
     }
 
+    func isSubscribed(to message: MQTTMessage) -> Bool {
+        host.router.turns.charge(subscriptions.count)
+        return subscriptions.keys.contains {
+            Topic.pattern(of: $0).withUnsafeBytes { filter in message.withTopic { Topic.matches(filter, $0) } }
+        }
+    }
+
     /// Each level of a filter is a node of a tree.
     static func memory(of filter: Bytes) -> Int {
         filter.count + 128 * (1 + filter.withUnsafeBytes { $0.count { $0 == UInt8(ascii: "/") } })
@@ -163,7 +172,10 @@ final class MQTTSession {
     }
 
     /// A closing connection cannot wait for a login backend, whose answer at the CONNECT packet therefore stands.
-    private var mayPublishWill: Bool { (try? checkWill()) != nil || connection.gateway.access.isUndecided }
+    private var mayPublishWill: Bool {
+        do { try checkWill() } catch { return error.isUnavailable || connection.gateway.access.isUndecided }
+        return true
+    }
 
     /// Checks the permissions that RabbitMQ requires for a subscription, including those for its queue.
     func checkPermissions(for subscription: MQTTSubscription) throws(Refusal) {
@@ -191,7 +203,12 @@ final class MQTTSession {
     func checkPermissions() {
         connection.gateway.access.whenDecided({ [self] in try? checkAllPermissions() }) { [self] in
             guard !connection.isClosed else { return }
-            do throws(Refusal) { try checkAllPermissions() } catch { connection.fail(MQTTError(error)) }
+            do throws(Refusal) {
+                try checkAllPermissions()
+            } catch {
+                // A backend that fails has revoked nothing.
+                if !error.isUnavailable { connection.fail(MQTTError(error)) }
+            }
         }
     }
 
@@ -223,9 +240,9 @@ final class MQTTSession {
         var request = request
         request.receiveMaximum = receiver.receiveMaximum
         host.storedSessions[id] = self
-        host.store.submit(
-            .connect(connection: id, SessionRequest(request, user: connection.gateway.user, stamp: stamp))
-        ) {
+        // Such a session has no owner, so that the next connection treats its backlog as foreign too.
+        let owner = hasForeignBacklog ? "" : connection.gateway.user
+        host.store.submit(.connect(connection: id, SessionRequest(request, user: owner, stamp: stamp))) {
             [self] outcome in
             guard !connection.isClosed else { return }
             guard case .connected(_, let isPresent) = outcome else { return refusedByStore(outcome) }

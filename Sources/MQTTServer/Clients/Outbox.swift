@@ -223,6 +223,8 @@ final class Outbox {
             return release(header.packetID)
         }
         host.router.turns.charge(bytes: message.bytes.count)
+        // The user's permissions were checked only for the subscriptions that the session still has.
+        if session.hasForeignBacklog && !session.isSubscribed(to: message) { return finish(delivery.number) }
         if let expiry = message.expiry {
             let age = delivery.age + (host.broker.now - delivery.arrival).nanoseconds / 1_000_000
             // A delivery that has begun no longer expires (MQTT-3.3.2-5).

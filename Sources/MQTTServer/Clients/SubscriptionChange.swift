@@ -47,8 +47,8 @@ final class SubscriptionChange {
             do {
                 try session.checkPermissions(for: subscription)
             } catch {
-                refusal = refusal ?? error
-                codes.append(.notAuthorized)
+                if refusal?.isUnavailable != false { refusal = error }
+                codes.append(MQTTError(error).code)
                 continue
             }
             let replaced = session.subscriptions[subscription.filter]
@@ -63,7 +63,7 @@ final class SubscriptionChange {
             codes.append(ReasonCode(subscription.options.qos.rawValue))
         }
         if let refusal, options.disconnectsUnauthorized {
-            codes = codes.map { _ in .notAuthorized }
+            codes = codes.map { _ in MQTTError(refusal).code }
             answer(.suback)
             return connection.fail(MQTTError(refusal))
         }
