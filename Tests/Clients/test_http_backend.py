@@ -214,6 +214,22 @@ def test_the_cache_remembers_answers_for_the_same_password_only(node, service):
     assert len(service.asked("user")) == 3
 
 
+def test_the_cache_forgets_a_stored_user_who_is_demoted_or_deleted(node):
+    server = node("auth_backends.1=cache", "auth_cache.cache_ttl=600000")
+    administrator = {"password": "secret", "tags": "administrator"}
+    for change in [("DELETE", "users/alice"), ("PUT", "users/alice", {"password": "secret", "tags": "management"})]:
+        assert server.put("users/alice", administrator)[0] == 201
+        assert api(server, "GET", "users")[0] == 200
+        assert server.ask(*change)[0] == 204
+        assert api(server, "PUT", "users/another", administrator)[0] == 401
+
+
+def test_an_access_whose_path_is_not_set_is_denied(node, service):
+    server = node(*CHAIN, *service.settings[:2])
+    with connect(server) as connection, pytest.raises(pika.exceptions.ChannelClosedByBroker, match="ACCESS_REFUSED"):
+        connection.channel().queue_declare("q", durable=True)
+
+
 def test_a_cached_login_expires(node, service):
     server = node(
         "auth_backends.1=internal", "auth_backends.2=cache", "auth_cache.cached_backend=http",
@@ -232,7 +248,7 @@ def test_a_failing_service_refuses_and_the_log_names_the_cause(node, service):
             service.fault = fault
             assert not logs_in(server)
             wait(lambda cause=cause: cause in server.text())
-        with pytest.raises(pika.exceptions.ChannelClosedByBroker, match="ACCESS_REFUSED"):
+        with pytest.raises(pika.exceptions.ChannelClosedByBroker, match="541.*login backend is unavailable"):
             connection.channel().queue_declare("q", durable=True)
     wait(lambda: "because the login backend failed" in server.text())
     service.fault = (200, "\ufeffAllow\r\n")

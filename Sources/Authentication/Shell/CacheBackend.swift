@@ -2,15 +2,29 @@ import CCrypto
 import Gateway
 import Primitives
 import Synchronization
+import Topology
 
 /// Remembers another backend's logins and decisions for a while, for all connections of the node.
 ///
 /// A failure of that backend is never remembered. Credentials are kept only as a keyed hash.
 final class CacheBackend: Authenticator {
+    private struct Login {
+        let result: Result<Principal, LoginRefusal>
+        /// The record of a stored user. The entry is not used once that user has been changed or deleted.
+        let record: UserRecord?
+
+        init(_ result: Result<Principal, LoginRefusal>, in topology: Topology) {
+            self.result = result
+            record = (try? result.get()).flatMap { $0.grants == .stored ? topology.user($0.name) : nil }
+        }
+
+        func isCurrent(in topology: Topology) -> Bool { record.map { topology.user($0.name) == $0 } ?? true }
+    }
+
     private let backend: any Authenticator
     private let lifetime: Interval
     private let cachesRefusals: Bool
-    private let logins = ExpiringCache<[UInt8], Result<Principal, LoginRefusal>>()
+    private let logins = ExpiringCache<[UInt8], Login>()
     private let decisions = ExpiringCache<CachedPolicy.Key, Bool>()
     private let secret = (0..<32).map { _ in UInt8.random(in: 0...255) }
 
@@ -35,17 +49,20 @@ final class CacheBackend: Authenticator {
         _ answer: @escaping BrokerLoop.LoginAnswer, ask: (@escaping BrokerLoop.LoginAnswer) -> Void
     ) {
         guard let key = key(of: request, authorizing: user) else { return ask(answer) }
-        if let known = logins.value(for: key, now: broker.now) { return answer(known.map { fresh($0, key, request) }) }
+        if let known = logins.value(for: key, now: broker.now), known.isCurrent(in: broker.node.topology) {
+            return answer(known.result.map { fresh($0, key, request) })
+        }
         ask { [self] result in
+            let login = Login(result, in: broker.node.topology)
             switch result {
             case .success(let principal):
                 let left = principal.expiry.map {
                     $0.milliseconds - min($0.milliseconds, broker.node.wallTime.milliseconds)
                 }
                 let lifetime = left.map { min(self.lifetime, .milliseconds(min($0, 1 << 40))) } ?? self.lifetime
-                logins.set(result, for: key, until: broker.now + lifetime)
+                logins.set(login, for: key, until: broker.now + lifetime)
             case .failure(let refusal) where cachesRefusals && !refusal.isUnavailable:
-                logins.set(result, for: key, until: broker.now + lifetime)
+                logins.set(login, for: key, until: broker.now + lifetime)
             case .failure: break
             }
             answer(result.map { fresh($0, key, request) })

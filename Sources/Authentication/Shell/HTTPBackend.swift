@@ -69,7 +69,7 @@ final class HTTPBackend: Authenticator {
         _ answer: @escaping (Result<Verdict, LoginRefusal>) -> Void
     ) {
         guard let url = options.urls[path] else {
-            return answer(.failure(.unavailable("auth_http.\(path.rawValue) is not set")))
+            return answer(.failure(.refused("auth_http.\(path.rawValue) is not set")))
         }
         let request =
             options.usesPost ? HTTPRequest(post: url, form: parameters) : HTTPRequest(get: url.appending(parameters))

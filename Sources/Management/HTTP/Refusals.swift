@@ -64,6 +64,10 @@ struct Refusals: RouterMiddleware {
     /// What the user's permissions do not allow; RabbitMQ says 401 here.
     static var accessRefused: HTTPError { HTTPError(.unauthorized, message: "Access refused.") }
 
+    static var backendUnavailable: HTTPError {
+        HTTPError(.serviceUnavailable, message: "a login backend did not answer; see the node's log")
+    }
+
     /// What a policy, parameter or limit must not be.
     static func validationFailed(_ reason: String) -> HTTPError {
         HTTPError(.badRequest, message: "Validation failed\n\n\(reason)\n")
@@ -105,6 +109,9 @@ extension Refusal {
 }
 
 extension Principal {
+    /// Whether the login backend has failed to decide on a permission for this request.
+    var hasBackendFailed: Bool { authorization?.hasBeenUnavailable ?? false }
+
     /// - Throws: 401 for everybody but an administrator.
     func checkAdministrator() throws {
         guard isAdministrator else { throw HTTPError(.unauthorized, message: "Not administrator user") }

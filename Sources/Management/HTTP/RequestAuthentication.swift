@@ -47,6 +47,10 @@ struct RequestAuthentication: RouterMiddleware {
         let vhost = try? context.part("vhost")
         if vhost != nil || !principal.seesEverything || (principal.isPolicymaker && !principal.isAdministrator) {
             try await view.decideVirtualHosts(for: principal, named: vhost)
+            // A list that lacks the undecided virtual hosts would pass for a complete one.
+            if principal.hasBackendFailed && (vhost == nil || !principal.seesEverything) {
+                throw Refusals.backendUnavailable
+            }
         }
         context.confirmPrincipal = { [view] in
             guard let record else { return }
@@ -59,8 +63,11 @@ struct RequestAuthentication: RouterMiddleware {
             log(request, "\(response.status.code)", context)
             return response
         } catch {
-            log(request, RequestAuthentication.status(of: error), context)
-            throw error
+            // Routes that only ask whether an access is allowed take a backend's failure for a denial.
+            let isUnchecked = (error as? HTTPError)?.status == .unauthorized && principal.hasBackendFailed
+            let answer: any Error = isUnchecked ? Refusals.backendUnavailable : error
+            log(request, RequestAuthentication.status(of: answer), context)
+            throw answer
         }
     }
 
@@ -104,9 +111,12 @@ struct RequestAuthentication: RouterMiddleware {
             let client = LoginClient(.http, address: host, isLoopback: isLoopback)
             loop.authenticate(LoginRequest(credentials, from: client)) { result in
                 switch result {
-                case .success(let principal):
-                    done(
-                        .success((principal, principal.grants == .stored ? broker.topology.user(principal.name) : nil)))
+                case .success(let principal) where principal.grants == .stored:
+                    guard let record = broker.topology.user(principal.name) else {
+                        return done(.failure(LoginRefusal.unknownUser))
+                    }
+                    done(.success((principal, record)))
+                case .success(let principal): done(.success((principal, nil)))
                 case .failure(let refusal) where refusal.isWrongPassword && !broker.isReady:
                     let message = "the node has just started and may not have all users and passwords yet"
                     done(.failure(HTTPError(.serviceUnavailable, message: message)))
@@ -119,8 +129,7 @@ struct RequestAuthentication: RouterMiddleware {
     private static func error(for refusal: LoginRefusal, _ scheme: String) -> HTTPError {
         switch refusal {
         case .noUsers: HTTPError(.serviceUnavailable, message: "\(refusal)")
-        case _ where refusal.isUnavailable:
-            HTTPError(.serviceUnavailable, message: "a login backend did not answer; see the node's log")
+        case _ where refusal.isUnavailable: Refusals.backendUnavailable
         case .wrongPassword, .unknownUser, .notLoopback, .unavailable, .refused, .byAll:
             self.refusal("Login failed", scheme)
         case .tooManyGuesses(let pause):

@@ -99,6 +99,7 @@ struct LinkChanges {
                 throw Refusals.validationFailed("a URI names the vhost '\(vhost)', which does not exist")
             }
             guard principal.mayEnter(vhost, topology) else {
+                guard !principal.hasBackendFailed else { throw Refusals.backendUnavailable }
                 throw Refusals.validationFailed("user '\(principal.name)' may not connect to vhost '\(vhost)'")
             }
             // Such a link runs as the stored user of that name.

@@ -1,0 +1,255 @@
+"""Connected clients of every protocol while a login backend is down, and after it has revoked a permission."""
+import concurrent.futures
+import contextlib
+import threading
+import time
+
+import pytest
+from login_service import LoginService
+from mqtt_wire import MQTT, PUBACK, V311
+from oauth_provider import Provider
+from peers import wait_for
+from protocols import PROTOCOLS, Ended, publish
+from single import Node, free_port
+from slapd import PEOPLE, Slapd, dn, password
+from test_http_backend import ALICE, CHAIN, api
+
+ADAPTERS = [each for each in PROTOCOLS if not each.subprotocol]
+# The manual's times, in seconds.
+ANSWER_LIFETIME, REVOCATION_TIME, CACHE_TIME = 60, 70, 15
+
+
+class Site:
+    """A node with a listener and a queue for each protocol."""
+
+    def __init__(self, stack, directory, *settings):
+        self.stack, self.ports = stack, {each.prefix: free_port() for each in ADAPTERS}
+        listeners = {line for each in ADAPTERS for line in each.listener(self.ports[each.prefix])}
+        self.server = Node(directory, *settings, *listeners)
+        stack.callback(self.server.stop)
+        for protocol in ADAPTERS:
+            self.connect(protocol).declare(protocol.name)
+
+    def connect(self, protocol, **login):
+        client = protocol.open(self.ports[protocol.prefix])
+        self.stack.callback(client.stream.close)
+        return client.log_in(**login)
+
+    def mqtt(self):
+        return self.stack.enter_context(contextlib.closing(MQTT.open(self.ports["mqtt."])))
+
+    def await_failed_checks(self):
+        """Waits until a check has failed for the client of each protocol. A connection logs that once a minute."""
+        wait_for(lambda: self.server.text().count("because the login backend failed") >= len(ADAPTERS))
+
+    def assert_stored(self, protocol, bodies):
+        """Asserts that the protocol's queue begins with these messages."""
+        consumer = self.connect(protocol)
+        consumer.subscribe(protocol.name, acknowledges=False)
+        assert [consumer.receive().body for _ in bodies] == bodies
+
+
+@pytest.fixture
+def stack():
+    with contextlib.ExitStack() as opened:
+        yield opened
+
+
+@pytest.fixture
+def service(stack):
+    return stack.enter_context(LoginService())
+
+
+@pytest.fixture
+def site(stack, tmp_path, service):
+    return Site(stack, tmp_path, *CHAIN, *service.settings, "mqtt.disconnect_on_unauthorized=false")
+
+
+def test_a_first_publish_waits_for_a_backend_that_comes_back(site, service):
+    clients = {protocol: site.connect(protocol, **ALICE) for protocol in ADAPTERS}
+    service.fault = (503, "")
+    with concurrent.futures.ThreadPoolExecutor(len(clients)) as pool:
+        sent = [pool.submit(publish, client, protocol.name, b"1", b"2") for protocol, client in clients.items()]
+        site.await_failed_checks()
+        service.fault = None
+    assert [each.exception() for each in sent] == [None] * len(clients)
+    for protocol in ADAPTERS:
+        site.assert_stored(protocol, [b"1", b"2"])
+
+
+def test_a_long_outage_is_a_temporary_error_and_acknowledges_nothing(site, service):
+    clients = {protocol: site.connect(protocol, **ALICE) for protocol in ADAPTERS}
+    old, subscriber = site.mqtt().connect("old", version=V311, **ALICE), site.mqtt().connect(**ALICE)
+    service.fault = (503, "")
+    with concurrent.futures.ThreadPoolExecutor(len(clients) + 1) as pool:
+        sent = {protocol: pool.submit(publish, client, protocol.name, b"x") for protocol, client in clients.items()}
+        codes = pool.submit(subscriber.try_subscribe, "mqtt")
+        old.send("mqtt")
+        with pytest.raises(EOFError):
+            old.expect(PUBACK)
+    assert codes.result() == [0x80]
+    for protocol, outcome in sent.items():
+        with pytest.raises(Ended, match=protocol.reason("(?i)internal.error.*login backend", "code 6", "code 0x80")):
+            outcome.result()
+
+
+def test_a_failure_during_a_login_is_a_temporary_error(site, service):
+    service.fault = (503, "")
+    assert site.mqtt().try_connect(**ALICE).code == 0x88
+    with pytest.raises(Ended, match="SASL code 4"):
+        site.connect(next(each for each in ADAPTERS if each.is_amqp10), **ALICE)
+    service.fault = None
+    service.answer = lambda kind, _: "broken" if kind == "vhost" else "allow"
+    for protocol in ADAPTERS:
+        with pytest.raises(Ended, match=protocol.reason("login backend is unavailable", "code 15", "code 0x88")):
+            site.connect(protocol, **ALICE)
+
+
+def test_the_http_api_answers_503_if_a_permission_cannot_be_checked(site, service):
+    message = {"properties": {}, "routing_key": "amqp", "payload": "x", "payload_encoding": "string"}
+    peek = {"count": 1, "ackmode": "ack_requeue_true", "encoding": "auto"}
+    for failing, listing in [("resource", 200), ("vhost", 503)]:
+        service.answer = lambda kind, _, failing=failing: "broken" if kind == failing else "allow management"
+        assert api(site.server, "PUT", "queues/%2F/new", {"durable": True})[0] == 503
+        assert api(site.server, "POST", "exchanges/%2F/amq.default/publish", message)[0] == 503
+        assert api(site.server, "POST", "queues/%2F/amqp/get", peek)[0] == 503
+        assert api(site.server, "GET", "queues")[0] == listing
+
+
+class FailingService:
+    """Each backend below has settings and a login, and can go down and revoke the permission to publish."""
+
+    chain, revocation_time = CHAIN, REVOCATION_TIME
+
+    def __init__(self, stack, _):
+        self.service = stack.enter_context(LoginService())
+        self.settings = [*self.chain, *self.service.settings]
+
+    def login(self):
+        return ALICE
+
+    def set_down(self, is_down):
+        self.service.fault = (503, "") if is_down else None
+
+    def revoke(self):
+        self.service.denies = lambda _, parameters: parameters.get("permission") == "write"
+
+
+class HangingService(FailingService):
+    def __init__(self, stack, directory):
+        super().__init__(stack, directory)
+        self.settings.append("auth_http.request_timeout=2000")
+
+    def set_down(self, is_down):
+        (self.service.is_answering.clear if is_down else self.service.is_answering.set)()
+
+
+class CachedService(FailingService):
+    chain = ("auth_backends.1=internal", "auth_backends.2=cache", "auth_cache.cached_backend=http")
+    revocation_time = REVOCATION_TIME + CACHE_TIME
+
+
+class Directory:
+    revocation_time = REVOCATION_TIME
+
+    def __init__(self, stack, directory):
+        self.slapd = stack.enter_context(contextlib.closing(Slapd(directory)))
+        self.group = next(directory.rglob("cn=admins.ldif"))
+        self.settings = [
+            "auth_backends.1=internal", "auth_backends.2=ldap", "auth_ldap.servers.1=127.0.0.1",
+            f"auth_ldap.port={self.slapd.port}", f"auth_ldap.user_dn_pattern=uid=${{username}},{PEOPLE}",
+            f"auth_ldap.groups.write={dn('admins')}"]
+
+    def login(self):
+        return {"user": "alice", "password": password("alice")}
+
+    def set_down(self, is_down):
+        (self.slapd.close if is_down else self.slapd.start)()
+
+    def revoke(self):
+        """Deletes the group. The server reads an entry's file for each search."""
+        self.group.unlink()
+
+
+class TokenProvider:
+    revocation_time = REVOCATION_TIME
+
+    def __init__(self, stack, directory):
+        self.provider = stack.enter_context(Provider(directory))
+        self.provider.lifetime = 2 * ANSWER_LIFETIME
+        self.settings = [f"{key}={value}" for key, value in self.provider.settings().items()]
+
+    def login(self):
+        return {"user": "alice", "password": self.provider.token()}
+
+    def set_down(self, is_down):
+        self.provider.is_failing = is_down
+
+    def revoke(self):
+        """The permissions end when the token expires."""
+
+
+class SteadyPublisher(threading.Thread):
+    def __init__(self, client, protocol):
+        super().__init__(daemon=True)
+        self.client, self.protocol, self.confirmed, self.end = client, protocol, [], None
+
+    def publish_one(self):
+        body = b"%d" % len(self.confirmed)
+        publish(self.client, self.protocol.name, body)
+        self.confirmed.append(body)
+
+    def run(self):
+        try:
+            while True:
+                self.publish_one()
+                time.sleep(0.2)
+        except (Ended, OSError) as error:
+            self.end = error
+
+
+def publish_through_an_outage_and_a_revocation(backend, site):
+    login = backend.login()
+    publishers = [SteadyPublisher(site.connect(protocol, **login), protocol) for protocol in ADAPTERS]
+    began = time.monotonic()
+    for each in publishers:
+        each.publish_one()
+        each.start()
+    time.sleep(max(0, began + ANSWER_LIFETIME - 1 - time.monotonic()))
+    backend.set_down(True)
+    time.sleep(10)
+
+    def assert_all_go_on():
+        counts = {each: len(each.confirmed) for each in publishers}
+        wait_for(lambda: all(each.end or len(each.confirmed) > count + 1 for each, count in counts.items()))
+        assert not {each.protocol.name: each.end for each in publishers if each.end}
+
+    assert_all_go_on()
+    # A token carries its permissions, so no check needs its provider.
+    if not isinstance(backend, TokenProvider):
+        site.await_failed_checks()
+        assert_all_go_on()
+    backend.set_down(False)
+    # The answers are renewed within this time, and a revocation just after that takes longest.
+    time.sleep(11)
+    assert_all_go_on()
+    backend.revoke()
+    wait_for(lambda: all(each.end for each in publishers), backend.revocation_time)
+    for each in publishers:
+        assert not isinstance(each.end, TimeoutError) and "backend" not in str(each.end)
+        site.assert_stored(each.protocol, each.confirmed)
+
+
+@pytest.mark.long
+def test_publishers_outlast_an_outage_but_not_a_revocation(stack, tmp_path):
+    """The backends run side by side, because each takes minutes."""
+    trials = {}
+    for kind in (FailingService, HangingService, CachedService, Directory, TokenProvider):
+        directory = tmp_path / kind.__name__
+        directory.mkdir()
+        backend = kind(stack, directory)
+        trials[kind.__name__] = backend, Site(stack, directory, *backend.settings)
+    with concurrent.futures.ThreadPoolExecutor(len(trials)) as pool:
+        runs = {name: pool.submit(publish_through_an_outage_and_a_revocation, *each) for name, each in trials.items()}
+    failures = [f"{name}: {run.exception()!r}" for name, run in runs.items() if run.exception()]
+    assert not failures, "\n".join(failures)
