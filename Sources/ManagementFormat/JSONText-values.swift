@@ -19,7 +19,7 @@ extension JSONText {
         let start = place
         while let byte = next, byte.isLetter { place += 1 }
         let word = String(decoding: bytes[start..<place], as: UTF8.self)
-        switch word.lowercased() {
+        switch isStrict ? word : word.lowercased() {
         case "true": return .bool(true)
         case "false": return .bool(false)
         case "null": return .null
@@ -32,7 +32,13 @@ extension JSONText {
         while let byte = next, byte.isInNumber { place += 1 }
         let text = String(decoding: bytes[start..<place], as: UTF8.self)
         let digits = text.drop { $0 == "-" }
-        let isPlain = !digits.hasPrefix("0") || digits.dropFirst().first.map { ".eE".contains($0) } ?? true
+        var isPlain = !digits.hasPrefix("0") || digits.dropFirst().first.map { ".eE".contains($0) } ?? true
+        if isStrict && isPlain {
+            // Swift also reads "+1", ".5" and "1.e3".
+            isPlain = digits.split(separator: ".", omittingEmptySubsequences: false).allSatisfy {
+                $0.first?.isNumber == true
+            }
+        }
         if isPlain, let number = Int64(text) { return .integer(number) }
         guard isPlain, let last = text.last, last.isNumber, let number = Double(text), number.isFinite else {
             throw problem("'\(text.prefix(32))' is not a JSON number", at: start)
@@ -69,7 +75,7 @@ extension JSONText {
         return .object(members)
     }
 
-    /// Reads what is between brackets; a comma may be behind the last element.
+    /// Reads the elements between brackets. Unless the parser is strict, a trailing comma is allowed.
     private mutating func readElements(
         until end: UInt8, depth: Int, _ read: (inout JSONText) throws(JSONProblem) -> Void
     ) throws(JSONProblem) {
@@ -83,6 +89,7 @@ extension JSONText {
             try skipSpace()
             if skip(UInt8(ascii: ",")) {
                 try skipSpace()
+                if isStrict && next == end { throw unexpected("expected another element after the comma") }
             } else if next != end {
                 throw unexpected("expected a comma or '\(Character(Unicode.Scalar(end)))'")
             }

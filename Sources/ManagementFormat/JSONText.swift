@@ -13,9 +13,8 @@ package struct JSONProblem: Error, Hashable, CustomStringConvertible {
     package var description: String { "line \(line), column \(column): \(reason)" }
 }
 
-/// A document in JSON (RFC 8259) as people bring it: in UTF-8 or UTF-16, with or without a byte order mark, with
-/// comments, with a comma behind the last member, in the fence that a chat or wiki wants around it. What could mean
-/// two things is refused.
+/// A parser for JSON (RFC 8259). By default it also accepts what people paste: UTF-16, a byte order mark, comments,
+/// trailing commas, and the code fence of a chat or wiki. It always refuses what is ambiguous.
 package struct JSONText {
     /// Objects and lists in each other.
     static let depthLimit = 64
@@ -24,6 +23,8 @@ package struct JSONText {
     let bytes: [UInt8]
     /// Whether all of it is UTF-8. Where it is not, each text is looked at.
     let isValid: Bool
+    /// Whether only the grammar of RFC 8259 is accepted.
+    private(set) var isStrict = false
     var place = 0
 
     /// Reads the value that a document holds.
@@ -44,6 +45,22 @@ package struct JSONText {
 
     /// Reads the value that a document holds, for modules that do not use Foundation.
     package static func value(inBytes content: [UInt8]) throws(JSONProblem) -> JSON { try value(in: Data(content)) }
+
+    /// Reads a document in UTF-8 that follows the grammar of RFC 8259 exactly.
+    package static func strictValue(in content: [UInt8]) throws(JSONProblem) -> JSON {
+        var text = JSONText(strict: content)
+        try text.skipSpace()
+        let value = try text.readValue(depth: 0)
+        try text.skipSpace()
+        guard text.next == nil else { throw text.unexpected("expected the end of the document") }
+        return value
+    }
+
+    private init(strict content: [UInt8]) {
+        bytes = content
+        isValid = String(validating: content, as: UTF8.self) != nil
+        isStrict = true
+    }
 
     private init(_ content: Data) throws(JSONProblem) {
         let start = [UInt8](content.prefix(2))
@@ -80,11 +97,12 @@ package struct JSONText {
 
     // MARK: Between the values
 
-    /// Blanks, also those that word processors and web pages make, and comments.
+    /// Skips white space. Unless the parser is strict, that includes comments and the spaces of word processors.
     mutating func skipSpace() throws(JSONProblem) {
         while let byte = next {
             switch byte {
             case UInt8(ascii: " "), UInt8(ascii: "\t"), UInt8(ascii: "\n"), UInt8(ascii: "\r"): place += 1
+            case _ where isStrict: return
             case UInt8(ascii: "#"): skipLine()
             case UInt8(ascii: "/"):
                 let start = place

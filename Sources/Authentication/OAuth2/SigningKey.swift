@@ -128,7 +128,7 @@ package final class SigningKey: @unchecked Sendable {
 
     /// Reads a PEM public key, a PEM certificate or a JSON Web Key. Returns nil if no algorithm can use the key.
     package static func read(file content: [UInt8]) -> SigningKey? {
-        if let members = JSON.members(content) { return read(webKey: .object(members), allowsSecret: true) }
+        if let members = JSON.lenientMembers(content) { return read(webKey: .object(members), allowsSecret: true) }
         return usable(publicKey(pem: content).map { .publicKey($0) }, declared: nil)
     }
 
@@ -136,7 +136,10 @@ package final class SigningKey: @unchecked Sendable {
     ///
     /// Shared secrets are left out: whoever can download the set could sign tokens with them.
     package static func read(keySet content: [UInt8]) -> [String: [SigningKey]]? {
-        guard let listed = JSON.members(content)?["keys"]?.array else { return nil }
+        // A key set may be served from a file, and RFC 8259 allows a parser to ignore a byte order mark.
+        let mark = "\u{FEFF}".utf8
+        let text = content.starts(with: mark) ? Array(content.dropFirst(mark.count)) : content
+        guard let listed = JSON.members(text)?["keys"]?.array else { return nil }
         var keys: [String: [SigningKey]] = [:]
         for entry in listed.prefix(1_000) {
             guard let key = read(webKey: entry, allowsSecret: false) else { continue }

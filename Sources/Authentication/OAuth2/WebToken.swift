@@ -70,8 +70,13 @@ package struct WebToken: Sendable {
 }
 
 extension JSON {
-    /// Parses an object. The parser stops at its depth limit.
+    /// Parses an object in strict JSON, so that it cannot mean something else here than to its signer.
     static func members(_ text: [UInt8]) -> [String: JSON]? {
+        if case .object(let members)? = try? JSONText.strictValue(in: text) { members } else { nil }
+    }
+
+    /// Parses an object that may have been written by hand.
+    static func lenientMembers(_ text: [UInt8]) -> [String: JSON]? {
         if case .object(let members)? = try? JSONText.value(inBytes: text) { members } else { nil }
     }
 
