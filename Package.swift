@@ -136,22 +136,22 @@ let package = Package(
             ]),
         module(
             "StreamServer", ["AMQP", "Gateway", "Primitives", "StreamLog", "StreamProtocol", "Topology", logging]),
+        module("Networking", [nioCore, nioHTTP1, nioPosix, nioSSL], offMessagePath),
         module(
             "Links",
             [
                 "AMQP", "AMQP10", "AMQP10Server", "AMQPServer", "Gateway", "Messages", "Primitives", "QuorumQueue",
-                "Topology", nioCore, nioPosix, nioSSL, logging,
+                "Networking", "Topology", nioCore, nioPosix, logging,
             ]),
         module(
             "Authentication",
             [
-                "CCrypto", "CLDAP", "Gateway", "ManagementFormat", "Primitives", "Topology", nioCore, nioHTTP1,
-                nioPosix,
-                nioSSL, logging,
+                "CCrypto", "CLDAP", "Gateway", "ManagementFormat", "Networking", "Primitives", "Topology", nioCore,
+                nioHTTP1, nioPosix, logging,
             ],
             offMessagePath),
         module("Discovery", ["CCrypto", "CResolver", "PeerLink", logging], offMessagePath),
-        module("AMQPClient", ["AMQP", "Primitives", nioCore, nioPosix, nioSSL]),
+        module("AMQPClient", ["AMQP", "Networking", "Primitives", nioCore, nioPosix, nioSSL]),
         module(
             "Bench",
             [
@@ -173,7 +173,7 @@ let package = Package(
         module("ManagementFormat", ["Primitives"], offMessagePath),
         module(
             "ManagementClient",
-            ["CPlatform", "ManagementFormat", "Primitives", "Topology", nioCore, nioHTTP1, nioPosix, nioSSL],
+            ["ManagementFormat", "Networking", "Primitives", "Topology", nioCore, nioHTTP1, nioPosix],
             offMessagePath),
         module("Migration", ["ManagementClient", "ManagementFormat", "Primitives", "Topology"], offMessagePath),
         .target(name: "CConsoleFiles", exclude: ["CConsoleFiles.docc", "Files"]),
@@ -218,7 +218,7 @@ let package = Package(
             dependencies: [
                 "AMQP", "AMQP10", "Gateway", "Links", "LogStore", "Messages", "PeerLink", "Primitives", "QueueClient",
                 "QuorumQueue", "Raft", "Replication", "STOMP", "Settings", "StreamLog", "StreamProtocol", "Topology",
-                "Authentication", "MQTT", "MQTTServer", "MQTTStore",
+                "Authentication", "MQTT", "MQTTServer", "MQTTStore", "ManagementFormat", "Networking",
             ], path: "Tests/FuzzTargets", swiftSettings: settings),
 
         .executableTarget(
@@ -249,7 +249,7 @@ let package = Package(
         tests("DiscoveryTests", ["Discovery", "PeerLink"]),
         tests("FuzzTests", ["FuzzTargets"], exclude: ["Corpus"]),
         tests("HistoryTests", ["History", "Primitives"]),
-        tests("LinksTests", ["AMQP", "AMQP10", "Links", "Primitives", "Topology"]),
+        tests("LinksTests", ["AMQP", "AMQP10", "Links", "Networking", "Primitives", "Topology"]),
         tests("LogStoreTests", ["LogStore", "Primitives"], optimized),
         tests(
             "ManagementTests",

@@ -1,12 +1,12 @@
 public import NIOCore
 import NIOPosix
-import NIOSSL
+import Networking
 
 extension AMQPConnection {
     /// Takes over a channel that is about to become active.
     package func attach(to channel: any Channel) throws {
         let pipeline = channel.pipeline.syncOperations
-        if let tls = settings.tls { try pipeline.addHandler(tls.handler(for: settings.host)) }
+        if let tls = settings.tls { try pipeline.addHandler(tls.client.handler(for: settings.host)) }
         try pipeline.addHandler(ConnectionHandler(self))
     }
 

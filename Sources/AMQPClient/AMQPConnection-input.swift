@@ -1,6 +1,7 @@
 import AMQP
 import NIOCore
 import NIOSSL
+import Networking
 import Primitives
 
 extension AMQPConnection {
@@ -199,7 +200,8 @@ final class ConnectionHandler: ChannelInboundHandler {
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
         let isTLS = error is NIOSSLError || error is NIOSSLExtraError || error is BoringSSLError
-        end(isTLS && !connection.handshake.isDone ? .tlsFailed("\(error)") : .connectionLost("\(error)"), context)
+        let isHandshake = isTLS && !connection.handshake.isDone
+        end(isHandshake ? .tlsFailed("\(NetworkFailure(error))") : .connectionLost("\(error)"), context)
         context.close(promise: nil)
     }
 

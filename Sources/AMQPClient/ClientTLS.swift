@@ -1,10 +1,9 @@
-import NIOCore
 public import NIOSSL
+import Networking
 
 /// How connections are encrypted and whom they trust. Making one reads files: make it once, and on no event loop.
 public struct ClientTLS: Sendable {
-    private let context: NIOSSLContext
-    private let serverName: String?
+    let client: TLSClient
 
     /// TLS 1.2 or later; the server's certificate must be signed by a trusted authority and be made for the host.
     ///
@@ -17,45 +16,33 @@ public struct ClientTLS: Sendable {
     public init(
         authorities: String? = nil, identity: (certificate: String, key: String)? = nil, serverName: String? = nil
     ) throws(ClientError) {
-        var configuration = TLSConfiguration.makeClientConfiguration()
-        configuration.minimumTLSVersion = .tlsv12
+        var options = ClientTLSOptions()
+        options.authorityFile = authorities
+        options.certificateFile = identity?.certificate
+        options.keyFile = identity?.key
+        options.serverName = serverName
         do {
-            if let authorities {
-                configuration.trustRoots = .certificates(try NIOSSLCertificate.fromPEMFile(authorities))
-            }
-            if let (certificate, key) = identity {
-                configuration.certificateChain = try NIOSSLCertificate.fromPEMFile(certificate).map { .certificate($0) }
-                configuration.privateKey = .privateKey(try NIOSSLPrivateKey(file: key, format: .pem))
-            }
+            client = try TLSClient(options)
         } catch {
-            throw .tlsFailed("cannot read a certificate or key: \(error)")
+            throw .tlsFailed("\(error)")
         }
-        try self.init(configuration, serverName: serverName)
     }
 
-    /// Whatever NIOSSL can do.
+    /// Takes any configuration of NIOSSL. With full verification, the certificate must be valid for the host name.
     ///
     /// - Throws: `tlsFailed` for a configuration that it refuses.
     public init(_ configuration: TLSConfiguration, serverName: String? = nil) throws(ClientError) {
         do {
-            context = try NIOSSLContext(configuration: configuration)
+            client = try TLSClient(configuration: configuration, serverName: serverName)
         } catch {
             throw .tlsFailed("\(error)")
         }
-        self.serverName = serverName
-    }
-
-    func handler(for host: String) throws -> NIOSSLClientHandler {
-        let name = serverName ?? host
-        // An address may not be sent as a name. Without one, the certificate is held against the peer's address.
-        let isAddress = (try? SocketAddress(ipAddress: name, port: 0)) != nil
-        return try NIOSSLClientHandler(context: context, serverHostname: isAddress ? nil : name)
     }
 }
 
 extension ClientTLS: Hashable {
     /// Equal to its copies only.
-    public static func == (a: ClientTLS, b: ClientTLS) -> Bool { a.context === b.context }
+    public static func == (a: ClientTLS, b: ClientTLS) -> Bool { a.client === b.client }
     /// Copies have equal hashes.
-    public func hash(into hasher: inout Hasher) { hasher.combine(ObjectIdentifier(context)) }
+    public func hash(into hasher: inout Hasher) { hasher.combine(ObjectIdentifier(client)) }
 }

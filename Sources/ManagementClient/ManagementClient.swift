@@ -3,7 +3,7 @@ package import ManagementFormat
 import NIOCore
 import NIOHTTP1
 import NIOPosix
-import NIOSSL
+import Networking
 
 /// Why a node's management API did not do what was asked.
 package enum ManagementFailure: Error, CustomStringConvertible {
@@ -38,7 +38,7 @@ package actor ManagementClient {
     private let authorization: String
     private let trust: ServerTrust
     /// Made for the first node that speaks HTTPS.
-    private var tls: NIOSSLContext?
+    private var tls: TLSClient?
     /// One thread for all clients of the process.
     private static let loop: any EventLoop = MultiThreadedEventLoopGroup(numberOfThreads: 1).next()
 
@@ -331,7 +331,7 @@ package actor ManagementClient {
         let limit = TimeAmount(silenceLimit)
         return NodeInquiry(
             ask: { node async throws(HTTPExchangeFailure) in
-                var context: NIOSSLContext?
+                var context: TLSClient?
                 if node.isEncrypted {
                     do { context = try tls.get() } catch { throw .notAsked("\(error)") }
                 }
@@ -354,9 +354,9 @@ package actor ManagementClient {
     }
 
     private static func content(
-        of answer: HTTPAnswer, from node: NodeAddress, to exchange: HTTPExchange
+        of answer: HTTPResponse, from node: NodeAddress, to exchange: HTTPExchange
     ) throws(ManagementFailure) -> [UInt8] {
-        let bytes = [UInt8](answer.body.readableBytesView)
+        let bytes = answer.body
         if (200..<300).contains(answer.status) { return bytes }
         let reason = ManagementClient.reason(in: bytes)
         // The same status stands for what a user may not do.
@@ -368,12 +368,12 @@ package actor ManagementClient {
             let path = exchange.path.prefix { $0 != "?" }.dropFirst("/api/".count)
             throw .refused(status: 404, reason: "not found: \(path.removingPercentEncoding ?? String(path))")
         }
-        throw .refused(status: Int(answer.status), reason: reason)
+        throw .refused(status: answer.status, reason: reason)
     }
 
-    private func context() throws -> NIOSSLContext {
+    private func context() throws -> TLSClient {
         if let tls { return tls }
-        let context = try trust.makeContext()
+        let context = try TLSClient(trust.options)
         tls = context
         return context
     }

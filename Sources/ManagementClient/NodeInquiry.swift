@@ -1,10 +1,12 @@
+import Networking
+
 /// One request to whichever of several nodes answers it.
 ///
 /// A node that does not accept is passed over. While one that has accepted is silent, the next is asked as well: the
 /// first may be slow or stand still, and only an answer tells.
 struct NodeInquiry: Sendable {
     /// Asks one node.
-    var ask: @Sendable (NodeAddress) async throws(HTTPExchangeFailure) -> HTTPAnswer
+    var ask: @Sendable (NodeAddress) async throws(HTTPExchangeFailure) -> HTTPResponse
     /// How long one node is waited for before the next is asked as well. Nil for what must not be done twice: a node
     /// that has accepted is the only one then.
     var patience: Duration?
@@ -14,13 +16,13 @@ struct NodeInquiry: Sendable {
     /// What came of it.
     enum Outcome: Sendable {
         /// - Parameter mayBeRepeated: another node may have done the same before.
-        case answered(NodeAddress, HTTPAnswer, mayBeRepeated: Bool)
+        case answered(NodeAddress, HTTPResponse, mayBeRepeated: Bool)
         /// Why each node did not answer.
         case failed([String])
     }
 
     private enum Turn: Sendable {
-        case answered(NodeAddress, HTTPAnswer)
+        case answered(NodeAddress, HTTPResponse)
         case failed(NodeAddress, HTTPExchangeFailure)
         /// The patience with the node at this place is over.
         case late(Int)

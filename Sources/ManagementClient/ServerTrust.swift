@@ -1,34 +1,18 @@
-import NIOSSL
+import Networking
 
-/// Whose certificates a client believes.
+/// Which server certificates a client accepts.
 package enum ServerTrust: Hashable, Sendable {
-    /// The authorities that the system trusts.
+    /// Those signed by an authority that the system trusts.
     case system
-    /// Those in a PEM file.
+    /// Those signed by an authority in a PEM file.
     case authorities(file: String)
-    /// Everybody: nobody listens, but it may be anybody who answers.
+    /// All. The connection is encrypted, but the server is not authenticated.
     case anybody
 
-    /// - Throws: `UnreadableAuthorities`.
-    func makeContext() throws -> NIOSSLContext {
-        var configuration = TLSConfiguration.makeClientConfiguration()
-        configuration.minimumTLSVersion = .tlsv12
-        switch self {
-        case .system: break
-        case .anybody: configuration.certificateVerification = .none
-        case .authorities(let file):
-            guard let authorities = try? NIOSSLCertificate.fromPEMFile(file), !authorities.isEmpty else {
-                throw UnreadableAuthorities(file: file)
-            }
-            configuration.trustRoots = .certificates(authorities)
-        }
-        return try NIOSSLContext(configuration: configuration)
+    var options: ClientTLSOptions {
+        var options = ClientTLSOptions()
+        options.verifiesPeer = self != .anybody
+        if case .authorities(let file) = self { options.authorityFile = file }
+        return options
     }
-}
-
-/// A file without certificates.
-struct UnreadableAuthorities: Error, CustomStringConvertible {
-    let file: String
-
-    var description: String { "cannot read any certificate from \(file)" }
 }

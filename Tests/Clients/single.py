@@ -15,6 +15,7 @@ import pika
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 BINARY = os.environ.get("WARREN_BINARY", str(ROOT / ".build/release/warren"))
+CLIENT_EXAMPLE = os.environ.get("WARREN_CLIENT_EXAMPLE", str(pathlib.Path(BINARY).with_name("client-example")))
 
 # These ports are below the range for outgoing connections, so no connection takes one before its node listens.
 _ports = iter(random.sample(range(18000, 25000), 7000))

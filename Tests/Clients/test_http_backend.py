@@ -259,7 +259,7 @@ def test_an_unreachable_service_passes_the_login_on(node):
     server = node(
         "auth_backends.1=http", "auth_backends.2=internal", f"auth_http.user_path=http://127.0.0.1:{free_port()}/user")
     assert logs_in(server, "guest", "guest") and not logs_in(server)
-    wait(lambda: "Connection refused" in server.text())
+    wait(lambda: "connection refused" in server.text())
 
 
 @amqp

@@ -1,14 +1,12 @@
 """The example of the Swift client library against real nodes."""
 import os
-import pathlib
 import subprocess
 
 import pytest
 from authority import Authority
 from conftest import OFFSET
-from single import BINARY, ROOT, free_port
+from single import BINARY, CLIENT_EXAMPLE, ROOT, free_port
 
-EXAMPLE = os.environ.get("WARREN_CLIENT_EXAMPLE", str(pathlib.Path(BINARY).with_name("client-example")))
 OWN_OFFSET = OFFSET + 60
 
 
@@ -35,7 +33,7 @@ def test_orders_pass_through_a_killed_node(cluster, tmp_path, scheme):
     urls = ",".join(f"{scheme}://localhost:{first + node}" for node in range(3))
     trust = [tmp_path / "tls/cluster.pem"] if scheme == "amqps" else []
     lines = []
-    command = ["timeout", "120", EXAMPLE, urls, str(count), *trust]
+    command = ["timeout", "120", CLIENT_EXAMPLE, urls, str(count), *trust]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, pipesize=4096) as example:
         for line in example.stdout:
             lines.append(line.strip())
@@ -57,7 +55,7 @@ def test_certificates_are_verified(node, tmp_path):
         f"ssl_options.certfile={certificate}", f"ssl_options.keyfile={key}")
 
     def last_line(host, *trust):
-        command = [EXAMPLE, f"amqps://{host}:{port}", "1", *trust]
+        command = [CLIENT_EXAMPLE, f"amqps://{host}:{port}", "1", *trust]
         return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False).stdout.splitlines()[-1]
 
     assert last_line("127.0.0.1", tmp_path / "ca.pem") == "done"

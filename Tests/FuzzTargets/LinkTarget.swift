@@ -1,5 +1,6 @@
 import AMQP
 import Links
+import Networking
 import Primitives
 import Topology
 

@@ -1,5 +1,6 @@
 import Authentication
 import Gateway
+import ManagementFormat
 import Primitives
 import Topology
 
@@ -16,6 +17,7 @@ private enum TokenTarget {
         #"{"aud":"r","authorization_details":[{"type":"t","actions":["read"],"locations":"cluster:r/queue:a*"}]}"#,
         #"{"kty":"oct","k":"c2VjcmV0","alg":"HS256"}"#, #"{"keys":[{"kty":"RSA","n":"AQAB","e":"AQAB"}]}"#,
         #"{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}"#,
+        #"{"aud":"r", /* lenient */ "exp":+1.e9,"x":[TRUE,.5,],}"#,
         #"{"kty":"EC","crv":"P-256","x":"AQ","y":"AQ"}"#,
         "-----BEGIN PUBLIC KEY-----\nMCowBQYDK2VwAyEA11qYAYKxCrfVS/7TyWQHOg7hcvPapiMlrwIaaPcHURo=\n-----END PUBLIC KEY",
     ].map { Array($0.utf8) }
@@ -37,6 +39,12 @@ private enum TokenTarget {
     }
 
     static func run(_ input: [UInt8]) {
+        if let value = try? JSONText.strictValue(in: input) {
+            promise((try? JSONText.value(inBytes: input)) == .some(value), "both modes read strict JSON alike")
+            promise(String(validating: input, as: UTF8.self) != nil, "strict JSON is UTF-8")
+        } else {
+            promise((try? WebToken(parsing: token(claims: input))) == nil, "a token's claims are strict JSON")
+        }
         _ = SigningKey.read(file: input)
         for key in SigningKey.read(keySet: input)?.values.flatMap(\.self) ?? [] {
             promise(!key.algorithms.contains(.hs256), "a published key is never a shared secret")

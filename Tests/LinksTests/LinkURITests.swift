@@ -1,4 +1,5 @@
 import Links
+import Networking
 import Primitives
 import Testing
 import Topology
@@ -39,11 +40,12 @@ import Topology
                 + "&server_name_indication=other&fail_if_no_peer_cert=true&auth_mechanism=external")
         let tls = try #require(uri.tls)
         #expect(
-            [tls.authoritiesFile, tls.certificateFile, tls.keyFile, tls.keyPassword] == ["/a b", "/c", "/k", "s=1"])
+            [tls.authorityFile, tls.certificateFile, tls.keyFile, tls.keyPassword] == ["/a b", "/c", "/k", "s=1"])
         #expect(!tls.verifiesPeer && tls.serverName == "other" && uri.usesExternalLogin)
         #expect(uri.password == nil && uri.redacted == "amqps://h")
         #expect(try LinkURI(parsing: "amqps://h").tls?.verifiesPeer == true)
-        #expect(try LinkURI(parsing: "amqps://h?server_name_indication=disable").tls?.usesServerName == false)
+        let unnamed = try LinkURI(parsing: "amqps://h?server_name_indication=disable").tls
+        #expect(unnamed?.sendsServerName == false && unnamed?.verifiesHostName == false)
     }
 
     @Test(arguments: [

@@ -3,7 +3,7 @@ enum Arrows {
     /// The targets from the bottom up: one may import those before it.
     static let order = [
         "CCrypto", "CHeap", "CLDAP", "CLZ4", "CPCRE2", "CPlatform", "CRelease", "Primitives", "AMQP", "AMQP10", "MQTT",
-        "CResolver", "Messages", "STOMP",
+        "CResolver", "Messages", "STOMP", "Networking",
         "Raft", "StreamLog", "StreamProtocol",
         "QuorumQueue", "QueueClient", "MQTTStore", "Topology", "LogStore", "PeerLink", "Replication", "QueueHost",
         "MQTTHost", "Gateway", "AMQPServer", "AMQP10Server", "STOMPServer", "MQTTServer", "StreamServer", "Links",
@@ -14,8 +14,9 @@ enum Arrows {
 
     /// Targets that see a broker from outside only, and what of ours they may import.
     static let clientSide: [String: Set<String>] = [
-        "AMQPClient": ["Primitives", "AMQP"],
-        "ManagementClient": ["CPlatform", "Primitives", "Topology", "ManagementFormat"],
+        "Networking": [],
+        "AMQPClient": ["Primitives", "AMQP", "Networking"],
+        "ManagementClient": ["Networking", "Primitives", "Topology", "ManagementFormat"],
         "Migration": ["Primitives", "Topology", "ManagementFormat", "ManagementClient"],
         "Bench": [
             "Primitives", "ManagementFormat", "AMQP", "AMQP10", "AMQPClient", "MQTT", "STOMP", "StreamLog",
@@ -37,6 +38,7 @@ enum Arrows {
     /// Pure but for the files in their `Shell` folder.
     static let pureCore: Set = [
         "LogStore", "PeerLink", "Replication", "Gateway", "Links", "Migration", "Authentication", "Discovery",
+        "Networking",
     ]
 
     /// Libraries of a target; for one with a pure core, those of the core.
@@ -59,7 +61,7 @@ enum Arrows {
             "NIOSSL", "Logging",
         ],
         "ManagementFormat": ["Foundation"],
-        "ManagementClient": ["Foundation", "NIOCore", "NIOFoundationCompat", "NIOHTTP1", "NIOPosix", "NIOSSL"],
+        "ManagementClient": ["Foundation", "NIOCore", "NIOFoundationCompat", "NIOHTTP1", "NIOPosix"],
         "Simulation": ["Logging"],
         "SimulatorArguments": ["ArgumentParser"],
         "Simulator": ["ArgumentParser", "Synchronization"],
@@ -80,9 +82,10 @@ enum Arrows {
         "Replication": [
             "Dispatch", "Glibc", "Musl", "Logging", "NIOConcurrencyHelpers", "NIOCore", "NIOPosix", "Synchronization",
         ],
-        "Authentication": ["Glibc", "Musl", "NIOCore", "NIOHTTP1", "NIOPosix", "NIOSSL", "Synchronization"],
+        "Authentication": ["Glibc", "Musl", "NIOCore", "NIOHTTP1", "NIOPosix", "Synchronization"],
         "Discovery": ["Foundation", "Glibc", "Logging", "Synchronization"],
-        "Links": ["Glibc", "Musl", "NIOCore", "NIOPosix", "NIOSSL"],
+        "Links": ["NIOCore", "NIOPosix"],
+        "Networking": ["Glibc", "Musl", "NIOCore", "NIOHTTP1", "NIOPosix", "NIOSSL"],
         "Gateway": ["Glibc", "NIOCore", "NIOHTTP1", "NIOPosix", "NIOSSL", "NIOWebSocket", "Synchronization"],
     ]
 

@@ -1,5 +1,6 @@
 package import Gateway
 package import Logging
+import Networking
 import Primitives
 
 /// The `auth_ldap.*` settings.

@@ -1,3 +1,5 @@
+import Networking
+
 /// The `management.oauth_*` settings: how the console logs its users in at an identity provider.
 package struct ConsoleLoginOptions: Hashable, Sendable {
     /// The console's registration at a provider.
@@ -7,6 +9,8 @@ package struct ConsoleLoginOptions: Hashable, Sendable {
         var scopes: String?
         var providerURL: String?
         var metadataURL: String?
+        /// Whether token requests have an `Origin` header; nil to follow what the provider asks for.
+        var sendsOrigin: Bool?
         var authorizationParameters: [String: String] = [:]
         var tokenParameters: [String: String] = [:]
     }
@@ -91,6 +95,10 @@ extension ConsoleLoginOptions.Client {
         case ("oauth_client_secret", 1):
             guard !value.hasPrefix("encrypted:") else { return .unsupported(reason: "encrypted values cannot be read") }
             secret = value
+        case ("oauth_send_origin", 1):
+            var isOn = false
+            defer { sendsOrigin = isOn }
+            return .flag(value, &isOn)
         case ("oauth_scopes", 1): scopes = value
         case ("oauth_provider_url", 1), ("oauth_metadata_url", 1):
             guard HTTPURL(value)?.isSecure == true else { return .invalid(expected: "an https:// URL") }
@@ -112,6 +120,7 @@ extension ConsoleLoginOptions.Client {
         if id == nil || id == common.id { secret = secret ?? common.secret }
         if providerURL == nil { metadataURL = metadataURL ?? common.metadataURL }
         id = id ?? common.id
+        sendsOrigin = sendsOrigin ?? common.sendsOrigin
         scopes = scopes ?? common.scopes
         providerURL = providerURL ?? common.providerURL
         authorizationParameters.merge(common.authorizationParameters) { own, _ in own }

@@ -1,5 +1,6 @@
 import Gateway
 import ManagementFormat
+package import Networking
 
 /// The URLs of an identity provider, from the configuration or from its discovery document.
 package struct OAuth2Endpoints: Hashable, Sendable {

@@ -1,6 +1,7 @@
 import CCrypto
 package import Gateway
-import ManagementFormat
+import Networking
+import Synchronization
 import Topology
 
 /// The console's client at the identity provider of one resource server: the authorization code flow (RFC 6749) with
@@ -8,10 +9,18 @@ import Topology
 ///
 /// The node does this in place of the browser, which must not learn the client secret and has no SHA-256 on plain HTTP.
 /// The browser keeps the state and the verifier, so each step may go to another node.
-package struct ConsoleLogin: Sendable {
+package final class ConsoleLogin: Sendable {
     package enum Grant: Sendable {
         case code(String, verifier: String, redirectURI: String)
-        case refreshToken(String)
+        /// The redirect URI is that of the login, and only supplies the console's origin.
+        case refreshToken(String, redirectURI: String?)
+
+        fileprivate var origin: String? {
+            switch self {
+            case .code(_, _, let uri), .refreshToken(_, let uri?): HTTPURL(uri)?.origin
+            case .refreshToken(_, nil): nil
+            }
+        }
     }
 
     /// The ID of the resource server.
@@ -19,6 +28,15 @@ package struct ConsoleLogin: Sendable {
     package let label: String
     private let client: ConsoleLoginOptions.Client
     private let provider: OAuth2Client
+    /// What the provider last asked for. It is remembered because a refused request may use up its code.
+    private let providerWantsOrigin = Atomic(false)
+
+    private init(_ resource: ConsoleLoginOptions.Resource, provider: OAuth2Client) {
+        id = resource.id
+        label = resource.label ?? resource.id
+        client = resource.client
+        self.provider = provider
+    }
 
     /// Returns the logins that the console offers. It reads the files that the providers' TLS settings name.
     package static func all(
@@ -27,10 +45,7 @@ package struct ConsoleLogin: Sendable {
         guard options.isEnabled, let backend else { return [] }
         var logins: [ConsoleLogin] = []
         for resource in options.resources(of: backend) {
-            logins.append(
-                ConsoleLogin(
-                    id: resource.id, label: resource.label ?? resource.id, client: resource.client,
-                    provider: try OAuth2Client(backend, resourceServer: resource.id)))
+            logins.append(ConsoleLogin(resource, provider: try OAuth2Client(backend, resourceServer: resource.id)))
         }
         return logins
     }
@@ -62,36 +77,30 @@ package struct ConsoleLogin: Sendable {
             switch grant {
             case .code(let code, let verifier, let uri):
                 ["grant_type": "authorization_code", "code": code, "code_verifier": verifier, "redirect_uri": uri]
-            case .refreshToken(let token): ["grant_type": "refresh_token", "refresh_token": token]
+            case .refreshToken(let token, _): ["grant_type": "refresh_token", "refresh_token": token]
             }
         own["client_id"] = client.id
         own["client_secret"] = client.secret
-        let form = client.tokenParameters.merging(own) { $1 }.sorted { $0.key < $1.key }
+        let form = client.tokenParameters.merging(own) { $1 }
         guard let endpoint = try await endpoints().token else {
             throw .unavailable("the provider has no https:// token endpoint")
         }
-        let answer: (status: Int, body: [UInt8])
-        do {
-            answer = try await provider.post(form: form.map { ($0.key, $0.value) }, to: endpoint)
-        } catch {
-            throw .unavailable("\(error)")
+        func ask(withOrigin: Bool) async throws(LoginRefusal) -> TokenAnswer {
+            let response = try await provider.post(form: form, to: endpoint, origin: withOrigin ? grant.origin : nil)
+            return TokenAnswer(status: response.status, body: response.body)
         }
-        let members = try? JSONText.value(inBytes: answer.body)
-        if answer.status == 400 || answer.status == 401 {
-            // Only the standard codes are passed on, because other text might repeat the request.
-            let code = ConsoleLogin.errorCodes.first { $0 == members?["error"]?.string }
-            throw .refused(code ?? "HTTP status \(answer.status)")
+        let sendsOrigin = client.sendsOrigin ?? providerWantsOrigin.load(ordering: .relaxed)
+        var answer = try await ask(withOrigin: sendsOrigin)
+        if client.sendsOrigin == nil, answer.wantsOrigin == !sendsOrigin {
+            providerWantsOrigin.store(!sendsOrigin, ordering: .relaxed)
+            answer = try await ask(withOrigin: !sendsOrigin)
         }
-        guard answer.status == 200, let access = members?["access_token"]?.string else {
+        if let refusal = answer.refusal { throw .refused(refusal) }
+        guard let access = answer.accessToken else {
             throw .unavailable("\(endpoint): HTTP status \(answer.status) without an access token")
         }
-        return (access, members?["refresh_token"]?.string)
+        return (access, answer.refreshToken)
     }
-
-    private static let errorCodes = [
-        "invalid_request", "invalid_client", "invalid_grant", "unauthorized_client", "unsupported_grant_type",
-        "invalid_scope",
-    ]
 
     private func endpoints() async throws(LoginRefusal) -> OAuth2Endpoints {
         do {

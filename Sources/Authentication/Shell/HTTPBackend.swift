@@ -1,6 +1,7 @@
 import Gateway
 import Logging
 import NIOCore
+import Networking
 import Topology
 
 /// Asks a web service about each login and each permission, with the requests of RabbitMQ's HTTP backend.
@@ -14,13 +15,13 @@ final class HTTPBackend: Authenticator {
     }
 
     private let options: HTTPBackendOptions
-    private let client: HTTPClient
+    private let client: BackendHTTPClient
     private let limiter: RequestLimiter
     fileprivate let logger: Logger
 
     init(_ options: HTTPBackendOptions, logger: Logger) throws(ConfigurationError) {
         (self.options, self.logger) = (options, logger)
-        client = try HTTPClient(options.tls, section: "auth_http.ssl_options")
+        client = try BackendHTTPClient(options.tls, section: "auth_http.ssl_options")
         limiter = RequestLimiter(concurrency: 64, timeout: options.timeout)
     }
 

@@ -1,5 +1,6 @@
 import CLDAP
 import NIOCore
+import Networking
 
 #if canImport(Glibc)
     import Glibc

@@ -2,6 +2,7 @@ import CLDAP
 import Gateway
 import NIOCore
 import NIOPosix
+import Networking
 import Primitives
 import Synchronization
 

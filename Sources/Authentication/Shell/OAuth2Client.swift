@@ -1,6 +1,8 @@
 package import Gateway
 import ManagementFormat
 import NIOCore
+import NIOHTTP1
+import Networking
 import Primitives
 import Synchronization
 
@@ -8,10 +10,11 @@ import Synchronization
 package final class OAuth2Client: Sendable {
     static let timeout = TimeAmount.seconds(5)
     private static let discoveryLifetime = TimeAmount.seconds(60)
+    private static let redirectLimit = 5
     private static let failureLifetime = TimeAmount.seconds(1)
 
     let provider: ProviderOptions
-    private let http: HTTPClient
+    private let http: BackendHTTPClient
     private let limiter = RequestLimiter(concurrency: 64, timeout: .seconds(5))
     /// Requests for discovery documents, including those in flight. The URLs come from the configuration.
     private let discoveries = Mutex<[HTTPURL: (result: EventLoopFuture<OAuth2Endpoints>, expiry: NIODeadline)]>([:])
@@ -20,7 +23,7 @@ package final class OAuth2Client: Sendable {
     package init(_ options: OAuth2Options, resourceServer id: String?) throws(ConfigurationError) {
         let (provider, section) = options.provider(ofResourceServer: id)
         self.provider = provider
-        http = try HTTPClient(provider.tls, section: section + "https")
+        http = try BackendHTTPClient(provider.tls, section: section + "https")
     }
 
     /// Returns the provider's endpoints. Those that the configuration sets take precedence over discovered ones.
@@ -33,13 +36,19 @@ package final class OAuth2Client: Sendable {
         return try await discover(at: provider.discoveryURL(of: issuer)).get()
     }
 
-    /// Posts a form, such as a request to the token endpoint.
-    package func post(
-        form: [(name: String, value: String)], to url: HTTPURL
-    ) async throws -> (status: Int, body: [UInt8]) {
-        let request = HTTPRequest(post: url, form: form.map { ($0.name, Array($0.value.utf8)) })
-        let response = try await limiter.submit(for: "") { [http] in http.send(request, deadline: $0) }.get()
-        return (response.status, response.body)
+    /// Posts a form to the token endpoint, at most once, because a code or a refresh token may work only once.
+    ///
+    /// - Parameter origin: the value of an `Origin` header.
+    func post(form: [String: String], to url: HTTPURL, origin: String?) async throws(LoginRefusal) -> HTTPResponse {
+        var request = HTTPRequest(
+            post: url, form: form.sorted { $0.key < $1.key }.map { ($0.key, Array($0.value.utf8)) })
+        request.isRepeatable = false
+        if let origin { request.headers.add(name: "Origin", value: origin) }
+        do {
+            return try await limiter.submit(for: "") { [http, request] in http.send(request, deadline: $0) }.get()
+        } catch {
+            throw .unavailable("\(error)")
+        }
     }
 
     func discover(at url: HTTPURL?) -> EventLoopFuture<OAuth2Endpoints> {
@@ -50,7 +59,7 @@ package final class OAuth2Client: Sendable {
             if let known = discoveries.withLock({ $0[url] }), .now() < known.expiry { return known.result }
             let result = get(url, deadline: .now() + OAuth2Client.timeout).flatMapThrowing {
                 [self] body -> OAuth2Endpoints in
-                guard let document = JSON.members(body) else {
+                guard let document = JSON.lenientMembers(body) else {
                     throw BackendFailure("\(url): the answer is not a discovery document")
                 }
                 return provider.endpoints.completed(from: document)
@@ -63,10 +72,19 @@ package final class OAuth2Client: Sendable {
         }
     }
 
-    func get(_ url: HTTPURL, deadline: NIODeadline) -> EventLoopFuture<[UInt8]> {
-        http.send(HTTPRequest(get: url), deadline: deadline).flatMapThrowing { response in
-            guard response.status == 200 else { throw BackendFailure("\(url): HTTP status \(response.status)") }
-            return response.body
+    /// Downloads a document, and follows redirects to `https` URLs.
+    func get(_ url: HTTPURL, deadline: NIODeadline, redirects: Int = 0) -> EventLoopFuture<[UInt8]> {
+        http.send(HTTPRequest(get: url), deadline: deadline).flatMap { [self] response in
+            func failure(_ reason: String) -> EventLoopFuture<[UInt8]> {
+                BackendLoop.eventLoop.makeFailedFuture(BackendFailure("\(url): \(reason)"))
+            }
+            if response.status == 200 { return BackendLoop.eventLoop.makeSucceededFuture(response.body) }
+            guard let location = response.redirectLocation else { return failure("HTTP status \(response.status)") }
+            guard redirects < OAuth2Client.redirectLimit else { return failure("more than \(redirects) redirects") }
+            guard let next = url.resolving(location), next.isSecure else {
+                return failure("the redirect does not lead to an https:// URL")
+            }
+            return get(next, deadline: deadline, redirects: redirects + 1)
         }
     }
 }

@@ -1,3 +1,4 @@
+import Networking
 import Primitives
 package import Topology
 
@@ -44,7 +45,7 @@ extension LinkURI {
         let shown = String(decoding: beforeQuery[address.startIndex...], as: UTF8.self)
         self.init(host: nil, vhost: nil, redacted: "\(scheme)://\(shown)")
 
-        if scheme == "amqps" { (port, tls) = (5671, TLS()) }
+        if scheme == "amqps" { (port, tls) = (5671, ClientTLSOptions()) }
         if isAMQP10 { amqp10 = AMQP10Settings() }
         try readAddress(address)
         if let loginEnd, loginEnd > authority.startIndex {
@@ -159,7 +160,7 @@ extension LinkURI {
             return value
         }
         switch key {
-        case "cacertfile": tls?.authoritiesFile = try path()
+        case "cacertfile": tls?.authorityFile = try path()
         case "certfile": tls?.certificateFile = try path()
         case "keyfile": tls?.keyFile = try path()
         case "password": tls?.keyPassword = value
@@ -170,7 +171,8 @@ extension LinkURI {
             guard (1...255).contains(value.utf8.count), value.isAlphanumeric(or: "-._") else {
                 throw InvalidDefinition("the URI's server_name_indication must be a host name or disable")
             }
-            tls?.usesServerName = value != "disable"
+            tls?.sendsServerName = value != "disable"
+            tls?.verifiesHostName = value != "disable"
             tls?.serverName = value == "disable" ? nil : value
         // The remaining options are checked as in RabbitMQ, but have no effect.
         case "fail_if_no_peer_cert": try require("true", "false")

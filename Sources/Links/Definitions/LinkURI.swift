@@ -1,26 +1,13 @@
+package import Networking
 package import Primitives
 
 /// The address of one end of a link, and how to log in there.
 package struct LinkURI: Hashable, Sendable {
-    /// The options of an `amqps` address. The paths name files on the node that runs the link.
-    package struct TLS: Hashable, Sendable {
-        package var authoritiesFile: String?
-        package var certificateFile: String?
-        package var keyFile: String?
-        package var keyPassword: String?
-        package var verifiesPeer = true
-        /// The name to ask for and to expect, if it is not the host's.
-        package var serverName: String?
-        /// False for `server_name_indication=disable`, which also accepts a certificate for any name.
-        package var usesServerName = true
-
-        package init() {}
-    }
-
     /// Nil for this cluster, which a link reaches without a socket.
     package var host: String?
     package var port = 5672
-    package var tls: TLS?
+    /// The options of an `amqps` address. The paths name files on the node that runs the link.
+    package var tls: ClientTLSOptions?
     /// Nil stands for `guest` at another broker, or for an anonymous login with AMQP 1.0. In this cluster it stands
     /// for all permissions in the virtual host.
     package var user: String?

@@ -1,7 +1,6 @@
-import Glibc
 package import NIOCore
 import NIOPosix
-import NIOSSL
+import Networking
 import Primitives
 
 /// Connects links to other brokers over TCP or TLS.
@@ -29,7 +28,6 @@ private final class NIOLinkSocket: LinkSocket, ChannelInboundHandler {
     private var channel: (any Channel)?
     private var timeout: Scheduled<Void>?
     private var isReading = true
-    private var hasCheckedName = false
     /// NIO reads the remaining input inside a write that fails. The delegate must get it after the write has returned.
     private var defersInput = false
 
@@ -46,17 +44,17 @@ private final class NIOLinkSocket: LinkSocket, ChannelInboundHandler {
         }
         guard let options = uri.tls else { return connect(tls: nil) }
         // The files are read for each connection, so that a link picks up renewed certificates.
-        NIOThreadPool.singleton.runIfActive(eventLoop: eventLoop) { try options.makeContext() }
+        NIOThreadPool.singleton.runIfActive(eventLoop: eventLoop) { try TLSClient(options, paths: .remote) }
             .assumeIsolated().whenComplete { result in
                 switch result {
-                case .success(let context): self.connect(tls: context)
+                case .success(let tls): self.connect(tls: tls)
                 case .failure(let error): self.fail(Self.describe(error))
                 }
             }
     }
 
     /// NIO resolves the host on another thread, and may try several of its addresses at once.
-    private func connect(tls: NIOSSLContext?) {
+    private func connect(tls: TLSClient?) {
         guard delegate != nil else { return }
         ClientBootstrap(group: eventLoop)
             .connectTimeout(connectionTimeout)
@@ -75,7 +73,7 @@ private final class NIOLinkSocket: LinkSocket, ChannelInboundHandler {
             }
     }
 
-    private func attach(to channel: any Channel, tls: NIOSSLContext?) {
+    private func attach(to channel: any Channel, tls: TLSClient?) {
         guard let delegate else { return channel.close(promise: nil) }
         self.channel = channel
         timeout?.cancel()
@@ -84,7 +82,7 @@ private final class NIOLinkSocket: LinkSocket, ChannelInboundHandler {
             let pipeline = channel.pipeline.syncOperations
             try pipeline.addHandler(self)
             if let tls {
-                try pipeline.addHandler(NIOSSLClientHandler(context: tls, serverHostname: serverName), position: .first)
+                try pipeline.addHandler(tls.handler(for: uri.host ?? ""), position: .first)
             }
         } catch {
             return fail(Self.describe(error))
@@ -92,12 +90,6 @@ private final class NIOLinkSocket: LinkSocket, ChannelInboundHandler {
         channel.closeFuture.assumeIsolated().whenComplete { _ in self.fail("the broker closed the connection") }
         if !isReading { setReading(false) }
         delegate.socketConnected()
-    }
-
-    /// TLS forbids an IP address as the server name. Without a name, the certificate must match the peer's address.
-    private var serverName: String? {
-        guard let tls = uri.tls, tls.usesServerName, let name = tls.serverName ?? uri.host else { return nil }
-        return (try? SocketAddress(ipAddress: name, port: 0)) == nil ? name : nil
     }
 
     func write(_ bytes: UnsafeRawBufferPointer) {
@@ -121,21 +113,9 @@ private final class NIOLinkSocket: LinkSocket, ChannelInboundHandler {
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        guard hasCheckedName || checkName(context) else { return fail(LinkTLSError.wrongName.description) }
         let buffer = Self.unwrapInboundIn(data)
         guard defersInput else { return deliver(buffer) }
         eventLoop.assumeIsolated().execute { self.deliver(buffer) }
-    }
-
-    /// The TLS library also accepts a certificate for the address that the name resolved to, which DNS can forge. The
-    /// link sends its password only after the broker's first frame, so this check comes in time.
-    private func checkName(_ context: ChannelHandlerContext) -> Bool {
-        if uri.tls?.verifiesPeer == true, let serverName {
-            let certificate = try? context.pipeline.syncOperations.nioSSL_peerCertificate()
-            guard certificate?.confirmsMatch(with: serverName) == true else { return false }
-        }
-        hasCheckedName = true
-        return true
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) { fail(Self.describe(error)) }
@@ -153,15 +133,12 @@ private final class NIOLinkSocket: LinkSocket, ChannelInboundHandler {
     }
 
     private static func describe(_ error: any Error) -> String {
-        switch error {
-        case let error as LinkTLSError: return error.description
-        case let error as IOError: return String(cString: strerror(error.errnoCode)).lowercased()
-        case let error as NIOConnectionError:
-            return error.connectionErrors.first.map { describe($0.error) } ?? "the host name does not resolve"
-        case ChannelError.connectTimeout: return "timed out"
-        case NIOSSLError.uncleanShutdown: return "the broker closed the connection"
-        case is NIOSSLError, is NIOSSLExtraError, is BoringSSLError: return LinkTLSError(connection: error).description
-        default: return String("\(error)".prefix { !$0.isNewline })
+        let failure = NetworkFailure(error)
+        switch failure {
+        case .untrustedCertificate: return "TLS: \(failure); see cacertfile"
+        case .wrongHostName: return "TLS: \(failure); see server_name_indication"
+        case .closed: return "the broker closed the connection"
+        default: return failure.description
         }
     }
 }

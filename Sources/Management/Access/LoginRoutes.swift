@@ -50,7 +50,7 @@ struct LoginRoutes {
                 let previous = body["refresh_token"]?.string
                 let grant: ConsoleLogin.Grant =
                     if let previous {
-                        .refreshToken(previous)
+                        .refreshToken(previous, redirectURI: body["redirect_uri"]?.string)
                     } else {
                         .code(
                             try body.text(of: "code"), verifier: try body.text(of: "code_verifier"),
@@ -58,7 +58,10 @@ struct LoginRoutes {
                     }
                 let tokens = try await login.redeem(grant)
                 let renewal: JSON? = (tokens.refresh ?? previous).map {
-                    ["resource": .string(login.id), "refresh_token": .string($0)]
+                    [
+                        "resource": .string(login.id), "refresh_token": .string($0),
+                        "redirect_uri": body["redirect_uri"] ?? .null,
+                    ]
                 }
                 return ["access_token": .string(tokens.access), "renewal": renewal ?? .null]
             }

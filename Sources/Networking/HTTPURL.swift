@@ -1,5 +1,3 @@
-import Topology
-
 /// An `http` or `https` URL, in the parts that a request needs.
 package struct HTTPURL: Hashable, Sendable, CustomStringConvertible {
     package let isSecure: Bool
@@ -8,8 +6,16 @@ package struct HTTPURL: Hashable, Sendable, CustomStringConvertible {
     package let port: Int
     /// The path and the query.
     package var target: String
-    /// The value of an `Authorization` header, if the URL has a user.
-    let authorization: String?
+    /// The decoded user and password with a colon between them, if the URL has a user.
+    package private(set) var login: [UInt8]?
+
+    /// - Parameter target: percent-encoded.
+    package init(isSecure: Bool, host: String, port: Int, target: String) {
+        self.isSecure = isSecure
+        self.host = host
+        self.port = port
+        self.target = target
+    }
 
     /// Returns nil for another scheme, and for a text with spaces, control characters or characters beyond ASCII.
     package init?(_ text: String) {
@@ -25,17 +31,16 @@ package struct HTTPURL: Hashable, Sendable, CustomStringConvertible {
         target = tail.hasPrefix("/") ? String(tail) : "/" + tail
         if let at = authority.lastIndex(of: "@") {
             let login = authority[..<at].contains(":") ? authority[..<at] : authority[..<at] + ":"
-            authorization = "Basic " + Base64.encode(HTTPURL.percentDecoded(login))
+            self.login = HTTPURL.percentDecoded(login)
             authority = authority[at...].dropFirst()
-        } else {
-            authorization = nil
         }
         let name =
             authority.hasPrefix("[") ? authority.dropFirst().prefix { $0 != "]" } : authority.prefix { $0 != ":" }
         let afterName = authority[name.endIndex...].drop { $0 == "]" }
         let port = afterName.isEmpty ? (isSecure ? 443 : 80) : afterName.first == ":" ? Int(afterName.dropFirst()) : nil
         guard !name.isEmpty, let port, (1...65_535).contains(port) else { return nil }
-        (host, self.port) = (String(name), port)
+        host = String(name)
+        self.port = port
     }
 
     /// The value of a `Host` header.
@@ -52,6 +57,26 @@ package struct HTTPURL: Hashable, Sendable, CustomStringConvertible {
     package func appending(_ parameters: [(name: String, value: [UInt8])]) -> HTTPURL {
         var url = self
         if !parameters.isEmpty { url.target += (target.contains("?") ? "&" : "?") + HTTPURL.formEncoded(parameters) }
+        return url
+    }
+
+    /// Resolves a reference, such as the location of a redirect. The login is kept only within the same origin.
+    package func resolving(_ reference: String) -> HTTPURL? {
+        let path = target.prefix { $0 != "?" }
+        let base: String
+        if reference.prefix(while: { !"/?#".contains($0) }).contains(":") {
+            base = ""
+        } else if reference.hasPrefix("//") {
+            base = isSecure ? "https:" : "http:"
+        } else if reference.hasPrefix("/") {
+            base = origin
+        } else if reference.hasPrefix("?") {
+            base = origin + path
+        } else {
+            base = origin + path[..<(path.lastIndex(of: "/") ?? path.startIndex)] + "/"
+        }
+        guard var url = HTTPURL(base + reference) else { return nil }
+        if url.origin == origin && url.login == nil { url.login = login }
         return url
     }
 

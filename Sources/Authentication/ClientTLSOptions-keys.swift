@@ -1,19 +1,8 @@
-/// How the node verifies a backend's server, and what it presents to it. The keys are those of `ssl_options`.
-package struct ClientTLSOptions: Hashable, Sendable {
-    /// Nil for the authorities that the system trusts.
-    package var authorityFile: String?
-    package var certificateFile: String?
-    package var keyFile: String?
-    package var keyPassword: String?
-    package var verifiesPeer = true
-    package var verifiesHostName = true
-    /// The name that the server's certificate must have, if it is not the host's.
-    package var serverName: String?
+import Networking
 
-    package init() {}
-
+extension ClientTLSOptions {
     /// - Parameter key: what follows `ssl_options.`.
-    package mutating func apply(_ key: String, _ value: String) -> KeyOutcome {
+    mutating func apply(_ key: String, _ value: String) -> KeyOutcome {
         switch key {
         case "cacertfile": authorityFile = value
         case "certfile": certificateFile = value
