@@ -85,6 +85,10 @@ class Provider:
         # The number of requests by path, and the parameters of the latest one.
         self.requests, self.parameters = collections.Counter(), {}
         self.is_failing = False
+        # A status and a location by path, and a text that precedes every JSON body.
+        self.redirects, self.preamble = {}, ""
+        # The origin of a single-page application. As at Entra ID, no other client may send one for a token.
+        self.client_origin = None
         self.keys, self.published, self.issued = {}, [], []
         self._codes, self._refresh_tokens = {}, set()
         self.add_key("rsa", "RS256")
@@ -93,6 +97,7 @@ class Provider:
         self._server.provider = self
         self._server.handle_error = lambda *_: None
         self.issuer = f"https://localhost:{self._server.server_port}/realm"
+        self.own_name = self.issuer
 
     def __enter__(self):
         threading.Thread(target=self._server.serve_forever, args=(0.02,), daemon=True).start()
@@ -127,22 +132,26 @@ class Provider:
         self.issued.append(f"{text.decode()}.{encode(sign(text) if sign else key.sign(text, header['alg']))}")
         return self.issued[-1]
 
-    def answer(self, path, parameters):
+    def answer(self, path, parameters, origin=None):
         """The status, and a JSON body or the URL of a redirect."""
         self.requests[path] += 1
         self.parameters[path] = parameters
         if self.is_failing:
             return 503, {}
+        if path in self.redirects:
+            return self.redirects[path]
         if path == "/.well-known/openid-configuration":
             paths = {
                 "jwks_uri": "/jwks", "authorization_endpoint": "/authorize", "token_endpoint": "/token",
                 "end_session_endpoint": "/logout"}
-            return 200, {"issuer": self.issuer, **{name: self.issuer + each for name, each in paths.items()}}
+            return 200, {"issuer": self.own_name, **{name: self.issuer + each for name, each in paths.items()}}
         if path == "/jwks":
             return 200, {"keys": [self.keys[id].jwk for id in self.published]}
         if path == "/authorize":
             return self._authorize(parameters)
         if path == "/token":
+            if origin != self.client_origin:
+                return 400, {"error": "invalid_request", "error_codes": [9002326 if origin else 9002327]}
             return self._grant(parameters)
         if path == "/logout":
             target = parameters.get("post_logout_redirect_uri")
@@ -180,10 +189,11 @@ class Handler(http.server.BaseHTTPRequestHandler):
         url = urllib.parse.urlsplit(self.path)
         form = self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()
         status, content = self.server.provider.answer(
-            url.path.removeprefix("/realm"), dict(urllib.parse.parse_qsl(form or url.query)))
-        body = b"" if status == 302 else json.dumps(content).encode()
+            url.path.removeprefix("/realm"), dict(urllib.parse.parse_qsl(form or url.query)), self.headers["Origin"])
+        is_redirect = 300 <= status < 400
+        body = b"" if is_redirect else (self.server.provider.preamble + json.dumps(content)).encode()
         self.send_response(status)
-        self.send_header(*(("Location", content) if status == 302 else ("Content-Type", "application/json")))
+        self.send_header(*(("Location", content) if is_redirect else ("Content-Type", "application/json")))
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)

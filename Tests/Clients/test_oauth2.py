@@ -277,6 +277,35 @@ def test_a_withdrawn_key_stops_working_and_an_outage_keeps_the_keys(node, provid
     wait(lambda: not logs_in(server, token))
 
 
+@pytest.mark.parametrize("seconds", [2, pytest.param(70, marks=pytest.mark.long)])
+def test_an_outage_of_the_provider_ends_no_client(node, provider, seconds):
+    """The node tries one download a second. The long outage outlasts everything that the node caches."""
+    ports = {each.name: free_port() for each in ADAPTERS if each.prefix}
+    listeners = [line for each in ADAPTERS if each.prefix for line in each.listener(ports[each.name])]
+    server, token = node(*settings(provider, {"jwks_refresh_interval": 1000}), *listeners), provider.token()
+    with contextlib.ExitStack() as stack:
+        def log_in(protocol):
+            client = protocol.open(ports.get(protocol.name, server.amqp))
+            stack.enter_context(contextlib.closing(client.stream))
+            return client.log_in("any", token)
+
+        clients = {}
+        for protocol in ADAPTERS:
+            assert server.put(f"queues/%2F/{protocol.name}", protocol.queue)[0] == 201
+            consumer = log_in(protocol)
+            consumer.subscribe(protocol.name)
+            clients[protocol.name] = log_in(protocol), consumer
+        renewing = stack.enter_context(connect(server, token))
+        provider.is_failing = True
+        for failures in range(seconds):
+            wait(lambda failures=failures: server.text().count("HTTP status 503") > failures)
+            renewing.update_secret(provider.token(), "renewal")
+            for queue, (publisher, consumer) in clients.items():
+                publish(publisher, queue, b"%d" % failures)
+                consumer.acknowledge(delivery := consumer.receive())
+                assert delivery.body == b"%d" % failures
+
+
 def test_an_untrusted_provider_fails_closed(node, provider):
     server = node(*settings(provider, {"https.cacertfile": None}))
     assert not logs_in(server, provider.token())

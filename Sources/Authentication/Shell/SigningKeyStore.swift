@@ -2,6 +2,7 @@ import CCrypto
 import Gateway
 import Logging
 import NIOCore
+import Networking
 import Primitives
 
 /// The signing keys of one provider: those in files, and those that it publishes.
@@ -15,6 +16,9 @@ final class SigningKeyStore: Sendable {
         var issuer: String?
     }
 
+    /// The keys that have a token's key ID, and the issuer that the discovery document names.
+    typealias Match = (keys: [SigningKey], issuer: String?)
+
     private struct State: Sendable {
         var published = KeySet()
         /// The latest download. Its result answers for unknown key IDs until the pause has ended.
@@ -22,6 +26,8 @@ final class SigningKeyStore: Sendable {
         var isDownloading = false
         var pausedUntil = NIODeadline.distantPast
         var waitingLogins = 0
+        /// The provider's name for itself, for keys that did not come through discovery. It outlasts an outage.
+        var discoveredIssuer: String?
     }
 
     private static let pause = TimeAmount.seconds(3)
@@ -64,19 +70,46 @@ final class SigningKeyStore: Sendable {
     }
 
     /// Returns the keys that have the token's key ID, which may be none. It must be called on the backends' thread.
-    func keys(for token: WebToken) -> EventLoopFuture<(keys: [SigningKey], issuer: String?)> {
-        let (id, loop) = (token.keyID ?? client.provider.defaultKey ?? "", BackendLoop.eventLoop)
+    func keys(for token: WebToken) -> EventLoopFuture<Match> {
+        keys(withID: token.keyID ?? client.provider.defaultKey ?? "").flatMap { [self] match in
+            // A token that names the configured issuer needs no discovery document, so the provider need not have one.
+            guard match.issuer == nil, !match.keys.isEmpty, let issuer = client.provider.issuer,
+                !token.isIssued(by: issuer)
+            else { return BackendLoop.eventLoop.makeSucceededFuture(match) }
+            return discoverName(of: issuer, for: token).map { (match.keys, $0) }
+        }
+    }
+
+    private func keys(withID id: String) -> EventLoopFuture<Match> {
+        let loop = BackendLoop.eventLoop
         let published = state.value.published
-        if let keys = configured.keys[id] { return loop.makeSucceededFuture((keys, nil)) }
+        if let keys = configured.keys[id] { return loop.makeSucceededFuture((keys, published.issuer)) }
         if let keys = published.keys[id] { return loop.makeSucceededFuture((keys, published.issuer)) }
         guard client.provider.downloadsKeys else { return loop.makeSucceededFuture(([], nil)) }
+        return waitForProvider(downloadForUnknownKey).map { ($0.keys[id] ?? [], $0.issuer) }
+    }
+
+    private func discoverName(of issuer: String, for token: WebToken) -> EventLoopFuture<String?> {
+        if let known = state.value.discoveredIssuer, token.isIssued(by: known) {
+            return BackendLoop.eventLoop.makeSucceededFuture(known)
+        }
+        return waitForProvider { client.discover(at: client.provider.discoveryURL(of: issuer)) }
+            .flatMapErrorThrowing {
+                throw BackendFailure("the token's issuer is not \(issuer), and discovery failed: \($0)")
+            }.map { [self] endpoints in
+                state.value.discoveredIssuer = endpoints.issuer ?? state.value.discoveredIssuer
+                return endpoints.issuer
+            }
+    }
+
+    /// Bounds the number of logins that wait for a request.
+    private func waitForProvider<Value: Sendable>(_ request: () -> EventLoopFuture<Value>) -> EventLoopFuture<Value> {
         guard state.value.waitingLogins < SigningKeyStore.waitingLimit else {
-            return loop.makeFailedFuture(
-                BackendFailure("\(SigningKeyStore.waitingLimit) logins are already waiting for signing keys"))
+            return BackendLoop.eventLoop.makeFailedFuture(
+                BackendFailure("\(SigningKeyStore.waitingLimit) logins are already waiting for the provider"))
         }
         state.value.waitingLogins += 1
-        return downloadForUnknownKey().always { [self] _ in state.value.waitingLogins -= 1 }
-            .map { ($0.keys[id] ?? [], $0.issuer) }
+        return request().always { [self] _ in state.value.waitingLogins -= 1 }
     }
 
     private func downloadForUnknownKey() -> EventLoopFuture<KeySet> {
