@@ -32,7 +32,7 @@ package final class BrokerLoop {
     var largeBodies: LargeBodies
 
     /// Of all event loops of the node.
-    let connectionCount: ConnectionCount
+    package let connectionCount: ConnectionCount
     /// What the limits of users and virtual hosts are held against.
     var usage: UsageCount { connectionCount.usage }
     /// By id.

@@ -16,31 +16,30 @@ extension BrokerLoop {
         let (logins, host) = (configuration.logins, request.client.address)
         let backends = (request.client.clientProtocol == .http ? logins.httpBackends : nil) ?? logins.backends
         let chain = BackendChain(backends: backends, request: request, broker: self, observer: observer)
-        let conclude: LoginAnswer = { result in
-            answer(
-                result.flatMap {
-                    request.client.isLoopback || !logins.isLoopbackOnly($0)
-                        ? .success($0) : .failure(.notLoopback)
-                })
+        let conclude: LoginAnswer = { [self] result in
+            let verdict: Result<Principal, LoginRefusal> = result.flatMap {
+                request.client.isLoopback || !logins.isLoopbackOnly($0) ? .success($0) : .failure(.notLoopback)
+            }
+            let isAccepted = (try? verdict.get()) != nil
+            if isAccepted { statistics.churn.loginsSucceeded += 1 } else { statistics.churn.loginsFailed += 1 }
+            connectionCount.loginAttempts.count(request.client.clientProtocol, isAccepted: isAccepted)
+            answer(verdict)
         }
         guard case .password(let user, let password) = request.credentials else { return chain.ask(conclude) }
         guard node.topology.isBootstrapped else { return answer(.failure(.noUsers)) }
         // Clients with tokens often share a user name, so a few expired tokens would lock the others out.
         let isThrottled = !request.credentials.isToken
         if isThrottled, let pause = connectionCount.logins.withLock({ $0.pause(user: user, host: host, now: now) }) {
-            statistics.churn.loginsFailed += 1
-            return answer(.failure(.tooManyGuesses(pause)))
+            return conclude(.failure(.tooManyGuesses(pause)))
         }
         chain.ask { [self] result in
             switch result {
             case .success:
                 if isThrottled { connectionCount.logins.withLock { $0.succeeded(user: user, host: host) } }
-                statistics.churn.loginsSucceeded += 1
             case .failure(let refusal):
                 if isThrottled && refusal.isWrongPassword {
                     connectionCount.logins.withLock { $0.failed(user: user, host: host, password: password, now: now) }
                 }
-                statistics.churn.loginsFailed += 1
             }
             conclude(result)
         }

@@ -9,6 +9,7 @@ package final class ConnectionCount: Sendable {
     let memory = ClientMemory()
     /// Who guesses passwords.
     let logins = Mutex(LoginThrottle())
+    package let loginAttempts = LoginAttempts()
 
     /// Nobody yet.
     package init() {}
