@@ -1,11 +1,9 @@
 // Tells the thread sanitizer about synchronization inside the Swift runtime, which is not instrumented. Suppressing the
 // resulting reports instead would hide real races in the same functions. Tests/sanitized-storm preloads this library.
 #define _GNU_SOURCE
-#include <assert.h>
 #include <dlfcn.h>
 #include <stdbool.h>
 #include <stdint.h>
-#include <string.h>
 
 // Weak, because the scripts that start the nodes load this library too.
 __attribute__((weak)) void __tsan_acquire(void *address);
@@ -36,52 +34,48 @@ METHOD void unlock_slow(SELF void *mutex) {
 }
 
 // Copy on write: the last owner changes storage in place only after all others have released it. Annotating every
-// release makes a node too slow. This covers the storage that a thread has recently found shared, and the copies of the
-// topology that management requests only read.
-#define THREAD_LOCAL __thread __attribute__((tls_model("initial-exec")))
-static THREAD_LOCAL void *shared[256];
-static THREAD_LOCAL bool changes_topology;
-static void *topology_class, *tree_node_class;
+// release makes a node too slow. This covers the storage that a thread has recently found shared, and the copies that
+// tasks, such as management requests, only read.
+static __thread void *shared[256] __attribute__((tls_model("initial-exec")));
+static bool storage_classes[1 << 16];
 
-static void **slot(void *object) { return &shared[(uintptr_t)object * 0x9E3779B97F4A7C15 >> 56]; }
-static bool is_topology(void *object) { return *(void **)object == topology_class; }
-// A reader may keep only the trees of its copy. The second word of a class is its superclass.
-static bool is_tree_node(void *object) { return tree_node_class && (*(void ***)object)[1] == tree_node_class; }
+static uintptr_t hash(void *pointer, int bits) { return (uintptr_t)pointer * 0x9E3779B97F4A7C15 >> (64 - bits); }
+static bool *is_storage(void *object) { return &storage_classes[hash(*(void **)object, 16)]; }
 
 __attribute__((weak)) extern char _swiftEmptyArrayStorage[];
-__attribute__((weak)) METHOD void *swift_getTypeByMangledNameInContext(const char *, uintptr_t, void *, void *);
+__attribute__((weak)) METHOD void *swift_task_getCurrent(void);
 
-static void *find_class(const char *name) {
-    void *class = swift_getTypeByMangledNameInContext(name, strlen(name), 0, 0);
-    assert(class);
-    return class;
+static void will_release(void *object) {
+    // Strings have flags in the top bits, and enums in the bottom ones.
+    if (!object || (uintptr_t)object & 0xFF00000000000007 || object == _swiftEmptyArrayStorage) return;
+    if (shared[hash(object, 8)] == object || (*is_storage(object) && swift_task_getCurrent())) __tsan_release(object);
 }
 
-void swift_release(void *object) {
-    FIND_ORIGINAL(swift_release, "swift_release");
-    if ((intptr_t)object > 0) {
-        if (*slot(object) == object) __tsan_release(object);
-        if (!changes_topology && (is_topology(object) || is_tree_node(object))) __tsan_release(&topology_class);
+#define ANNOTATE_RELEASE(function) \
+    void function(void *object) { \
+        FIND_ORIGINAL(function, #function); \
+        will_release(object); \
+        original(object); \
+    } \
+    void function##_n(void *object, uint32_t count) { \
+        FIND_ORIGINAL(function##_n, #function "_n"); \
+        will_release(object); \
+        original(object, count); \
     }
-    original(object);
-}
+
+ANNOTATE_RELEASE(swift_release)
+ANNOTATE_RELEASE(swift_bridgeObjectRelease)
 
 bool swift_isUniquelyReferenced_nonNull_native(void *object) {
     FIND_ORIGINAL(swift_isUniquelyReferenced_nonNull_native, "swift_isUniquelyReferenced_nonNull_native");
-    if (!topology_class) {
-        topology_class = find_class("8TopologyAAV3BoxC");
-        tree_node_class = find_class("s13ManagedBufferCy19HashTreeCollections15_HashNodeHeaderVAC12_RawHashNodeVG");
-    }
     bool is_unique = original(object);
-    if (is_unique) {
-        __tsan_acquire(object);
-    } else if (object != _swiftEmptyArrayStorage) {
+    if (object == _swiftEmptyArrayStorage) return is_unique;
+    if (!*is_storage(object)) *is_storage(object) = true;
+    // Storage that is still shared counts too: its copy may soon be the last owner of what it contains.
+    __tsan_acquire(object);
+    if (!is_unique) {
+        shared[hash(object, 8)] = object;
         __tsan_release(object);
-        *slot(object) = object;
-    }
-    if (is_topology(object)) {
-        changes_topology = true;
-        __tsan_acquire(&topology_class);
     }
     return is_unique;
 }
