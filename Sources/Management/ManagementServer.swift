@@ -35,6 +35,7 @@ package struct ManagementServer: Sendable {
         let api = router.group("api")
         let checks = HealthChecks(view: view, managementListeners: listeners, certificates: certificates)
         checks.addOpenRoutes(to: api)
+        StopObstacles(view: view).addOpenRoutes(to: api)
         let origins = TrustedOrigins(trustedOrigins)
         LoginRoutes(logins: logins, origins: origins).addRoutes(to: router)
         let restricted = api.add(
@@ -48,6 +49,7 @@ package struct ManagementServer: Sendable {
         Events(view: view).addRoutes(to: restricted)
         Leaders(view: view).addRoutes(to: restricted)
         ClusterHealth(view: view).addRoutes(to: restricted)
+        StopObstacles(view: view).addRoutes(to: restricted)
         Marks(view: view).addRoutes(to: restricted)
         Failovers(view: view).addRoutes(to: restricted)
         Latencies(view: view).addRoutes(to: restricted)

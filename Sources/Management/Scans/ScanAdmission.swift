@@ -23,6 +23,7 @@ struct ScanAdmission: RouterMiddleware {
         case ("overview", 1), ("vhosts", 1...2): return view.lanes.summaries
         case ("warren", 2) where ["health", "leaders", "protocols"].contains(path[1]): return view.lanes.summaries
         case ("health", 3...) where path[2].contains("quorum"): return view.lanes.health
+        case ("warren", 3) where path[1] == "stop-obstacles": return view.lanes.health
         default: return nil
         }
     }

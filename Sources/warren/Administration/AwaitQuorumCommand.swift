@@ -1,5 +1,6 @@
 import ArgumentParser
 import ManagementClient
+import ManagementFormat
 
 struct AwaitQuorumCommand: NodeCommand {
     static let configuration = CommandConfiguration(
@@ -9,15 +10,40 @@ struct AwaitQuorumCommand: NodeCommand {
             Run this command before you stop a node for maintenance. Exits with 1 if the timeout expires first.
             """)
 
+    /// How long a state must last before the command gives up because of it. An election or a reconnect is shorter.
+    private static let settlingTime = Duration.seconds(3)
+
     @Option(help: "How long to wait, in seconds.")
     var timeout = 60
+
+    @Flag(
+        help: """
+            For a node that will stop anyway, as in a preStop hook: wait only while waiting can help, then name what \
+            has no quorum without the node, and exit with 0. Needs no login.
+            """)
+    var beforeStop = false
+
+    @Option(help: "With --before-stop, how long to wait for members that are down, in seconds. (default: 120)")
+    var downTimeout: Int?
 
     @OptionGroup var connection: NodeOptions
 
     var concernsOneNode: Bool { true }
-    var silenceLimit: Duration { .seconds(max(timeout, 1)) }
+    var silenceLimit: Duration { .seconds(max(beforeStop ? min(timeout, 30) : timeout, 1)) }
+
+    func validate() throws {
+        guard beforeStop || downTimeout == nil else { throw ValidationError("--down-timeout needs --before-stop.") }
+        guard downTimeout ?? 0 >= 0 else { throw ValidationError("--down-timeout must not be negative.") }
+    }
 
     func run(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
+        if beforeStop {
+            do throws(ManagementFailure) {
+                return try await waitWhileItHelps(client)
+            } catch .refused(status: 404, _), .unauthorized {
+                complain("the node's release does not support --before-stop; waiting for all queues")
+            }
+        }
         var reason = ""
         let isSafe = try await Patience.wait(seconds: timeout) { () async throws(ManagementFailure) in
             let answer = try await client.check(["node-is-quorum-critical"])
@@ -26,5 +52,41 @@ struct AwaitQuorumCommand: NodeCommand {
         }
         if !isSafe { complain(reason) }
         return isSafe
+    }
+
+    private func waitWhileItHelps(_ client: ManagementClient) async throws(ManagementFailure) -> Bool {
+        var lastCatchingUp = ContinuousClock.now
+        var lastWorthWaiting = lastCatchingUp
+        var announced: Set<[StopObstacle]> = []
+        var lines: [String] = []
+        let mayStop = try await Patience.wait(seconds: timeout) { () async throws(ManagementFailure) in
+            let report = try await ask(client)
+            let obstacles = report.obstacles
+            let now = ContinuousClock.now
+            lines = report.lines
+            if obstacles.contains(.catchingUp) { lastCatchingUp = now }
+            let mayReturn = now - lastCatchingUp < .seconds(downTimeout ?? 120)
+            guard obstacles.contains(.catchingUp) || (obstacles.contains(.membersUnavailable) && mayReturn) else {
+                return obstacles.allSatisfy { $0 == .tooFewMembers }
+                    || now - lastWorthWaiting >= AwaitQuorumCommand.settlingTime
+            }
+            lastWorthWaiting = now
+            if announced.insert(obstacles).inserted { complain("waiting for " + lines.joined(separator: "; ")) }
+            return false
+        }
+        if !lines.isEmpty, let named = try? await StopReport(client, namingQueues: true), !named.lines.isEmpty {
+            lines = named.lines
+        }
+        for line in lines { complain("\(mayStop ? "giving up on" : "timed out waiting for") \(line)") }
+        return mayStop
+    }
+
+    /// Repeats a failed request, because the node is stopped as soon as this command ends.
+    private func ask(_ client: ManagementClient) async throws(ManagementFailure) -> StopReport {
+        for _ in 0..<2 {
+            if let report = try? await StopReport(client) { return report }
+            try? await Task.sleep(for: .seconds(1))
+        }
+        return try await StopReport(client)
     }
 }

@@ -1,0 +1,82 @@
+import Gateway
+import Hummingbird
+import ManagementFormat
+import Primitives
+import Replication
+import Topology
+
+/// `/api/warren/stop-obstacles`: what would have no quorum if this node stopped, and why.
+struct StopObstacles {
+    /// The number of queues that are named for each obstacle.
+    private static let namedQueues = 10
+    /// How long peers may take to report their state.
+    private static let timeout = Interval.milliseconds(500)
+
+    let view: NodeView
+
+    private struct Answer: ResponseEncodable, Sendable {
+        /// The keys are the raw values of `StopObstacle`.
+        var obstacles: [String: Affected] = [:]
+        var unreachable: [String] = []
+    }
+
+    private struct Affected: Encodable, Sendable {
+        var metadata = false
+        var queue_count = 0
+        var queues: [String] = []
+    }
+
+    /// A stop hook must work without a login, because a node that has not joined a cluster has no users.
+    func addOpenRoutes(to group: RouterGroup<ManagementContext>) {
+        group.get("warren/stop-obstacles") { _, _ in
+            try await view.scan(in: view.lanes.health) { try await answer(for: .nobody) }
+        }
+    }
+
+    func addRoutes(to group: RouterGroup<ManagementContext>) {
+        group.get("warren/stop-obstacles/queues") { _, context in try await answer(for: context.principal) }
+    }
+
+    private func answer(for principal: Principal) async throws -> Answer {
+        let nodes = try await Nodes(view: view).list(within: StopObstacles.timeout)
+        guard nodes.count > 1 else { return Answer() }
+        let apart = nodes.apart
+        let groups = try await view.lookAtReplicas { $1.readiness.groupsThatNeedThisNode(among: $0, apart: apart) }
+        let obstacles = try await view.inSlices(Array(groups.joined())) { group, broker in
+            (group, StopObstacles.obstacle(of: group, broker))
+        }
+        let topology = try await view.look { $0.topology }
+        var answer = Answer(unreachable: nodes.filter { !$0.running }.map(\.name))
+        for case (let group, let obstacle?) in obstacles {
+            var affected = answer.obstacles[obstacle.rawValue] ?? Affected()
+            if group == .topology { affected.metadata = true } else { affected.queue_count += 1 }
+            if affected.queues.count < StopObstacles.namedQueues, let queue = topology.queue(group: group),
+                principal.sees(vhost: queue.vhost, in: topology)
+            {
+                affected.queues.append(HealthVerdict.Component(queue).readable_name)
+            }
+            answer.obstacles[obstacle.rawValue] = affected
+        }
+        return answer
+    }
+
+    /// Returns nil for a queue that has been deleted.
+    private static func obstacle(of group: GroupID, _ broker: NodeBroker) -> StopObstacle? {
+        // The intended members count, because a group has fewer voters while it replaces a lost disk.
+        let members: [NodeID]
+        let leader: NodeID?
+        if group == .topology {
+            members = broker.topology.voters(among: broker.clusterMembers)
+            leader = broker.replication.shard.topologyLeader
+        } else {
+            guard let queue = broker.topology.queue(group: group) else { return nil }
+            members = queue.copies.filter { !$0.isLeaving }.map(\.node)
+            leader = broker.leader(of: group).node
+        }
+        let others = members.filter { $0 != broker.nodeID }
+        return StopObstacle(
+            members: members.count, others: others.count,
+            connected: others.count { broker.isUp($0) && broker.replication.shard.isLinked($0) },
+            hasLeader: leader.map { broker.isUp($0) } ?? false)
+    }
+}

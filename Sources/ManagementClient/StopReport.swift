@@ -1,0 +1,39 @@
+package import ManagementFormat
+
+/// What would have no quorum if a node stopped, and why.
+package struct StopReport: Sendable {
+    private let answer: JSON
+
+    /// Asks the node. Only the names of queues need a login.
+    package init(_ client: ManagementClient, namingQueues: Bool = false) async throws(ManagementFailure) {
+        answer = try await client.get(["warren", "stop-obstacles"] + (namingQueues ? ["queues"] : []))
+    }
+
+    /// Empty if the node can stop.
+    package var obstacles: [StopObstacle] { StopObstacle.allCases.filter { answer["obstacles"]?[$0.rawValue] != nil } }
+
+    /// One line for each obstacle.
+    package var lines: [String] { obstacles.map { "\(affected(by: $0)): \(reason(for: $0))".printable } }
+
+    private func affected(by obstacle: StopObstacle) -> String {
+        let affected = answer["obstacles"]?[obstacle.rawValue]
+        let named = (affected?["queues"]?.array ?? []).map(\.text)
+        let rest = max(affected?["queue_count"]?.integer ?? 0, 0) - Int64(named.count)
+        var parts = affected?["metadata"]?.bool == true ? ["the cluster's metadata"] : []
+        parts += named
+        if rest > 0 { parts.append("\(rest) \(named.isEmpty ? "" : "more ")\(rest == 1 ? "queue" : "queues")") }
+        return parts.joined(separator: ", ")
+    }
+
+    private func reason(for obstacle: StopObstacle) -> String {
+        let unreachable = (answer["unreachable"]?.array ?? []).map(\.text).joined(separator: ", ")
+        return switch obstacle {
+        case .catchingUp: "other members cannot take over yet"
+        case .membersUnavailable where unreachable.isEmpty: "other members are not connected or have no leader"
+        case .membersUnavailable:
+            "no contact with \(unreachable); run 'warren cluster forget' for a node that will not return"
+        case .noQuorum: "this node is not part of a quorum"
+        case .tooFewMembers: "fewer than three replicas"
+        }
+    }
+}
